@@ -1,5 +1,5 @@
-//! The command-line interface, with one file per command. It reads files and the environment, and is the only module
-//! that prints.
+//! The command-line interface, with one file per command. It reads files and the environment, and
+//! is the only module that prints.
 
 mod output;
 mod commands;

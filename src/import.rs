@@ -1,4 +1,5 @@
-//! `tsinfra import`: reads a cluster that another tool runs, and describes it as a stack. Nothing is written to Kubernetes.
+//! `tsinfra import`: reads a cluster that another tool runs, and describes it as a stack. Nothing
+//! is written to Kubernetes.
 
 mod audit;
 mod describe;
@@ -27,7 +28,8 @@ pub struct ImportRequest<'a> {
     pub stack: &'a str,
     pub namespace: &'a str,
     pub target: Target,
-    /// A StatefulSet or Helm release of the cluster. Required if the namespace has several clusters.
+    /// A StatefulSet or Helm release of the cluster. Required if the namespace has several
+    /// clusters.
     pub source: Option<&'a str>,
     /// The cluster's name in the stack, or `None` for the engine's name.
     pub cluster: Option<&'a str>,
@@ -174,15 +176,18 @@ fn nothing_found(observed: &Observed, namespace: &str) -> Unsupported {
     match observed.of_kind(Kind::Pod).find(|(_, pod)| owners::is_kubeblocks(pod)) {
         Some((key, _)) => Unsupported::new(
             format!(
-                "cannot take over {key}: KubeBlocks runs it from an InstanceSet, and controls its configuration and startup"
+                "cannot take over {key}: KubeBlocks runs it from an InstanceSet, and controls its \
+                 configuration and startup"
             ),
             COPY_THE_DATA,
         ),
         None => Unsupported::new(
             format!(
-                "no unmanaged StatefulSet in namespace `{namespace}` runs IoTDB, TDengine or KaiwuDB"
+                "no unmanaged StatefulSet in namespace `{namespace}` runs IoTDB, TDengine or \
+                 KaiwuDB"
             ),
-            "check --namespace and the kubeconfig context. For objects that tsinfra created, use `tsinfra adopt`",
+            "check --namespace and the kubeconfig context. For objects that tsinfra created, use \
+             `tsinfra adopt`",
         ),
     }
 }

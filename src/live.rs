@@ -1,8 +1,8 @@
-//! The [`World`] implementation for a real Kubernetes cluster and its databases. No other module uses the Kubernetes
-//! client.
+//! The [`World`] implementation for a real Kubernetes cluster and its databases. No other module
+//! uses the Kubernetes client.
 //!
-//! The connection is opened on first use. Requests are plain JSON over kube's client. This module implements their
-//! retries, because only it can determine which requests are safe to repeat.
+//! The connection is opened on first use. Requests are plain JSON over kube's client. This module
+//! implements their retries, because only it can determine which requests are safe to repeat.
 
 mod client;
 mod write;
@@ -38,20 +38,22 @@ use crate::world::{
     DryRunRequest, DryRunResult, Permission, Permissions, ReadError, StepOutput, World, WriteError,
 };
 
-/// A real Kubernetes cluster, selected by a kubeconfig. Using it requires a tokio runtime with I/O and timers.
+/// A real Kubernetes cluster, selected by a kubeconfig. Using it requires a tokio runtime with I/O
+/// and timers.
 pub struct LiveWorld {
     options: LiveOptions,
     trace: Trace,
     started_at: Instant,
     selected_cluster: OnceCell<Result<SelectedCluster, ReadError>>,
-    /// The API client, or the error from creating it. The error is cached so that a failed credential plugin does not prompt the
-    /// user again.
+    /// The API client, or the error from creating it. The error is cached so that a failed
+    /// credential plugin does not prompt the user again.
     api: AsyncOnceCell<Result<Arc<ApiClient>, ReadError>>,
     observer: Observer,
 }
 
 impl LiveWorld {
-    /// Creates a handle to a cluster without any I/O. The kubeconfig is read, and the API server contacted, on first use.
+    /// Creates a handle to a cluster without any I/O. The kubeconfig is read, and the API server
+    /// contacted, on first use.
     pub fn open(options: LiveOptions) -> Self {
         Self {
             options,
@@ -95,15 +97,17 @@ impl LiveWorld {
         opened.await.as_ref().map_err(Clone::clone)
     }
 
-    /// Returns an API client for one write action. The client stops sending after `WRITE_DEADLINE`, so that no write outlasts the
-    /// stack's lock. A failure to create the client is `Denied`, because nothing was sent.
+    /// Returns an API client for one write action. The client stops sending after `WRITE_DEADLINE`,
+    /// so that no write outlasts the stack's lock. A failure to create the client is `Denied`,
+    /// because nothing was sent.
     async fn api_for_writes(&self) -> Result<ApiClient, WriteError> {
         let api = self.api().await.map_err(|error| WriteError::Denied(error.to_string()))?;
         Ok(api.with_deadline(WRITE_DEADLINE))
     }
 }
 
-/// Returns a seed for retry jitter, so that two processes that were throttled together do not retry together.
+/// Returns a seed for retry jitter, so that two processes that were throttled together do not retry
+/// together.
 fn jitter_seed() -> u64 {
     let nanoseconds = jiff::Timestamp::now().subsec_nanosecond();
     u64::from(std::process::id()) << 32 | u64::from(nanoseconds.unsigned_abs())
@@ -191,7 +195,8 @@ impl World for LiveWorld {
 mod tests {
     use super::*;
 
-    /// Writes have a deadline, so that a delayed write ends before another process can consider the stack's lock expired.
+    /// Writes have a deadline, so that a delayed write ends before another process can consider the
+    /// stack's lock expired.
     #[tokio::test]
     async fn writes_respect_lock_deadline() {
         let run = async {

@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-/// The mimalloc allocator. Manifests are trees of small values, on which the system allocator spends 25% of a large plan's time.
+/// The mimalloc allocator. Manifests are trees of small values, on which the system allocator
+/// spends 25% of a large plan's time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,6 +1,8 @@
-//! Reconciliation: observe, plan, check permissions, get approval, apply, and plan again until nothing remains.
+//! Reconciliation: observe, plan, check permissions, get approval, apply, and plan again until
+//! nothing remains.
 //!
-//! The caller supplies the approver and receives events, so a terminal, a test or a daemon can drive the same loop.
+//! The caller supplies the approver and receives events, so a terminal, a test or a daemon can
+//! drive the same loop.
 
 pub mod drill;
 pub mod journal;
@@ -34,10 +36,12 @@ use crate::survey::PlanError;
 use crate::world::World;
 use crate::world::records::RecordError;
 
-/// The most follow-up plans of a maintenance task. `vacate` needs one for each member on local volumes, and a node runs 110 pods.
+/// The most follow-up plans of a maintenance task. `vacate` needs one for each member on local
+/// volumes, and a node runs 110 pods.
 const MAINTENANCE_PLANS_MAX: usize = 110;
 
-/// A progress event of a reconciliation. For each plan, events occur in the order in which the variants are declared.
+/// A progress event of a reconciliation. For each plan, events occur in the order in which the
+/// variants are declared.
 #[derive(Clone, Copy, Debug)]
 pub enum ReconcileEvent<'a> {
     /// A plan is ready for review. It may be refused or empty.
@@ -51,8 +55,8 @@ pub enum ReconcileEvent<'a> {
     Lock(&'a LockEvent),
     Step(&'a Plan, &'a StepEvent),
     Replan(ReplanEvent<'a>),
-    /// An apply has ended. If `is_complete`, `plan` is the approved plan, even after replans. Otherwise, `plan` is the plan that
-    /// stopped early.
+    /// An apply has ended. If `is_complete`, `plan` is the approved plan, even after replans.
+    /// Otherwise, `plan` is the plan that stopped early.
     Applied {
         plan: &'a Plan,
         outcome: &'a ApplyOutcome,
@@ -64,14 +68,16 @@ pub enum ReconcileEvent<'a> {
     Converged(&'a Plan),
     /// The plan was applied, but planning again to check for remaining changes failed.
     CheckFailed(&'a Plan),
-    /// Changes remain after an apply, but their plan is not run because the caller requested a stop.
+    /// Changes remain after an apply, but their plan is not run because the caller requested a
+    /// stop.
     FollowUpSkipped(&'a Plan),
     /// Planning again after an apply found more changes. The next event carries their plan.
     FollowUp,
 }
 
 impl ReconcileEvent<'_> {
-    /// Returns the refusals, the failed steps or the definitions missing after a restore that the event reports.
+    /// Returns the refusals, the failed steps or the definitions missing after a restore that the
+    /// event reports.
     pub fn problems(&self) -> Vec<String> {
         match self {
             Self::Planned(plan) => plan
@@ -108,7 +114,8 @@ pub enum ReconcileEnd {
     Halted(Box<ApplyOutcome>),
 }
 
-/// Plans and applies requests, and applies saved plans, against one `World` (access to Kubernetes and the databases).
+/// Plans and applies requests, and applies saved plans, against one `World` (access to Kubernetes
+/// and the databases).
 #[derive(Clone, Copy)]
 pub struct Reconciler<'a> {
     pub world: &'a dyn World,
@@ -118,7 +125,8 @@ pub struct Reconciler<'a> {
     /// Ends all waits and prevents new steps from starting, once the caller sets it.
     pub stop: &'a AtomicBool,
     pub limits: &'a RunLimits,
-    /// Approves or declines a plan. Not called for refused plans, saved plans, or plans that only update the state.
+    /// Approves or declines a plan. Not called for refused plans, saved plans, or plans that only
+    /// update the state.
     pub approve: &'a dyn Fn(&Plan) -> bool,
     pub on_event: &'a dyn Fn(ReconcileEvent<'_>),
 }
@@ -126,8 +134,8 @@ pub struct Reconciler<'a> {
 impl Reconciler<'_> {
     /// Plans and applies a request. Returns the last plan that was offered, and its result.
     ///
-    /// Some changes can be planned only after others have finished. An `apply` therefore continues with follow-up plans, and each
-    /// needs its own approval.
+    /// Some changes can be planned only after others have finished. An `apply` therefore continues
+    /// with follow-up plans, and each needs its own approval.
     pub async fn run(
         &self,
         request: &ReconcileRequest<'_>,
@@ -174,8 +182,8 @@ impl Reconciler<'_> {
         Ok((plan, end))
     }
 
-    /// Applies a saved plan without replanning or asking for approval. If the plan has nothing to do, first checks that this is
-    /// still true, and only then emits `Planned`.
+    /// Applies a saved plan without replanning or asking for approval. If the plan has nothing to
+    /// do, first checks that this is still true, and only then emits `Planned`.
     pub async fn run_saved(&self, plan: &Plan) -> Result<ReconcileEnd, SavedApplyError> {
         if plan.is_idle() {
             saved::check_health_unchanged(self.world, plan).await?;
@@ -216,7 +224,8 @@ impl Reconciler<'_> {
         }
     }
 
-    /// Reports and returns the result of a plan that the allow-list or the maintenance window keeps from starting.
+    /// Reports and returns the result of a plan that the allow-list or the maintenance window keeps
+    /// from starting.
     fn check_limits(&self, plan: &Plan) -> Option<ReconcileEnd> {
         let end = self.limits.check(plan, self.world.now())?;
         match &end {
@@ -229,7 +238,8 @@ impl Reconciler<'_> {
         Some(end)
     }
 
-    /// Executes an approved plan. If the plan becomes stale and `replan` is set, continues with a new plan.
+    /// Executes an approved plan. If the plan becomes stale and `replan` is set, continues with a
+    /// new plan.
     async fn execute(
         &self,
         approved: &Plan,

@@ -1,7 +1,8 @@
-//! What each engine contributes to a backup: its definitions, a fingerprint of its rows, and the export and import of its files.
+//! What each engine contributes to a backup: its definitions, a fingerprint of its rows, and the
+//! export and import of its files.
 //!
-//! Exports and imports use a staging directory on a member's data volume. restic moves that directory, and is not part of this
-//! crate.
+//! Exports and imports use a staging directory on a member's data volume. restic moves that
+//! directory, and is not part of this crate.
 
 mod answers;
 mod definitions;
@@ -20,9 +21,11 @@ use serde::{Deserialize, Serialize};
 use crate::statement::Statement;
 use crate::topology::Topology;
 
-/// The backup procedure of an engine. A method that takes [`Answers`] is called again until it has all the responses it needs.
+/// The backup procedure of an engine. A method that takes [`Answers`] is called again until it has
+/// all the responses it needs.
 pub trait Backups: Sync {
-    /// The absolute path of the staging directory in a member's container. It must be on the member's data volume.
+    /// The absolute path of the staging directory in a member's container. It must be on the
+    /// member's data volume.
     fn staging_directory(&self) -> &'static str;
 
     /// What no backup of this engine contains, as noun phrases.
@@ -31,14 +34,16 @@ pub trait Backups: Sync {
     /// Reads the definitions of all user databases, and of the objects that belong to no database.
     fn definitions(&self, answers: &Answers) -> QueryResult<Definitions>;
 
-    /// Returns a range that contains the timestamp of every row, or `None` if the database has no rows with timestamps.
+    /// Returns a range that contains the timestamp of every row, or `None` if the database has no
+    /// rows with timestamps.
     fn time_bounds(
         &self,
         database: &DatabaseDefinition,
         answers: &Answers,
     ) -> QueryResult<Option<TimeRange>>;
 
-    /// Summarizes the rows in `range`. The result must not depend on the database's name or on the layout of its files.
+    /// Summarizes the rows in `range`. The result must not depend on the database's name or on the
+    /// layout of its files.
     fn fingerprint(
         &self,
         database: &DatabaseDefinition,
@@ -46,8 +51,9 @@ pub trait Backups: Sync {
         answers: &Answers,
     ) -> QueryResult<Fingerprint>;
 
-    /// Divides the data into units, each of which one member exports. Equal clusters must give equal units, so that restic skips
-    /// unchanged files. With `every_replica`, an engine that copies files exports all replicas instead of one.
+    /// Divides the data into units, each of which one member exports. Equal clusters must give
+    /// equal units, so that restic skips unchanged files. With `every_replica`, an engine that
+    /// copies files exports all replicas instead of one.
     ///
     /// # Errors
     /// Why the data cannot be exported now, as a clause.
@@ -63,8 +69,8 @@ pub trait Backups: Sync {
         Vec::new()
     }
 
-    /// The instructions with which a member writes each of its `units` to `STAGING/files/UNIT`. `STAGING/files` exists and is
-    /// empty. `member_id` is the member's ID in the database.
+    /// The instructions with which a member writes each of its `units` to `STAGING/files/UNIT`.
+    /// `STAGING/files` exists and is empty. `member_id` is the member's ID in the database.
     fn export(
         &self,
         member_id: i64,
@@ -72,8 +78,9 @@ pub trait Backups: Sync {
         definitions: &Definitions,
     ) -> Vec<Instruction>;
 
-    /// The instructions with which a member loads `STAGING/files/UNIT` into `target`. The database was named `unit.database` at the
-    /// time of the backup. Running the instructions again on a fresh copy of the files must give the same rows.
+    /// The instructions with which a member loads `STAGING/files/UNIT` into `target`. The database
+    /// was named `unit.database` at the time of the backup. Running the instructions again on a
+    /// fresh copy of the files must give the same rows.
     fn import(
         &self,
         member_id: i64,
@@ -91,7 +98,8 @@ pub trait Backups: Sync {
         Vec::new()
     }
 
-    /// The statements that delete everything that an import created but that `wanted` does not define.
+    /// The statements that delete everything that an import created but that `wanted` does not
+    /// define.
     fn drop_extras(
         &self,
         _wanted: &DatabaseDefinition,
@@ -156,7 +164,8 @@ pub enum UnsupportedName {
 pub struct ExportUnit {
     /// The address of the member that exports the unit.
     pub member: String,
-    /// The unit's directory. The name consists of ASCII letters, digits and `-`, and is unique on its member.
+    /// The unit's directory. The name consists of ASCII letters, digits and `-`, and is unique on
+    /// its member.
     pub directory: String,
     pub database: String,
 }
@@ -165,8 +174,9 @@ pub struct ExportUnit {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Instruction {
     Sql(Statement),
-    /// A bash script that runs in the member's container, in the staging directory. The variables `TSINFRA_USER` and
-    /// `TSINFRA_PASSWORD` hold the login. On failure, the last lines of the script's output become the error message.
+    /// A bash script that runs in the member's container, in the staging directory. The variables
+    /// `TSINFRA_USER` and `TSINFRA_PASSWORD` hold the login. On failure, the last lines of the
+    /// script's output become the error message.
     Script {
         text: &'static str,
         arguments: Vec<String>,

@@ -18,7 +18,8 @@ pub enum EngineKind {
     Kaiwudb(KaiwudbVariant),
 }
 
-/// The database products of the KaiwuDB family. One tsinfra engine manages them all, with a dialect for each product.
+/// The database products of the KaiwuDB family. One tsinfra engine manages them all, with a dialect
+/// for each product.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -114,7 +115,8 @@ impl EngineKind {
         }
     }
 
-    /// The product name that state and plan files store: the dialect's name for a non-default dialect, otherwise the engine's.
+    /// The product name that state and plan files store: the dialect's name for a non-default
+    /// dialect, otherwise the engine's.
     pub fn product(self) -> &'static str {
         self.dialect().map_or(self.as_str(), KaiwudbVariant::as_str)
     }
@@ -163,7 +165,8 @@ impl fmt::Display for EngineKind {
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// A member that holds the cluster's metadata and votes on changes (IoTDB: ConfigNode; TDengine: a dnode with only an mnode).
+    /// A member that holds the cluster's metadata and votes on changes (IoTDB: ConfigNode;
+    /// TDengine: a dnode with only an mnode).
     Control,
     /// A member that stores data and serves clients (IoTDB: DataNode).
     #[default]
@@ -275,9 +278,11 @@ impl ScaleOut {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
-    /// Writes are acknowledged after the write-ahead log is on disk. An unclean stop loses no acknowledged row.
+    /// Writes are acknowledged after the write-ahead log is on disk. An unclean stop loses no
+    /// acknowledged row.
     Sync,
-    /// Writes are acknowledged before the write-ahead log is on disk. An unclean stop can lose acknowledged rows.
+    /// Writes are acknowledged before the write-ahead log is on disk. An unclean stop can lose
+    /// acknowledged rows.
     Async,
 }
 
@@ -305,7 +310,8 @@ pub struct ClusterSpec {
     pub data_replication: u32,
     /// Settings, in the engine's own names and units.
     pub settings: BTreeMap<String, String>,
-    /// The number of members that vote on metadata, for engines in which tsinfra appoints voters by SQL (TDengine: mnodes).
+    /// The number of members that vote on metadata, for engines in which tsinfra appoints voters by
+    /// SQL (TDengine: mnodes).
     pub voters: u32,
     /// The addresses of the compute-only members.
     pub compute_members: Vec<String>,
@@ -313,21 +319,24 @@ pub struct ClusterSpec {
     pub databases: BTreeMap<String, DatabaseSpec>,
     /// The addresses of the storage members whose pool sets `scale_out = "split"`.
     pub split_for: Vec<String>,
-    /// The stable address of the seed member, which bootstraps the cluster and which new members contact to join. It is member 0
-    /// of the seed pool; `kaiwudb/workload.rs` derives a seed list from it with other ordinals.
+    /// The stable address of the seed member, which bootstraps the cluster and which new members
+    /// contact to join. It is member 0 of the seed pool; `kaiwudb/workload.rs` derives a seed list
+    /// from it with other ordinals.
     pub seed_host: String,
     pub clients: ClientSpec,
-    /// True if the stack explicitly lets members run without TLS certificates. Only some engines require this opt-in.
+    /// True if the stack explicitly lets members run without TLS certificates. Only some engines
+    /// require this opt-in.
     pub is_insecure: bool,
-    /// True if the stack sets `tls`. Engines whose members always use certificates ignore this value.
+    /// True if the stack sets `tls`. Engines whose members always use certificates ignore this
+    /// value.
     pub serves_tls: bool,
     /// The stack's `durability`. `None` if the stack omits the key.
     pub durability: Option<Durability>,
 }
 
 impl ClusterSpec {
-    /// Returns a copy of the cluster configuration with `host` as the seed. An IoTDB seed member that lost its data must join
-    /// through another member, or it would bootstrap a new cluster.
+    /// Returns a copy of the cluster configuration with `host` as the seed. An IoTDB seed member
+    /// that lost its data must join through another member, or it would bootstrap a new cluster.
     #[must_use]
     pub fn with_seed(&self, host: impl Into<String>) -> Self {
         Self { seed_host: host.into(), ..self.clone() }
@@ -344,7 +353,8 @@ pub struct DatabaseSpec {
     pub retention_days: Option<u32>,
     /// Whether the database is relational rather than time-series (KaiwuDB).
     pub is_relational: bool,
-    /// The canonical values of the declared options from the engine's option table. Omitted options are left unchanged.
+    /// The canonical values of the declared options from the engine's option table. Omitted options
+    /// are left unchanged.
     pub options: BTreeMap<String, String>,
 }
 
@@ -359,7 +369,8 @@ pub struct PoolSpec {
     pub cpu_milli: u64,
     /// Pool settings, which override the cluster's.
     pub settings: BTreeMap<String, String>,
-    /// The kinds of content, such as the write-ahead log, that have their own volume in addition to the data volume.
+    /// The kinds of content, such as the write-ahead log, that have their own volume in addition to
+    /// the data volume.
     pub separate_volumes: BTreeSet<VolumeContent>,
 }
 

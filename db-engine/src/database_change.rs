@@ -1,5 +1,5 @@
-//! Statements that reconcile a database with its stack (voters, databases, region placement), and the conditions that show their
-//! completion.
+//! Statements that reconcile a database with its stack (voters, databases, region placement), and
+//! the conditions that show their completion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +9,12 @@ use crate::cluster::Durability;
 use crate::statement::Statement;
 use crate::topology::{Login, MemberState, MemberUnavailable, Topology, TopologyPart, host};
 
-/// The name of the database change that splits region groups. In a scale-out, new members start only after the split.
+/// The name of the database change that splits region groups. In a scale-out, new members start
+/// only after the split.
 pub const SPLIT: &str = "split";
 
-/// One change to a running database, with the condition that shows its completion. Runs only while no other change is running.
+/// One change to a running database, with the condition that shows its completion. Runs only while
+/// no other change is running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatabaseChange {
     /// A stable name that is unique within the cluster, such as `mnode/plant-data-1`.
@@ -23,7 +25,8 @@ pub struct DatabaseChange {
     pub reason: String,
     /// The address of the affected member, if any.
     pub member: Option<String>,
-    /// The statement to send, or `None` to restart the member instead. [`Topology::with_ids`] fills in its member IDs.
+    /// The statement to send, or `None` to restart the member instead. [`Topology::with_ids`] fills
+    /// in its member IDs.
     pub statement: Option<Statement>,
     pub condition: DatabaseCondition,
 }
@@ -80,7 +83,8 @@ impl<'a> DatabaseTarget<'a> {
     }
 }
 
-/// A database state that a plan step waits for. Most conditions also require that no change is in progress.
+/// A database state that a plan step waits for. Most conditions also require that no change is in
+/// progress.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum DatabaseCondition {
@@ -130,13 +134,16 @@ pub enum DatabaseCondition {
         /// Whether writes are on disk before they are acknowledged.
         is_sync: bool,
     },
-    /// The database is configured for at least this many data region groups in [`Topology::group_counts`].
+    /// The database is configured for at least this many data region groups in
+    /// [`Topology::group_counts`].
     #[serde(rename = "grows")]
     GroupCount { database: String, groups: u64 },
-    /// The cluster's default replica count equals `replicas`. Individual region groups can override the default.
+    /// The cluster's default replica count equals `replicas`. Individual region groups can override
+    /// the default.
     #[serde(rename = "replicates")]
     DefaultReplicas { replicas: u32 },
-    /// By default, a region group splits when it exceeds `above` bytes. Individual groups can override the default.
+    /// By default, a region group splits when it exceeds `above` bytes. Individual groups can
+    /// override the default.
     #[serde(rename = "splits")]
     SplitSize { above: u64 },
     /// The setting has the given value on all members.
@@ -201,7 +208,8 @@ impl DatabaseCondition {
         }
     }
 
-    /// Describes the condition as a clause for messages. Voter and qnode conditions exist only in TDengine and use its terms.
+    /// Describes the condition as a clause for messages. Voter and qnode conditions exist only in
+    /// TDengine and use its terms.
     pub fn describe(&self) -> String {
         match self {
             Self::Idle => "no change is in progress and all replicas are in sync".to_owned(),
@@ -413,11 +421,13 @@ impl DatabaseCondition {
     }
 }
 
-/// How far a balanced member may be below the average replica count: the average divided by the first number, but at least the
-/// second number. KaiwuDB balances nodes to within 5%, and ignores a difference of two replicas.
+/// How far a balanced member may be below the average replica count: the average divided by the
+/// first number, but at least the second number. KaiwuDB balances nodes to within 5%, and ignores a
+/// difference of two replicas.
 const SHORTFALL_TOLERANCE: (u64, u64) = (4, 3);
 
-/// Checks that each member in `addresses` is running and holds nearly the average number of replicas, or more.
+/// Checks that each member in `addresses` is running and holds nearly the average number of
+/// replicas, or more.
 fn check_balanced(topology: &Topology, addresses: &BTreeSet<String>) -> Result<(), UnmetCondition> {
     let stores = |address: &&String| !topology.compute_members.contains(*address);
     let storing = topology.members.keys().filter(stores).count().max(1) as u64;

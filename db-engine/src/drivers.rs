@@ -14,7 +14,8 @@ pub fn driver(kind: EngineKind) -> &'static dyn Engine {
     }
 }
 
-/// The terminology of the engine that uses this member title, such as `DataNode`. Defaults to IoTDB's.
+/// The terminology of the engine that uses this member title, such as `DataNode`. Defaults to
+/// IoTDB's.
 pub fn terms_for_member(member: &str) -> &'static EngineTerms {
     let has_title =
         |engine: &&dyn Engine| engine.info().roles.iter().any(|role| role.title == member);

@@ -1,4 +1,5 @@
-//! The interface that every database implements: its constants in [`EngineInfo`], and one trait per topic for its behaviour.
+//! The interface that every database implements: its constants in [`EngineInfo`], and one trait per
+//! topic for its behaviour.
 
 pub mod database_option;
 mod stack_keys;

@@ -35,7 +35,8 @@ use crate::statement::{Answer, SqlDialect, Statement};
 use crate::topology::TopologyPart;
 use crate::workload::Workload;
 
-/// The engine for Apache IoTDB 2.0. Each submodule notes the release in which a behaviour was observed.
+/// The engine for Apache IoTDB 2.0. Each submodule notes the release in which a behaviour was
+/// observed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Iotdb;
 
@@ -146,7 +147,8 @@ impl TopologyQueries for Iotdb {
         responses: &[Answer],
         mut topology: Topology,
     ) -> Result<Topology, ResponseError> {
-        // The last stability query lists the tree-model databases. Only declared databases depend on these responses.
+        // The last stability query lists the tree-model databases. Only declared databases depend
+        // on these responses.
         let lists = responses.get(stability::detail_statements(&topology).len() - 1..);
         let options = databases::read(lists.unwrap_or_default(), &topology.version);
         topology.database_options = topology.or_unknown(TopologyPart::Databases, options);

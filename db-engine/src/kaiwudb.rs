@@ -1,7 +1,8 @@
 //! The engine for KaiwuDB and related databases: workloads, protocol and simulator.
 //!
-//! All derive from CockroachDB. Nodes are identical, and data is stored in ranges with three replicas, which the database
-//! rebalances automatically. A [`KaiwudbDialect`] describes the differences between the products.
+//! All derive from CockroachDB. Nodes are identical, and data is stored in ranges with three
+//! replicas, which the database rebalances automatically. A [`KaiwudbDialect`] describes the
+//! differences between the products.
 
 mod backup;
 pub mod commands;
@@ -38,7 +39,8 @@ use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, Statement, sqlstate};
 use crate::workload::Workload;
 
-/// The engine that manages replicated clusters of one product of the KaiwuDB family, such as KWDB or CockroachDB.
+/// The engine that manages replicated clusters of one product of the KaiwuDB family, such as KWDB
+/// or CockroachDB.
 pub struct Kaiwudb {
     dialect: &'static KaiwudbDialect,
     info: EngineInfo,
@@ -64,9 +66,10 @@ impl Kaiwudb {
     }
 }
 
-/// The memory of the time-series engine, which does not depend on the container's limit: a pool of 256 MiB, a block cache
-/// of up to 1 GiB, and four write buffers of up to 512 MiB (`kwdbts2/exec/src/ee_mempool.cpp` and
-/// `kwdbts2/ts_engine/ts_engine.cpp` in KWDB/KWDB at V3.2.1).
+/// The memory of the time-series engine, which does not depend on the container's limit: a pool of
+/// 256 MiB, a block cache of up to 1 GiB, and four write buffers of up to 512 MiB
+/// (`kwdbts2/exec/src/ee_mempool.cpp` and `kwdbts2/ts_engine/ts_engine.cpp` in KWDB/KWDB at
+/// V3.2.1).
 const TIME_SERIES_BYTES: u64 = (256 + 1024 + 4 * 512) << 20;
 
 impl Engine for Kaiwudb {}
@@ -108,8 +111,9 @@ impl Workloads for Kaiwudb {
         let runs_engine = self.dialect.has_time_series && role.stores_data();
         // The cache and the queries get half of the limit.
         (runs_engine && bytes / 2 < TIME_SERIES_BYTES).then_some(
-            "Pods can be OOM-killed under load. The cache and queries get 50% of the memory limit, and KaiwuDB's \
-             time-series engine uses up to 3.25 GiB more. Set `resources.memory` to 8Gi or more.",
+            "Pods can be OOM-killed under load. The cache and queries get 50% of the memory \
+             limit, and KaiwuDB's time-series engine uses up to 3.25 GiB more. Set \
+             `resources.memory` to 8Gi or more.",
         )
     }
 }

@@ -1,4 +1,5 @@
-//! The database-specific logic of tsinfra, as pure functions without Kubernetes types, I/O or clocks.
+//! The database-specific logic of tsinfra, as pure functions without Kubernetes types, I/O or
+//! clocks.
 //!
 //! The Rust items of this crate are internal. Any release may change or remove them.
 //!

@@ -1,7 +1,7 @@
 //! Pure algorithms that place region replicas and schedule their moves in rounds.
 //!
-//! Members and region groups are identified by their index in the caller's list, so memory use does not depend on the database's
-//! IDs.
+//! Members and region groups are identified by their index in the caller's list, so memory use does
+//! not depend on the database's IDs.
 
 pub mod random;
 pub mod separation;
@@ -34,7 +34,8 @@ pub struct ReplicaMove {
     pub bytes: u64,
 }
 
-/// Converts an index or a count to the `u32` that placement data stores. All counts are assumed to fit.
+/// Converts an index or a count to the `u32` that placement data stores. All counts are assumed to
+/// fit.
 fn to_u32(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }

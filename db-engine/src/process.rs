@@ -1,4 +1,5 @@
-//! Identifies a container's database process from its environment, and defines the interface of the engine simulators.
+//! Identifies a container's database process from its environment, and defines the interface of the
+//! engine simulators.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +43,8 @@ impl ProcessKind {
             Self::DataNode => "dn_internal_address",
             Self::Dnode => "TAOS_FQDN",
             Self::Node(KaiwudbVariant::Kwdb) => "KWBASE_HOST",
-            // These binaries interpret variables that start with their own name, so avoid that prefix.
+            // These binaries interpret variables that start with their own name, so avoid that
+            // prefix.
             Self::Node(KaiwudbVariant::Znbase) => "POD_HOST_OF_ZNBASE",
             Self::Node(KaiwudbVariant::Cockroach) => "POD_HOST_OF_COCKROACH",
             Self::Node(KaiwudbVariant::Bini) => "POD_HOST_OF_BINI",
@@ -57,7 +59,8 @@ impl ProcessKind {
         }
     }
 
-    /// True if the process serves clients. The only process that does not is IoTDB's ConfigNode, which admits the DataNodes.
+    /// True if the process serves clients. The only process that does not is IoTDB's ConfigNode,
+    /// which admits the DataNodes.
     pub fn serves_clients(self) -> bool {
         self != Self::ConfigNode
     }
@@ -67,7 +70,8 @@ impl ProcessKind {
         match self {
             Self::ConfigNode => 4_000,
             Self::DataNode => 8_000,
-            // The process itself responds in 1.3 s (recorded), but the image also starts other processes.
+            // The process itself responds in 1.3 s (recorded), but the image also starts other
+            // processes.
             Self::Dnode => 5_000,
             Self::Node(_) => 1_000,
         }
@@ -115,8 +119,8 @@ impl DatabaseProcess {
     }
 }
 
-/// Expands a container's variables in order, as Kubernetes does: `$(NAME)` refers to an earlier variable, `$$` is a literal `$`,
-/// and unknown names stay unchanged.
+/// Expands a container's variables in order, as Kubernetes does: `$(NAME)` refers to an earlier
+/// variable, `$$` is a literal `$`, and unknown names stay unchanged.
 pub fn environment(variables: impl Iterator<Item = (String, String)>) -> BTreeMap<String, String> {
     let mut env = BTreeMap::new();
     for (name, value) in variables {
@@ -165,7 +169,8 @@ pub(crate) trait Simulation {
     /// See [`Simulated::adopt_topology`](crate::simulated::Simulated::adopt_topology).
     fn adopt_topology(&mut self, observed: &Topology, now_ms: u64);
 
-    /// Copies an observed cluster's regions. Does nothing by default, because a topology usually has each member's region count.
+    /// Copies an observed cluster's regions. Does nothing by default, because a topology usually
+    /// has each member's region count.
     fn adopt_replicas(&mut self, _observed: &ReplicaMap) {}
 
     fn member_up(&mut self, process: &DatabaseProcess, now_ms: u64);
@@ -181,7 +186,8 @@ pub(crate) trait Simulation {
     /// Records that a pod exists at `address` again. Its database process may not be running yet.
     fn dns_restored(&mut self, _address: &str, _now_ms: u64) {}
 
-    /// True if a pod whose database process has exited keeps running, under the given stop delay, so that its DNS name resolves.
+    /// True if a pod whose database process has exited keeps running, under the given stop delay,
+    /// so that its DNS name resolves.
     fn needs_dns_name(&self, _address: &str, _delay: StopDelay, _now_ms: u64) -> bool {
         false
     }
@@ -189,7 +195,8 @@ pub(crate) trait Simulation {
     /// Whether the process at an address passes its readiness probe.
     fn is_ready(&self, address: &str, now_ms: u64) -> bool;
 
-    /// The default user's password: `Some(None)` if it is unchanged, and `None` if the simulator does not track it.
+    /// The default user's password: `Some(None)` if it is unchanged, and `None` if the simulator
+    /// does not track it.
     fn password(&self) -> Option<Option<&str>> {
         None
     }
@@ -200,17 +207,20 @@ pub(crate) trait Simulation {
     /// Whether the cluster lists a member on this host. The short host name is enough.
     fn lists_host(&self, host: &str, now_ms: u64) -> bool;
 
-    /// The short host names of the members being removed whose processes exit or stop responding as a result.
+    /// The short host names of the members being removed whose processes exit or stop responding as
+    /// a result.
     fn departing_hosts(&self) -> Vec<&str> {
         Vec::new()
     }
 
-    /// Whether the process at `address` exits or stops responding because its member is removed. `None` if it does neither.
+    /// Whether the process at `address` exits or stops responding because its member is removed.
+    /// `None` if it does neither.
     fn removal_reaction(&self, _address: &str, _now_ms: u64) -> Option<RemovalReaction> {
         None
     }
 
-    /// True if a member removal or a data move is running and needs only time to finish. The sandbox is not idle until then.
+    /// True if a member removal or a data move is running and needs only time to finish. The
+    /// sandbox is not idle until then.
     fn has_pending_work(&self) -> bool;
 
     fn finish_due(&mut self, now_ms: u64);

@@ -3,9 +3,10 @@
 use crate::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
 
 /// The advice shown when a lost member can be replaced only after another storage member is added.
-const ADD_MEMBER_FIX: &str = "increase `nodes` by 1, provide volumes for both the new member and the replacement, then run `tsinfra \
-     replace` with the updated stack. If each member needs its own Kubernetes node, the replacement requires \
-     two spare nodes";
+const ADD_MEMBER_FIX: &str = "increase `nodes` by 1, provide volumes for both the new member and \
+                              the replacement, then run `tsinfra replace` with the updated stack. \
+                              If each member needs its own Kubernetes node, the replacement \
+                              requires two spare nodes";
 
 /// The member that the database lists at `address`. `noun` is the engine's term for a member.
 ///
@@ -24,7 +25,8 @@ pub fn require_listed<'a>(
     })
 }
 
-/// Builds the error that refuses a removal while another member is unavailable. `why` explains why that member is needed.
+/// Builds the error that refuses a removal while another member is unavailable. `why` explains why
+/// that member is needed.
 pub fn member_unavailable(address: &str, member: &TopologyMember, why: &str) -> Unsupported {
     let help = match member.state {
         MemberState::Leaving => "wait until that member has been removed, then plan again",
@@ -33,7 +35,8 @@ pub fn member_unavailable(address: &str, member: &TopologyMember, why: &str) -> 
     Unsupported::new(format!("{} is {}, and {why}", host(address), member.status), help)
 }
 
-/// Checks that all members except the one at `address` are running. `why` explains what they are needed for.
+/// Checks that all members except the one at `address` are running. `why` explains what they are
+/// needed for.
 ///
 /// # Errors
 /// [`Unsupported`] for the first member that is not running.
@@ -52,8 +55,8 @@ pub fn require_others_running(
 pub fn still_reachable(member: &TopologyMember) -> Unsupported {
     Unsupported::new(
         format!("the database can still reach this member (status: {})", member.status),
-        "if the member has failed, wait a few seconds for the database to detect the failure. A running member cannot \
-         be replaced",
+        "if the member has failed, wait a few seconds for the database to detect the failure. A \
+         running member cannot be replaced",
     )
 }
 

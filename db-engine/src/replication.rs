@@ -1,7 +1,8 @@
 //! Asynchronous replication: how far each replica of a region group is behind each other replica.
 //!
-//! Every holder of a group numbers the write requests that it accepted from clients, and copies them to each peer. Only the
-//! sender reports this progress, so the metrics of every holder are needed.
+//! Every holder of a group numbers the write requests that it accepted from clients, and copies
+//! them to each peer. Only the sender reports this progress, so the metrics of every holder are
+//! needed.
 
 mod catch_up;
 pub mod comparison;
@@ -14,7 +15,8 @@ pub use catch_up::{BLOCKED, CatchUp, FirstSeen, STALL, UNMETERED_WAIT, Verdict};
 use crate::topology::{MemberState, Topology, host};
 use crate::wording::format_thousands;
 
-/// The replication progress from one member to one peer for a region group, counted in write requests.
+/// The replication progress from one member to one peer for a region group, counted in write
+/// requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamProgress {
     /// The number of the last request that the sender accepted.
@@ -23,7 +25,8 @@ pub struct StreamProgress {
     pub copied: u64,
     /// True if the sender has sent a batch of write requests that the peer has not confirmed yet.
     pub is_sending: bool,
-    /// True if two readings of the replication metrics showed the same backlog, with no batch being sent.
+    /// True if two readings of the replication metrics showed the same backlog, with no batch being
+    /// sent.
     pub is_stalled: bool,
 }
 
@@ -32,13 +35,15 @@ impl StreamProgress {
         self.written.saturating_sub(self.copied)
     }
 
-    /// True if write requests are waiting to be replicated but none is being sent. This state is normal for a few milliseconds.
+    /// True if write requests are waiting to be replicated but none is being sent. This state is
+    /// normal for a few milliseconds.
     pub fn is_idle_with_backlog(self) -> bool {
         self.lag() > 0 && !self.is_sending
     }
 }
 
-/// The replication progress from one member to each of its peers, by region group id and peer address.
+/// The replication progress from one member to each of its peers, by region group id and peer
+/// address.
 pub type Streams = BTreeMap<(i64, String), StreamProgress>;
 
 /// The replication metrics of one member, or the reason why there are none.
@@ -73,16 +78,19 @@ pub struct ReplicationLink<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinkState<'a> {
     Measured(StreamProgress),
-    /// The replication progress cannot be measured. Holds the process ids of the sender and the peer.
+    /// The replication progress cannot be measured. Holds the process ids of the sender and the
+    /// peer.
     Unmetered([&'a str; 2]),
-    /// The replication metrics should exist but are missing, for the given reason. The replica never counts as caught up.
+    /// The replication metrics should exist but are missing, for the given reason. The replica
+    /// never counts as caught up.
     Unknown(&'a str),
 }
 
 /// Every link between two available holders of a group. `reports` is keyed by pod name.
 ///
-/// A member that is down can neither send nor receive, so its links are left out, unless its address is `required`. Links to a
-/// read-only member are left out too: that member rejects replicated writes.
+/// A member that is down can neither send nor receive, so its links are left out, unless its
+/// address is `required`. Links to a read-only member are left out too: that member rejects
+/// replicated writes.
 pub fn links<'a>(
     topology: &'a Topology,
     groups: impl Iterator<Item = i64>,
@@ -108,7 +116,8 @@ pub fn links<'a>(
     links
 }
 
-/// The state of a region group's replication from `sender` to `peer`. `None` if the sender replicates synchronously.
+/// The state of a region group's replication from `sender` to `peer`. `None` if the sender
+/// replicates synchronously.
 fn link_state<'a>(
     reports: &'a BTreeMap<String, ReplicationReport>,
     group: i64,

@@ -1,7 +1,7 @@
 //! Reads a result table by column name.
 //!
-//! Lookup by name tolerates columns that later releases add. A missing column or a value of the wrong type makes the whole
-//! response unreadable.
+//! Lookup by name tolerates columns that later releases add. A missing column or a value of the
+//! wrong type makes the whole response unreadable.
 
 use serde_json::Value;
 

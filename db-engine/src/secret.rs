@@ -19,7 +19,8 @@ impl fmt::Display for SecretKey {
     }
 }
 
-/// A setting whose name ends in one of these suffixes is treated as secret. Matching ignores case and separators.
+/// A setting whose name ends in one of these suffixes is treated as secret. Matching ignores case
+/// and separators.
 const SECRET_SUFFIXES: [&str; 10] = [
     "password",
     "passwd",
@@ -33,8 +34,8 @@ const SECRET_SUFFIXES: [&str; 10] = [
     "license",
 ];
 
-/// Whether a setting or an environment variable with this name and value probably holds a secret. A switch such as
-/// `enableStrongPassword = 1` does not.
+/// Whether a setting or an environment variable with this name and value probably holds a secret. A
+/// switch such as `enableStrongPassword = 1` does not.
 pub fn looks_secret(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase().replace(['-', '_', '.'], "");
     let is_switch =

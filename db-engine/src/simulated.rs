@@ -52,7 +52,8 @@ impl Simulated {
         }
     }
 
-    /// Returns the IoTDB simulator, the only one that models asynchronous replication and each replica's rows. Otherwise `None`.
+    /// Returns the IoTDB simulator, the only one that models asynchronous replication and each
+    /// replica's rows. Otherwise `None`.
     pub fn replicating(&self) -> Option<&IotdbSim> {
         match self {
             Self::Iotdb(sim) => Some(sim),
@@ -60,22 +61,24 @@ impl Simulated {
         }
     }
 
-    /// Makes the replicas on host `name` miss some rows without any replication lag, if the engine replicates asynchronously.
+    /// Makes the replicas on host `name` miss some rows without any replication lag, if the engine
+    /// replicates asynchronously.
     pub fn lose_batch(&mut self, name: &str) {
         if let Self::Iotdb(sim) = self {
             sim.lose_batch(name);
         }
     }
 
-    /// Records that the process at `address` was killed or its node lost power. Call [`Self::member_down`] afterwards.
+    /// Records that the process at `address` was killed or its node lost power. Call
+    /// [`Self::member_down`] afterwards.
     pub fn member_killed(&mut self, address: &str, _now_ms: u64) {
         if let Self::Iotdb(sim) = self {
             sim.member_killed(address);
         }
     }
 
-    /// Makes the simulated cluster a copy of an observed one, with the same cluster and member ids. Member removals that were in
-    /// progress restart at `now_ms`.
+    /// Makes the simulated cluster a copy of an observed one, with the same cluster and member ids.
+    /// Member removals that were in progress restart at `now_ms`.
     pub fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {
         self.inner_mut().adopt_topology(observed, now_ms);
     }
@@ -103,18 +106,20 @@ impl Simulated {
         self.inner_mut().dns_restored(address, now_ms);
     }
 
-    /// Whether other members still need the DNS name of an exited process, so that its pod should delay stopping.
+    /// Whether other members still need the DNS name of an exited process, so that its pod should
+    /// delay stopping.
     pub fn needs_dns_name(&self, address: &str, delay: StopDelay, now_ms: u64) -> bool {
         self.inner().needs_dns_name(address, delay, now_ms)
     }
 
-    /// Whether the process passes its readiness probe: a ConfigNode after it joins, a DataNode when it accepts clients, and a
-    /// dnode as soon as it runs, even if it is not listed.
+    /// Whether the process passes its readiness probe: a ConfigNode after it joins, a DataNode when
+    /// it accepts clients, and a dnode as soon as it runs, even if it is not listed.
     pub fn is_ready(&self, address: &str, now_ms: u64) -> bool {
         self.inner().is_ready(address, now_ms)
     }
 
-    /// Whether the default user still has the vendor's password. False if tsinfra sets no password for this engine.
+    /// Whether the default user still has the vendor's password. False if tsinfra sets no password
+    /// for this engine.
     pub fn has_default_password(&self) -> bool {
         self.inner().password() == Some(None)
     }
@@ -134,17 +139,20 @@ impl Simulated {
         self.inner().lists_host(host, now_ms)
     }
 
-    /// The short host names of the members being removed whose processes exit or stop responding as a result.
+    /// The short host names of the members being removed whose processes exit or stop responding as
+    /// a result.
     pub fn departing_hosts(&self) -> Vec<&str> {
         self.inner().departing_hosts()
     }
 
-    /// Whether the process at `address` exits or stops responding because its member is removed. `None` if it does neither.
+    /// Whether the process at `address` exits or stops responding because its member is removed.
+    /// `None` if it does neither.
     pub fn removal_reaction(&self, address: &str, now_ms: u64) -> Option<RemovalReaction> {
         self.inner().removal_reaction(address, now_ms)
     }
 
-    /// True if a simulated operation, such as a member removal, is running and needs only time to finish.
+    /// True if a simulated operation, such as a member removal, is running and needs only time to
+    /// finish.
     pub fn has_pending_work(&self) -> bool {
         self.inner().has_pending_work()
     }
@@ -158,7 +166,8 @@ impl Simulated {
         self.inner_mut().answer(address, statement, now_ms)
     }
 
-    /// Creates a database with default options unless it exists, as a restore does. `groups` is its number of vgroups (TDengine).
+    /// Creates a database with default options unless it exists, as a restore does. `groups` is its
+    /// number of vgroups (TDengine).
     ///
     /// # Errors
     /// Why the cluster cannot create the database.
@@ -175,7 +184,8 @@ impl Simulated {
         Ok(())
     }
 
-    /// Adds a data region of `bytes` to a database, if the engine creates regions for the files that it loads (IoTDB).
+    /// Adds a data region of `bytes` to a database, if the engine creates regions for the files
+    /// that it loads (IoTDB).
     ///
     /// # Errors
     /// Why the cluster cannot create the region.

@@ -6,7 +6,8 @@ pub use placeholder::{Parameter, Placeholder};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The text that replaces a password when a statement is shown or stored. The real value is inserted just before sending.
+/// The text that replaces a password when a statement is shown or stored. The real value is
+/// inserted just before sending.
 pub const HIDDEN: &str = "****";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -33,7 +34,8 @@ impl Statement {
         Self::new(text, Mode::Read)
     }
 
-    /// Creates a statement that changes the database and gets its response only after the change completes.
+    /// Creates a statement that changes the database and gets its response only after the change
+    /// completes.
     pub fn long_running(text: impl Into<String>) -> Self {
         Self::new(text, Mode::LongRunning)
     }
@@ -47,8 +49,8 @@ impl Statement {
         Self { dialect: SqlDialect::TableModel, ..self }
     }
 
-    /// True if the sender must wait for the response, however long it takes. The topology does not show whether long-running
-    /// work on one member has failed.
+    /// True if the sender must wait for the response, however long it takes. The topology does not
+    /// show whether long-running work on one member has failed.
     pub fn needs_response(&self) -> bool {
         self.mode == Mode::LongRunning && self.recipient == Recipient::Subject
     }
@@ -89,13 +91,15 @@ pub enum Mode {
     Read,
     /// A statement that changes the database and returns success or an error.
     Change,
-    /// A change that gets its response only on completion, which can take hours. Disconnecting does not cancel the change.
-    /// The result can be read from the cluster's topology, unless [`Statement::needs_response`] is true.
+    /// A change that gets its response only on completion, which can take hours. Disconnecting does
+    /// not cancel the change. The result can be read from the cluster's topology, unless
+    /// [`Statement::needs_response`] is true.
     #[serde(rename = "lasting")]
     LongRunning,
 }
 
-/// The SQL dialect, if an engine has two (IoTDB's `sql_dialect`). Each dialect sees only the databases of its own data model.
+/// The SQL dialect, if an engine has two (IoTDB's `sql_dialect`). Each dialect sees only the
+/// databases of its own data model.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -122,7 +126,8 @@ impl SqlDialect {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Recipient {
-    /// Any member except the one that the statement is about, which might be removed or restarted before it responds.
+    /// Any member except the one that the statement is about, which might be removed or restarted
+    /// before it responds.
     #[default]
     Others,
     /// Only the member that the statement is about.

@@ -34,7 +34,8 @@ use crate::statement::{Answer, Statement};
 use crate::topology::TopologyPart;
 use crate::workload::Workload;
 
-/// The engine for TDengine 3.3 (TSDB-OSS). Each submodule notes the release in which a behaviour was observed.
+/// The engine for TDengine 3.3 (TSDB-OSS). Each submodule notes the release in which a behaviour
+/// was observed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tdengine;
 

@@ -11,9 +11,9 @@ use crate::statement::{Parameter, Statement};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topology {
-    /// The id that the engine assigned at bootstrap. A plan uses it to detect that a different database is responding. If the
-    /// engine has no id, use a value that lasts as long as the data and changes with a new bootstrap, such as the creation time
-    /// of the first table.
+    /// The id that the engine assigned at bootstrap. A plan uses it to detect that a different
+    /// database is responding. If the engine has no id, use a value that lasts as long as the data
+    /// and changes with a new bootstrap, such as the creation time of the first table.
     pub cluster_id: String,
     pub version: String,
     /// The edition, if the engine has several (TDengine: `community` or another name).
@@ -21,45 +21,54 @@ pub struct Topology {
     pub edition: String,
     /// Members by the host name with which they registered.
     pub members: BTreeMap<String, TopologyMember>,
-    /// The ids, by address, of members that were removed from the cluster but are running. They stay excluded unless their
-    /// removal is cancelled (KaiwuDB: a decommissioned node that starts on its old data).
+    /// The ids, by address, of members that were removed from the cluster but are running. They
+    /// stay excluded unless their removal is cancelled (KaiwuDB: a decommissioned node that starts
+    /// on its old data).
     #[serde(rename = "returned", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub decommissioned: BTreeMap<String, i64>,
-    /// The metadata voters by address (IoTDB: ConfigNodes; TDengine: mnodes). Empty if all members vote and no leader has to
-    /// restart last (KaiwuDB).
+    /// The metadata voters by address (IoTDB: ConfigNodes; TDengine: mnodes). Empty if all members
+    /// vote and no leader has to restart last (KaiwuDB).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub voters: BTreeMap<String, Voter>,
-    /// The time (RFC 3339) at which the metadata quorum elected its leader, if the database reports it (TDengine).
+    /// The time (RFC 3339) at which the metadata quorum elected its leader, if the database reports
+    /// it (TDengine).
     #[serde(skip)]
     pub leader_since: Option<String>,
-    /// The addresses of compute nodes (IoTDB: ReadOnly DataNodes; TDengine: qnodes; KaiwuDB: nodes with the compute locality,
-    /// once they receive no data).
+    /// The addresses of compute nodes (IoTDB: ReadOnly DataNodes; TDengine: qnodes; KaiwuDB: nodes
+    /// with the compute locality, once they receive no data).
     #[serde(rename = "queriers", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub compute_members: BTreeSet<String>,
     /// Databases by name, if each has its own replica count (TDengine, KaiwuDB).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub databases: BTreeMap<String, ObservedDatabase>,
-    /// The durability of each database, if the engine configures durability per database (TDengine).
+    /// The durability of each database, if the engine configures durability per database
+    /// (TDengine).
     #[serde(skip)]
     pub database_durability: BTreeMap<String, Durability>,
-    /// The canonical option values of each user database, if the engine has an option table (TDengine, IoTDB).
+    /// The canonical option values of each user database, if the engine has an option table
+    /// (TDengine, IoTDB).
     #[serde(skip)]
     pub database_options: BTreeMap<String, BTreeMap<String, String>>,
-    /// The parts whose queries failed or timed out, each with the error. The fields of such a part are empty.
+    /// The parts whose queries failed or timed out, each with the error. The fields of such a part
+    /// are empty.
     #[serde(skip)]
     pub unknown: BTreeMap<TopologyPart, String>,
-    /// The addresses of the members that hold each region group, if tsinfra can place replicas with statements (IoTDB: regions;
-    /// TDengine: vgroups). Omits groups that are moving or have no leader.
+    /// The addresses of the members that hold each region group, if tsinfra can place replicas with
+    /// statements (IoTDB: regions; TDengine: vgroups). Omits groups that are moving or have no
+    /// leader.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<i64, BTreeSet<String>>,
-    /// Data region groups with more than one replica, by id, if the engine can replicate asynchronously (IoTDB). Unlike `groups`,
-    /// this includes groups that are moving or have no leader.
+    /// Data region groups with more than one replica, by id, if the engine can replicate
+    /// asynchronously (IoTDB). Unlike `groups`, this includes groups that are moving or have no
+    /// leader.
     #[serde(skip)]
     pub data_groups: Arc<BTreeMap<i64, DataGroup>>,
-    /// The number of data region groups that each database is configured to reach as data is written (IoTDB, tree model).
+    /// The number of data region groups that each database is configured to reach as data is
+    /// written (IoTDB, tree model).
     #[serde(skip)]
     pub group_counts: BTreeMap<String, u64>,
-    /// The highest replica count in KaiwuDB's zone configurations, which `databases` does not show. 0 for other engines.
+    /// The highest replica count in KaiwuDB's zone configurations, which `databases` does not show.
+    /// 0 for other engines.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub zone_replicas: u32,
     /// KaiwuDB's default replica count, used for data without its own setting. 0 for other engines.
@@ -71,32 +80,36 @@ pub struct Topology {
     /// The cluster-wide settings (KaiwuDB, TDengine).
     #[serde(skip)]
     pub settings: BTreeMap<String, String>,
-    /// The size limit of region groups, if the database splits them automatically and reports the limit (KaiwuDB).
+    /// The size limit of region groups, if the database splits them automatically and reports the
+    /// limit (KaiwuDB).
     #[serde(skip)]
     pub group_sizes: Option<GroupSizes>,
     /// The database's descriptions of its running operations that block all other changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub busy: Vec<String>,
-    /// Messages about replicas that are out of sync (IoTDB: stopped regions on running members; TDengine: vnodes that are
-    /// catching up, or have not reported since their dnode restarted).
+    /// Messages about replicas that are out of sync (IoTDB: stopped regions on running members;
+    /// TDengine: vnodes that are catching up, or have not reported since their dnode restarted).
     #[serde(rename = "unsettled", default, skip_serializing_if = "Vec::is_empty")]
     pub out_of_sync: Vec<String>,
-    /// Messages about replica moves that do not block other changes (IoTDB: migration statements; KaiwuDB: automatic moves).
+    /// Messages about replica moves that do not block other changes (IoTDB: migration statements;
+    /// KaiwuDB: automatic moves).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moving: Vec<String>,
-    /// Messages about region groups that have no leader and so accept no writes (TDengine: vgroups).
+    /// Messages about region groups that have no leader and so accept no writes (TDengine:
+    /// vgroups).
     #[serde(rename = "unled", default, skip_serializing_if = "Vec::is_empty")]
     pub leaderless: Vec<String>,
-    /// The addresses of departing members that are down. Their removal blocks all other changes until they recover (TDengine:
-    /// `dropping*`).
+    /// The addresses of departing members that are down. Their removal blocks all other changes
+    /// until they recover (TDengine: `dropping*`).
     #[serde(rename = "awaited", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub blocked_removals: BTreeSet<String>,
-    /// Region groups whose only replica is on a member that is down, by address and database. Losing that member loses their data
-    /// (TDengine).
+    /// Region groups whose only replica is on a member that is down, by address and database.
+    /// Losing that member loses their data (TDengine).
     #[serde(rename = "only_there", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sole_replicas: BTreeMap<String, BTreeMap<String, Vec<i64>>>,
-    /// The members that hold and lead each region group, or `None` if the list is unreadable or empty. The list is too large to
-    /// save, so saved files have only the region counts in `members`.
+    /// The members that hold and lead each region group, or `None` if the list is unreadable or
+    /// empty. The list is too large to save, so saved files have only the region counts in
+    /// `members`.
     #[serde(skip)]
     pub replicas: Option<Arc<ReplicaMap>>,
     /// The password that the database accepted.
@@ -104,12 +117,14 @@ pub struct Topology {
     pub login: Login,
 }
 
-/// A part of a [`Topology`] that has its own queries, and that can be unknown while the rest is known.
+/// A part of a [`Topology`] that has its own queries, and that can be unknown while the rest is
+/// known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopologyPart {
     /// `database_options` and `group_counts`.
     Databases,
-    /// `groups`, `data_groups` and `replicas`. `out_of_sync` then has the error too, so that no step disturbs a member.
+    /// `groups`, `data_groups` and `replicas`. `out_of_sync` then has the error too, so that no
+    /// step disturbs a member.
     Regions,
     Settings,
 }
@@ -119,7 +134,8 @@ fn is_zero(number: &u32) -> bool {
 }
 
 impl Topology {
-    /// Returns the value that was read for a part. After an error, records the part as unknown and returns an empty value.
+    /// Returns the value that was read for a part. After an error, records the part as unknown and
+    /// returns an empty value.
     pub(crate) fn or_unknown<T: Default>(
         &mut self,
         part: TopologyPart,
@@ -131,17 +147,20 @@ impl Topology {
         })
     }
 
-    /// The reason not to change a member now: another operation is running, or replicas are out of sync or moving.
+    /// The reason not to change a member now: another operation is running, or replicas are out of
+    /// sync or moving.
     pub fn busy_reason(&self) -> Option<String> {
         self.busy_reason_ignoring_moves().or_else(|| self.moving.first().cloned())
     }
 
-    /// Like [`Self::busy_reason`], but ignores replica moves. Use it for changes that can start while region groups move.
+    /// Like [`Self::busy_reason`], but ignores replica moves. Use it for changes that can start
+    /// while region groups move.
     pub fn busy_reason_ignoring_moves(&self) -> Option<String> {
         let busy = self.busy.first();
         let busy = busy.map(|operation| {
             format!(
-                "the database is busy with `{operation}` and accepts no other change until that finishes"
+                "the database is busy with `{operation}` and accepts no other change until that \
+                 finishes"
             )
         });
         busy.or_else(|| self.out_of_sync.iter().chain(&self.leaderless).next().cloned())
@@ -169,7 +188,8 @@ impl Topology {
         unlisted.map_or(Ok(filled), Err)
     }
 
-    /// The member at this address, if it is running. A read-only compute node counts as running, even if it holds replicas.
+    /// The member at this address, if it is running. A read-only compute node counts as running,
+    /// even if it holds replicas.
     ///
     /// # Errors
     /// The member is not listed, or is not running.
@@ -194,7 +214,8 @@ impl Topology {
         self.members.values().all(|member| member.state == MemberState::Running)
     }
 
-    /// True if the member at `address` is unreachable, or if it is running but the metadata voter at `address` is unreachable.
+    /// True if the member at `address` is unreachable, or if it is running but the metadata voter
+    /// at `address` is unreachable.
     pub fn is_unreachable(&self, address: &str) -> bool {
         let is_voter_reachable =
             self.voters.get(address).is_none_or(|voter| voter.state != MemberState::Unknown);
@@ -241,7 +262,8 @@ pub(crate) fn strip_port(endpoint: &str) -> &str {
     endpoint.rsplit_once(':').map_or(endpoint, |(address, _)| address)
 }
 
-/// The password with which tsinfra logged in. Unless it is `Declared`, the database's password still has to be changed.
+/// The password with which tsinfra logged in. Unless it is `Declared`, the database's password
+/// still has to be changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Login {
@@ -263,20 +285,22 @@ impl Login {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopologyMember {
-    /// The engine's id for the member, never used in arithmetic. Map a textual id to a stable, non-negative number; negative ids
-    /// denote members that have not joined yet. A member that returns empty at the same address must get a new id, because
-    /// `replace` uses the id to distinguish it from the lost member. If the database lists only names, derive the id from the
-    /// name and the join time.
+    /// The engine's id for the member, never used in arithmetic. Map a textual id to a stable,
+    /// non-negative number; negative ids denote members that have not joined yet. A member that
+    /// returns empty at the same address must get a new id, because `replace` uses the id to
+    /// distinguish it from the lost member. If the database lists only names, derive the id from
+    /// the name and the join time.
     pub id: i64,
     /// The engine's term for the kind of member, e.g. `DataNode`.
     pub kind: String,
     pub state: MemberState,
     /// The engine's term for the state, e.g. `Running`.
     pub status: String,
-    /// The number of region replicas, or of other data units if the engine has no regions. 0 means that the member has no data to
-    /// lose.
+    /// The number of region replicas, or of other data units if the engine has no regions. 0 means
+    /// that the member has no data to lose.
     pub regions: u64,
-    /// The maximum number of region replicas, if the engine has a limit (TDengine: `supportVnodes`).
+    /// The maximum number of region replicas, if the engine has a limit (TDengine:
+    /// `supportVnodes`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub regions_max: Option<u64>,
     /// The member's start time, if the database reports it.
@@ -288,7 +312,8 @@ pub struct TopologyMember {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DataGroup {
     pub database: String,
-    /// The addresses of the members that hold the group. Omits a member that is still receiving its first copy.
+    /// The addresses of the members that hold the group. Omits a member that is still receiving its
+    /// first copy.
     pub holders: BTreeSet<String>,
 }
 

@@ -1,4 +1,5 @@
-//! A member's command, environment, ports, probes and directories, described without Kubernetes types.
+//! A member's command, environment, ports, probes and directories, described without Kubernetes
+//! types.
 
 pub mod variables;
 
@@ -6,7 +7,8 @@ use std::collections::BTreeMap;
 
 use crate::cluster::{PoolSpec, VolumeContent};
 
-/// The names of the database containers of all engines ([`Workload::container`]), used to distinguish them from sidecars.
+/// The names of the database containers of all engines ([`Workload::container`]), used to
+/// distinguish them from sidecars.
 pub const MEMBER_CONTAINERS: [&str; 7] =
     ["confignode", "datanode", "taosd", "kwbase", "znbase", "cockroach", "bini"];
 
@@ -28,12 +30,14 @@ pub struct Workload {
     pub persistent_dirs: Vec<PersistentDir>,
     /// Directories that start empty with each pod, as volume name and mount path.
     pub scratch_dirs: Vec<(&'static str, &'static str)>,
-    /// The mount path of the TLS certificates for the database process and its first user. `None` if no certificates are used.
+    /// The mount path of the TLS certificates for the database process and its first user. `None`
+    /// if no certificates are used.
     pub certificates: Option<&'static str>,
     pub init_container: Option<InitContainer>,
     /// The preStop command, for images that do not forward the stop signal.
     pub pre_stop: Option<Vec<String>>,
-    /// The container's user and group id. `None` uses the image's default, which needs `root` and a writable root file system.
+    /// The container's user and group id. `None` uses the image's default, which needs `root` and a
+    /// writable root file system.
     pub user_id: Option<i64>,
     pub grace_seconds: i64,
     /// The names of the client ports, primary first. Empty if the pool serves no clients.
@@ -43,7 +47,8 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Moves ports to the numbers that an imported cluster uses, in the container's ports, probes and addresses.
+    /// Moves ports to the numbers that an imported cluster uses, in the container's ports, probes
+    /// and addresses.
     #[must_use]
     pub fn with_ports(mut self, numbers: &BTreeMap<u16, u16>) -> Self {
         let moved = |port: &mut u16| *port = numbers.get(port).copied().unwrap_or(*port);
@@ -66,7 +71,8 @@ impl Workload {
         self
     }
 
-    /// Puts the log directory on the pool's log volume, if the pool has one, instead of a scratch directory.
+    /// Puts the log directory on the pool's log volume, if the pool has one, instead of a scratch
+    /// directory.
     pub(crate) fn with_log_volume(mut self, pool: &PoolSpec, mount_path: &'static str) -> Self {
         if pool.separate_volumes.contains(&VolumeContent::Logs) {
             self.scratch_dirs.retain(|(_, path)| *path != mount_path);
@@ -84,14 +90,16 @@ impl Workload {
 pub struct PersistentDir {
     /// The kind of data in the directory, which determines the volume that stores it.
     pub content: VolumeContent,
-    /// The directory's path on the volume. Never the volume's root, where file systems keep their own entries.
+    /// The directory's path on the volume. Never the volume's root, where file systems keep their
+    /// own entries.
     pub sub_path: &'static str,
     pub mount_path: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VendorImage {
-    /// The image name with its registry, e.g. `docker.io/apache/iotdb`, because CRI-O 1.34+ refuses ambiguous short names.
+    /// The image name with its registry, e.g. `docker.io/apache/iotdb`, because CRI-O 1.34+ refuses
+    /// ambiguous short names.
     pub repository: &'static str,
     /// The image tag, e.g. `2.0.5-standalone`.
     pub tag: String,
@@ -102,7 +110,8 @@ pub enum EnvValue {
     /// A string, which can refer to an earlier variable as `$(NAME)`.
     Text(String),
     PodName,
-    /// The password from the cluster's credentials Secret. The variable is omitted if the stack names no Secret.
+    /// The password from the cluster's credentials Secret. The variable is omitted if the stack
+    /// names no Secret.
     Password,
 }
 

@@ -35,8 +35,8 @@ pub(super) struct Arguments {
     /// When to use color; `auto` uses color on a terminal unless NO_COLOR is set
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto")]
     pub(super) color: ColorChoice,
-    /// Log requests to Kubernetes and databases, with secrets redacted. Use -vv (or `debug`, 7) to add headers,
-    /// and -vvv (or `trace`, 8) to add bodies
+    /// Log requests to Kubernetes and databases, with secrets redacted. Use -vv (or `debug`, 7) to
+    /// add headers, and -vvv (or `trace`, 8) to add bodies
     #[arg(long, short, global = true, value_name = "LEVEL", env = "TSINFRA_LOG")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "more")]
     #[arg(action = ArgAction::Append, hide_env_values = true)]
@@ -88,8 +88,8 @@ pub(super) enum CliCommand {
     /// Create or update objects to match the stack, or apply a saved plan
     #[command(after_help = apply::EXAMPLES)]
     Apply(apply::ApplyOptions),
-    /// Delete the objects that the stack manages, keeping or deleting volumes according to each tier's
-    /// `reclaim`
+    /// Delete the objects that the stack manages, keeping or deleting volumes according to each
+    /// tier's `reclaim`
     #[command(after_help = destroy::EXAMPLES)]
     Destroy(destroy::DestroyOptions),
     /// Start managing existing objects that match the stack (changes only labels)
@@ -143,7 +143,8 @@ pub(super) enum CliCommand {
     /// Switch scheduled backups and unattended repairs on again
     #[command(after_help = pause::RESUME_EXAMPLES)]
     Resume(pause::ResumeOptions),
-    /// Take the due backups and make the allowed repairs once, as the CronJob of `[unattended]` does
+    /// Take the due backups and make the allowed repairs once, as the CronJob of `[unattended]`
+    /// does
     #[command(after_help = unattended::EXAMPLES)]
     Unattended(unattended::UnattendedOptions),
     /// Show a saved plan, or a stack with all defaults filled in

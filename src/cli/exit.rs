@@ -14,7 +14,8 @@ pub(super) enum Exit {
     Success = 0,
     /// The input is invalid, or a read failed.
     Error = 1,
-    /// Something needs a person: `--detailed-exitcode` found changes or problems, or `--allow` does not cover the plan.
+    /// Something needs a person: `--detailed-exitcode` found changes or problems, or `--allow` does
+    /// not cover the plan.
     Changes = 2,
     /// The plan is stale, or the apply stopped partway.
     Halted = 3,

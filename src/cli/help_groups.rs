@@ -2,7 +2,8 @@
 
 use clap::Command;
 
-/// The heading and the subcommands of each group. A subcommand that is not listed appears under [`OTHERS`].
+/// The heading and the subcommands of each group. A subcommand that is not listed appears under
+/// [`OTHERS`].
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Main commands", &["init", "plan", "apply", "status", "destroy"]),
     ("Maintenance", &["restart", "stop", "start", "vacate", "repair", "replace", "unlock"]),
@@ -24,7 +25,8 @@ const OTHERS: &str = "Other commands";
 /// The width of `--help`, which [`super::args::Arguments`] also sets.
 const WIDTH: usize = 100;
 
-/// Returns `command` with one section of its help for each group. clap itself lists all subcommands under one heading.
+/// Returns `command` with one section of its help for each group. clap itself lists all subcommands
+/// under one heading.
 pub(super) fn with_groups(command: Command) -> Command {
     let is_listed = |name: &str| GROUPS.iter().any(|(_, names)| names.contains(&name));
     let listed = GROUPS.iter().map(|(heading, names)| {
@@ -47,9 +49,11 @@ pub(super) fn with_groups(command: Command) -> Command {
         let list = group.render_help().ansi().to_string();
         sections.push_str(&format!("{style}{heading}:{style:#}\n  {}\n\n", list.trim()));
     }
-    command.help_template(format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{sections}{{all-args}}{{after-help}}"
-    ))
-    .mut_subcommands(|subcommand| subcommand.hide(true))
-    .override_usage("tsinfra [OPTIONS] <COMMAND>")
+    command
+        .help_template(format!(
+            "{{about-with-newline}}\n{{usage-heading}} \
+             {{usage}}\n\n{sections}{{all-args}}{{after-help}}"
+        ))
+        .mut_subcommands(|subcommand| subcommand.hide(true))
+        .override_usage("tsinfra [OPTIONS] <COMMAND>")
 }

@@ -52,8 +52,8 @@ pub(super) struct ConsentOptions {
 /// The options that limit a plan to some addresses.
 #[derive(Debug, Default, Args)]
 pub(super) struct SelectionOptions {
-    /// Include only this address and the steps that it depends on: cluster.NAME, cluster.NAME.pool.POOL,
-    /// storage.TIER, or an object address from a plan. Can be repeated
+    /// Include only this address and the steps that it depends on: cluster.NAME,
+    /// cluster.NAME.pool.POOL, storage.TIER, or an object address from a plan. Can be repeated
     #[arg(long = "target", value_name = "ADDRESS")]
     targets: Vec<Address>,
     /// Exclude this address and the steps that depend on it. Can be repeated
@@ -74,8 +74,8 @@ impl SelectionOptions {
 /// The `--lock-timeout` option.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct LockOptions {
-    /// How long to wait for the lock if another apply or destroy holds it. The lock of a crashed process
-    /// expires after 60s
+    /// How long to wait for the lock if another apply or destroy holds it. The lock of a crashed
+    /// process expires after 60s
     #[arg(long = "lock-timeout", value_name = "DURATION", default_value = "90s")]
     #[arg(value_parser = value_parsers::timeout)]
     pub(super) timeout: Duration,

@@ -4,8 +4,8 @@ use super::exit::CommandError;
 use crate::stack::addresses::ResourceAddress;
 use crate::stack::{Cluster, Stack};
 
-/// Returns the named database cluster, or the stack's only cluster if no name is given. `usage_hint` appears in the error, and
-/// explains how the calling command accepts a cluster name.
+/// Returns the named database cluster, or the stack's only cluster if no name is given.
+/// `usage_hint` appears in the error, and explains how the calling command accepts a cluster name.
 pub(super) fn cluster<'a>(
     stack: &'a Stack,
     requested: Option<&str>,

@@ -1,4 +1,5 @@
-//! Plans and applies a stack from a terminal: prints progress, prompts for approval and handles Ctrl-C.
+//! Plans and applies a stack from a terminal: prints progress, prompts for approval and handles
+//! Ctrl-C.
 
 use std::cell::{Cell, RefCell};
 use std::path::Path;
@@ -50,7 +51,8 @@ impl<'a> Terminal<'a> {
         Self { options, full: false, limits: RunLimits::NONE, env }
     }
 
-    /// Fails if `--json` is used without `--auto-approve`, because a program cannot answer a confirmation prompt.
+    /// Fails if `--json` is used without `--auto-approve`, because a program cannot answer a
+    /// confirmation prompt.
     pub(super) fn require_approval_for_json(self) -> Result<(), CommandError> {
         if self.options.json && !self.options.auto_approve {
             return Err(CommandError::new(
@@ -118,7 +120,8 @@ impl<'a> Terminal<'a> {
         Ok(Reconciled { plan, exit: end.into() })
     }
 
-    /// Runs `work` with a reconciler that prints and prompts on the terminal. Fails if the user does not confirm a plan.
+    /// Runs `work` with a reconciler that prints and prompts on the terminal. Fails if the user
+    /// does not confirm a plan.
     pub(super) fn drive<T>(
         self,
         world: &dyn World,
@@ -196,9 +199,11 @@ impl<'a> Terminal<'a> {
 struct EventPrinter<'a> {
     terminal: Terminal<'a>,
     stop: Arc<AtomicBool>,
-    /// The progress display of the plan that is being applied, or `None` while no plan is being applied.
+    /// The progress display of the plan that is being applied, or `None` while no plan is being
+    /// applied.
     progress: RefCell<Option<ProgressDisplay<'a>>>,
-    /// The task that handles Ctrl-C. The first apply starts the task; before that, Ctrl-C ends the process immediately.
+    /// The task that handles Ctrl-C. The first apply starts the task; before that, Ctrl-C ends the
+    /// process immediately.
     interrupts: Cell<Option<JoinHandle<()>>>,
 }
 
@@ -224,7 +229,8 @@ impl EventPrinter<'_> {
             }
             ReconcileEvent::NotRecorded(why) => screen.note(&render::outcome::not_recorded(why)),
             ReconcileEvent::Applying(plan) => {
-                // Register the handlers now: the spawned task does not start until this task first yields.
+                // Register the handlers now: the spawned task does not start until this task first
+                // yields.
                 let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
                 let task =
                     handle_interrupts(signals, Arc::clone(&self.stop), plan.command(), *screen);
@@ -281,7 +287,8 @@ impl EventPrinter<'_> {
     }
 }
 
-/// Returns the question to print before applying a plan, and the word that the user must type to confirm.
+/// Returns the question to print before applying a plan, and the word that the user must type to
+/// confirm.
 fn confirmation_prompt(plan: &Plan) -> (String, &str) {
     let (stack, location) = (&plan.stack, render::plan::describe_target(plan));
     match plan.purpose {
@@ -300,7 +307,8 @@ fn confirmation_prompt(plan: &Plan) -> (String, &str) {
 /// The word that the user types to confirm a plan. `destroy` requires the stack's name instead.
 const YES: &str = "yes";
 
-/// Handles Ctrl-C and SIGTERM. The first signal prevents new steps from starting, and the second exits the process.
+/// Handles Ctrl-C and SIGTERM. The first signal prevents new steps from starting, and the second
+/// exits the process.
 async fn handle_interrupts(
     signals: [std::io::Result<Signal>; 2],
     stop: Arc<AtomicBool>,

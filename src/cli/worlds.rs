@@ -1,4 +1,5 @@
-//! Opens the cluster that a stack runs on: a real Kubernetes cluster, or the sandbox (a local simulation).
+//! Opens the cluster that a stack runs on: a real Kubernetes cluster, or the sandbox (a local
+//! simulation).
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +12,8 @@ use crate::stack::Stack;
 use crate::wording::with_causes;
 use crate::world::World;
 
-/// The directory that stores the sandbox (the simulated cluster), relative to the current directory.
+/// The directory that stores the sandbox (the simulated cluster), relative to the current
+/// directory.
 const SANDBOX_DIR: &str = ".tsinfra";
 
 pub(super) enum AnyWorld {
@@ -20,8 +22,9 @@ pub(super) enum AnyWorld {
 }
 
 impl Drop for AnyWorld {
-    /// Deliberately leaks the objects of the sandbox (the simulated cluster), by forgetting a snapshot that shares them. The
-    /// process is about to exit, and freeing a large sandbox takes 10% of a plan's time.
+    /// Deliberately leaks the objects of the sandbox (the simulated cluster), by forgetting a
+    /// snapshot that shares them. The process is about to exit, and freeing a large sandbox takes
+    /// 10% of a plan's time.
     fn drop(&mut self) {
         if let Self::Sandbox(sandbox) = self {
             std::mem::forget(sandbox.snapshot());
@@ -32,10 +35,12 @@ impl Drop for AnyWorld {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AccessMode {
     ReadOnly,
-    /// Read-only access for saving a plan. As an exception, the sandbox (the simulated cluster) stores the Nodes and
-    /// StorageClasses that the stack needs, because the plan is later applied without the stack file.
+    /// Read-only access for saving a plan. As an exception, the sandbox (the simulated cluster)
+    /// stores the Nodes and StorageClasses that the stack needs, because the plan is later applied
+    /// without the stack file.
     SavePlan,
-    /// Write access. If the cluster is a sandbox (a local simulation), no other tsinfra process may write to it meanwhile.
+    /// Write access. If the cluster is a sandbox (a local simulation), no other tsinfra process may
+    /// write to it meanwhile.
     Write,
 }
 
@@ -43,8 +48,8 @@ pub(super) fn has_sandbox() -> bool {
     Path::new(SANDBOX_DIR).join("sandbox.json").exists()
 }
 
-/// Opens the real or simulated cluster that `connection` selects. A simulated cluster receives what the stack requires:
-/// StorageClasses, and Nodes with the right names and labels.
+/// Opens the real or simulated cluster that `connection` selects. A simulated cluster receives what
+/// the stack requires: StorageClasses, and Nodes with the right names and labels.
 pub(super) fn open(
     connection: &Connection,
     stack: Option<&Stack>,

@@ -65,8 +65,15 @@ impl Audit<'_> {
                 && live.value["spec"]["clusterIP"] != "None"
             {
                 self.add(
-                    format!("Service {} provides the members' addresses, so it must also list pods that are not ready.", key.name),
-                    format!("Its clients can reach a restarting member. The first apply adds Service {name}, which lists only ready members."),
+                    format!(
+                        "Service {} provides the members' addresses, so it must also list pods \
+                         that are not ready.",
+                        key.name
+                    ),
+                    format!(
+                        "Its clients can reach a restarting member. The first apply adds Service \
+                         {name}, which lists only ready members."
+                    ),
                 );
             }
             if key.kind.info().is_replaced_on_import {
@@ -88,8 +95,18 @@ impl Audit<'_> {
         {
             let nodes = names::ordinal_of(address).unwrap_or(0) + 1;
             self.add(
-                format!("{} {} was scaled away, but the database still lists it ({}).", member.kind, host(address), member.status),
-                format!("No plan restarts members while it is down. After the first apply, set `nodes = {nodes}` and apply to start it. Then set `nodes = {}` and apply to remove it properly.", pool.nodes),
+                format!(
+                    "{} {} was scaled away, but the database still lists it ({}).",
+                    member.kind,
+                    host(address),
+                    member.status
+                ),
+                format!(
+                    "No plan restarts members while it is down. After the first apply, set `nodes \
+                     = {nodes}` and apply to start it. Then set `nodes = {}` and apply to remove \
+                     it properly.",
+                    pool.nodes
+                ),
             );
         }
         let names = &self.stack.names;
@@ -102,7 +119,11 @@ impl Audit<'_> {
         let claims: Vec<&str> = claims.map(|key| key.name.as_str()).collect();
         if !claims.is_empty() {
             self.add(
-                format!("PVC {} is left over from a removed member. A new member could not start on its data.", summarize_names(&claims)),
+                format!(
+                    "PVC {} is left over from a removed member. A new member could not start on \
+                     its data.",
+                    summarize_names(&claims)
+                ),
                 "The first apply keeps it. A scale-out is refused until you delete it.",
             );
         }
@@ -114,12 +135,22 @@ impl Audit<'_> {
         let voters = info.voters_count().map(|count| count.key.name);
         match (topology.voters.len(), voters) {
             (1, Some(key)) => self.add(
-                "The cluster has a single mnode. The whole cluster is down while its dnode restarts.".to_owned(),
-                format!("Set `{key} = 3` and apply before the first restart. The plan adds mnodes without a restart."),
+                "The cluster has a single mnode. The whole cluster is down while its dnode \
+                 restarts."
+                    .to_owned(),
+                format!(
+                    "Set `{key} = 3` and apply before the first restart. The plan adds mnodes \
+                     without a restart."
+                ),
             ),
-            (2, Some(key)) => self.add("The cluster has two mnodes, and needs both of them.".to_owned(), format!("The stack sets `{key} = 3`, so the first apply adds one.")),
+            (2, Some(key)) => self.add(
+                "The cluster has two mnodes, and needs both of them.".to_owned(),
+                format!("The stack sets `{key} = 3`, so the first apply adds one."),
+            ),
             (1, None) => self.add(
-                "The cluster has a single ConfigNode. No database or region can be created while it restarts.".to_owned(),
+                "The cluster has a single ConfigNode. No database or region can be created while \
+                 it restarts."
+                    .to_owned(),
                 "Set `nodes = 3` in the control pool and apply.",
             ),
             _ => {}
@@ -132,8 +163,15 @@ impl Audit<'_> {
             .collect();
         if !single.is_empty() {
             self.add(
-                format!("Database {} has one replica. A restart causes downtime, and a lost volume causes data loss.", summarize_names(&single)),
-                format!("Add [cluster.{name}.database.NAME] with `replicas = 3` and apply before the first restart."),
+                format!(
+                    "Database {} has one replica. A restart causes downtime, and a lost volume \
+                     causes data loss.",
+                    summarize_names(&single)
+                ),
+                format!(
+                    "Add [cluster.{name}.database.NAME] with `replicas = 3` and apply before the \
+                     first restart."
+                ),
             );
         }
         for setting in
@@ -142,14 +180,22 @@ impl Audit<'_> {
             })
         {
             self.add(
-                format!("`{}` is 1. A restart causes downtime, and a lost volume causes data loss.", setting.name),
-                "No plan can change it. Back the cluster up, and restore it into a new cluster with more replicas.",
+                format!(
+                    "`{}` is 1. A restart causes downtime, and a lost volume causes data loss.",
+                    setting.name
+                ),
+                "No plan can change it. Back the cluster up, and restore it into a new cluster \
+                 with more replicas.",
             );
         }
         if self.cluster.durability == Some(Durability::Async) {
             self.add(
-                "The database acknowledges a write before it is on disk. A crash can lose acknowledged rows.".to_owned(),
-                "Set `durability = \"sync\"` after the first apply. The change causes a rolling restart. Earlier crashes left no record, so run `tsinfra repair STACK POD` for each DataNode that was ever killed, before you scale in.",
+                "The database acknowledges a write before it is on disk. A crash can lose \
+                 acknowledged rows."
+                    .to_owned(),
+                "Set `durability = \"sync\"` after the first apply. The change causes a rolling \
+                 restart. Earlier crashes left no record, so run `tsinfra repair STACK POD` for \
+                 each DataNode that was ever killed, before you scale in.",
             );
         }
     }
@@ -163,9 +209,17 @@ impl Audit<'_> {
                 "No plan can change that. Restrict access with `network_policy`.",
             );
         } else if self.found.topology.login == Login::VendorDefault {
-            self.add(problem, "The first apply sets the password from the credentials Secret. Update your clients first.");
+            self.add(
+                problem,
+                "The first apply sets the password from the credentials Secret. Update your \
+                 clients first.",
+            );
         } else if has_password && self.cluster.credentials.is_none() {
-            self.add(problem, "Add `credentials = { secret = \"NAME\" }` after the first apply. The next plan sets that password, with a rolling restart.");
+            self.add(
+                problem,
+                "Add `credentials = { secret = \"NAME\" }` after the first apply. The next plan \
+                 sets that password, with a rolling restart.",
+            );
         }
     }
 
@@ -174,14 +228,25 @@ impl Audit<'_> {
         if let Some(seconds) = template.grace_seconds().filter(|grace| *grace < SAFE_GRACE_SECONDS)
         {
             self.add(
-                format!("The pods of {name} get {seconds}s to stop. Kubernetes can kill a member before it has flushed its data."),
+                format!(
+                    "The pods of {name} get {seconds}s to stop. Kubernetes can kill a member \
+                     before it has flushed its data."
+                ),
                 "`tsinfra restart` gives each old pod 180s, and the new pods have at least that.",
             );
         }
         if !pool.set.image_tag().contains(&self.cluster.version) {
             self.add(
-                format!("The image {} of {name} does not name a release. Any restart can upgrade a member.", pool.set.resolved.image),
-                format!("The stack pins {}, which runs now. `tsinfra restart` moves the pods to that tag.", self.cluster.version),
+                format!(
+                    "The image {} of {name} does not name a release. Any restart can upgrade a \
+                     member.",
+                    pool.set.resolved.image
+                ),
+                format!(
+                    "The stack pins {}, which runs now. `tsinfra restart` moves the pods to that \
+                     tag.",
+                    self.cluster.version
+                ),
             );
         }
         let limit = pool.set.container.resource("limits", "memory").map(bytes);
@@ -198,7 +263,11 @@ impl Audit<'_> {
             };
             self.add(
                 format!("The pods of {name} {problem}."),
-                format!("New pods get a limit of {}. Compare that with `kubectl top pods`, and set `resources` before the first restart.", declared.memory),
+                format!(
+                    "New pods get a limit of {}. Compare that with `kubectl top pods`, and set \
+                     `resources` before the first restart.",
+                    declared.memory
+                ),
             );
         }
     }

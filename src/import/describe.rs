@@ -130,7 +130,8 @@ fn service(cluster: &FoundCluster<'_>, live: &LiveObject) -> Value {
     json!({ "spec": spec, "annotations": pod::own_annotations(live.metadata().annotations()) })
 }
 
-/// Returns the `image` keys. A tag that does not name the running release is replaced by the vendor's tag for that release.
+/// Returns the `image` keys. A tag that does not name the running release is replaced by the
+/// vendor's tag for that release.
 fn image(cluster: &FoundCluster<'_>, defaults: &Stack) -> Value {
     let declared = defaults
         .clusters

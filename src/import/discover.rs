@@ -38,7 +38,8 @@ pub(super) async fn candidates<'a>(
     sets.sort_by_key(|set| (is_control(set), !is_named(set, request)));
     let mut found: Vec<Candidate<'a>> = Vec::new();
     for set in sets {
-        // A database that does not respond lists nothing, but control members cannot be a cluster of their own.
+        // A database that does not respond lists nothing, but control members cannot be a cluster
+        // of their own.
         let contains = |candidate: &&mut Candidate<'a>| match &candidate.view {
             DatabaseView::Available(topology) => {
                 candidate.database.engine == set.engine
@@ -68,7 +69,8 @@ fn is_named(set: &ForeignSet<'_>, request: &ImportRequest<'_>) -> bool {
         || PreviousOwner::of(set.live).iter().any(is_release)
 }
 
-/// Queries the database of a StatefulSet. Without `--credentials`, first tries the Secret from which the pods read a password.
+/// Queries the database of a StatefulSet. Without `--credentials`, first tries the Secret from
+/// which the pods read a password.
 async fn query<'a>(
     world: &dyn World,
     request: &ImportRequest<'_>,
@@ -129,7 +131,15 @@ impl<'a> Candidate<'a> {
         let too_old = |version: &str| {
             let is_old = version.starts_with(|c: char| c.is_ascii_digit())
                 && version_numbers(version) < version_numbers(oldest);
-            is_old.then(|| Unsupported::new(format!("cannot take over {title} {version}: the oldest supported release is {oldest}"), COPY_THE_DATA))
+            is_old.then(|| {
+                Unsupported::new(
+                    format!(
+                        "cannot take over {title} {version}: the oldest supported release is \
+                         {oldest}"
+                    ),
+                    COPY_THE_DATA,
+                )
+            })
         };
         for set in &self.sets {
             let is_kubeblocks =
@@ -172,7 +182,8 @@ impl<'a> Candidate<'a> {
             .find(|(address, member)| member.state != MemberState::Unknown && !is_known(address))
         {
             let reason = format!(
-                "cannot take over the cluster: its member {address} belongs to no unmanaged StatefulSet in this namespace"
+                "cannot take over the cluster: its member {address} belongs to no unmanaged \
+                 StatefulSet in this namespace"
             );
             return Err(Unsupported::new(
                 reason,
@@ -207,14 +218,16 @@ fn unreachable(
             "start the cluster, then import it",
         );
     };
-    let login = "if you changed the password, create a Secret with the keys `user` and `password`, and pass it with --credentials";
+    let login = "if you changed the password, create a Secret with the keys `user` and \
+                 `password`, and pass it with --credentials";
     let mut help = login.to_owned();
     if let Some(((name, value), set)) =
         driver(database.engine).query_service_setting().zip(sets.first())
         && set.resolved.env.get(name).is_none_or(|actual| actual != value)
     {
         help = format!(
-            "tsinfra needs port {}. If that service is off, switch it on, which restarts the pods: `kubectl set env -n {} statefulset/{} {name}={value}`. Otherwise, {login}",
+            "tsinfra needs port {}. If that service is off, switch it on, which restarts the \
+             pods: `kubectl set env -n {} statefulset/{} {name}={value}`. Otherwise, {login}",
             database.port, database.namespace, set.key.name
         );
     }
@@ -232,7 +245,8 @@ fn read_pool<'a>(set: &ForeignSet<'a>, topology: &Topology) -> Result<FoundPool<
             return Err(Unsupported::new(
                 format!("the database lists no member under the name of pod {pod}"),
                 format!(
-                    "wait until the pod has joined. If members register by IP address, {COPY_THE_DATA}"
+                    "wait until the pod has joined. If members register by IP address, \
+                     {COPY_THE_DATA}"
                 ),
             ));
         };

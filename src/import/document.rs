@@ -1,4 +1,5 @@
-//! A stack file under construction. Each optional part is kept only if the stack still validates with it.
+//! A stack file under construction. Each optional part is kept only if the stack still validates
+//! with it.
 
 use serde_json::{Map, Value};
 
@@ -11,7 +12,8 @@ const PARTS_MAX: usize = 1000;
 
 const SETTINGS: &str = "The settings in effect.";
 
-/// The tables that get a header, each with its comment. `*` stands for a name. All other tables are inline.
+/// The tables that get a header, each with its comment. `*` stands for a name. All other tables are
+/// inline.
 const SECTIONS: [(&str, &str); 16] = [
     ("stack", ""),
     ("target", ""),
@@ -80,7 +82,8 @@ pub(super) struct CarryOver {
 pub(super) struct StackDocument(Value);
 
 impl StackDocument {
-    /// Merges a fragment. List items with the same `name` merge, other items are appended, and `null` is omitted.
+    /// Merges a fragment. List items with the same `name` merge, other items are appended, and
+    /// `null` is omitted.
     pub(super) fn add(&mut self, fragment: &Value) {
         merge(&mut self.0, fragment);
     }
@@ -89,7 +92,8 @@ impl StackDocument {
         self.0
     }
 
-    /// Adds each part with which the stack validates, and returns the other parts' names with the reason.
+    /// Adds each part with which the stack validates, and returns the other parts' names with the
+    /// reason.
     pub(super) fn add_valid(&mut self, parts: Vec<OptionalPart>) -> Vec<String> {
         let mut all = self.clone();
         parts.iter().for_each(|part| all.add(&part.fragment));
@@ -208,7 +212,8 @@ fn key(name: &str) -> String {
     if is_bare { name.to_owned() } else { string(name) }
 }
 
-/// Quotes a string so that it stays literal: it is no expression, and the reader replaces none of its characters.
+/// Quotes a string so that it stays literal: it is no expression, and the reader replaces none of
+/// its characters.
 fn string(text: &str) -> String {
     let escape = |c: char| match c {
         '"' | '\\' => format!("\\{c}"),

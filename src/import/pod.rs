@@ -269,7 +269,11 @@ impl TemplateParts<'_> {
         ) {
             let name = format!("container {}", sidecar.name().unwrap_or_default());
             if sidecar.literal_env().any(|(name, value)| looks_secret(name, value)) {
-                self.omit(&name, "one of its variables looks secret. Read it from a Secret, and add the container to `pod.patch`");
+                self.omit(
+                    &name,
+                    "one of its variables looks secret. Read it from a Secret, and add the \
+                     container to `pod.patch`",
+                );
                 continue;
             }
             let volumes = self

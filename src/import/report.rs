@@ -1,4 +1,5 @@
-//! The report of `tsinfra import`: the cluster, what the stack lacks, the audit's findings and the next commands.
+//! The report of `tsinfra import`: the cluster, what the stack lacks, the audit's findings and the
+//! next commands.
 
 use db_engine::drivers::driver;
 
@@ -53,6 +54,9 @@ pub fn report(imported: &Imported, file: &str) -> String {
         .iter()
         .map(|consent| format!(" --consent {}", escape_untrusted(&quoted(consent))))
         .collect();
-    lines.push(format!("\nNothing in Kubernetes has changed. To take the cluster over without a restart, run:\n  tsinfra apply {file}{consents}"));
+    lines.push(format!(
+        "\nNothing in Kubernetes has changed. To take the cluster over without a restart, run:\n  \
+         tsinfra apply {file}{consents}"
+    ));
     lines.join("\n") + "\n"
 }

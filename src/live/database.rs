@@ -1,7 +1,7 @@
 //! Queries a database's status by sending statements to one of its members (database pods).
 //!
-//! Unless the stack sets a URL, connections use a port-forward through the API server, like `kubectl port-forward`. The database
-//! need not be exposed, and a kubeconfig is sufficient.
+//! Unless the stack sets a URL, connections use a port-forward through the API server, like
+//! `kubectl port-forward`. The database need not be exposed, and a kubeconfig is sufficient.
 
 pub(super) mod login;
 mod errors;
@@ -51,10 +51,11 @@ use crate::live::client::request::ApiClient;
 use crate::observed::{DatabaseScope, DatabaseView, Objects};
 use crate::world::ReadError;
 
-/// How long a reused connection may take to respond before a new one is opened. The time counts toward [`MEMBER_TIMEOUT`].
+/// How long a reused connection may take to respond before a new one is opened. The time counts
+/// toward [`MEMBER_TIMEOUT`].
 const IDLE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Reads a database's topology from the first Ready member that responds. An unreachable database is a normal result;
-/// only a failure to read Kubernetes is an error.
+/// Reads a database's topology from the first Ready member that responds. An unreachable database
+/// is a normal result; only a failure to read Kubernetes is an error.
 pub(crate) async fn view(
     api: &ApiClient,
     scope: &DatabaseScope,
@@ -90,7 +91,8 @@ async fn view_via_transports(
             }
             _ => QueryError::Member(Outage::from_response_error(engine, &unreadable)),
         };
-        // Both rounds share one connection, because a port-forward costs more than all the statements.
+        // Both rounds share one connection, because a port-forward costs more than all the
+        // statements.
         let read_topology = async |session: &mut Session<'_>, answers: Vec<Answer>, login| {
             let topology = Topology { login, ..engine.read_topology(&answers).map_err(error)? };
             let details = engine.detail_statements(&topology);
@@ -114,8 +116,8 @@ async fn view_via_transports(
     }
 }
 
-/// Reads the location of each region replica from the first Ready database pod that responds. On failure, returns the reason;
-/// planning can continue without the locations.
+/// Reads the location of each region replica from the first Ready database pod that responds. On
+/// failure, returns the reason; planning can continue without the locations.
 pub(crate) async fn read_replica_map(
     api: &ApiClient,
     scope: &DatabaseScope,
@@ -175,7 +177,8 @@ struct DatabaseQuery<'a> {
 }
 
 impl DatabaseQuery<'_> {
-    /// Sends read-only statements to one database pod at a time, until `read` can convert a pod's responses into a result.
+    /// Sends read-only statements to one database pod at a time, until `read` can convert a pod's
+    /// responses into a result.
     async fn run<T>(
         &self,
         statements: &[Statement],
@@ -209,7 +212,8 @@ impl DatabaseQuery<'_> {
         Err(Outage { message: summarize_errors(&failures), causes })
     }
 
-    /// Logs in to one database pod and runs `statements`. Returns the open session, the responses and the accepted login.
+    /// Logs in to one database pod and runs `statements`. Returns the open session, the responses
+    /// and the accepted login.
     async fn query_member<'a>(
         &'a self,
         transport: &'a Transport,
@@ -237,8 +241,9 @@ impl DatabaseQuery<'_> {
         }
     }
 
-    /// Logs in to a database pod over a pooled connection, and returns the session with the login result. Returns `None` if no
-    /// connection is pooled, or if the connection is closed or unresponsive; the pod itself may still be up.
+    /// Logs in to a database pod over a pooled connection, and returns the session with the login
+    /// result. Returns `None` if no connection is pooled, or if the connection is closed or
+    /// unresponsive; the pod itself may still be up.
     async fn resume_idle<'a>(
         &'a self,
         transport: &'a Transport,
@@ -288,7 +293,8 @@ mod tests {
         }
     }
 
-    /// Queries a database whose pod is unreachable, with the credentials in `secret`, and returns the result as debug text.
+    /// Queries a database whose pod is unreachable, with the credentials in `secret`, and returns
+    /// the result as debug text.
     async fn unreachable_view(secret: Value, transport: ScriptedResponse) -> String {
         let ready = json!([{ "type": "Ready", "status": "True" }]);
         let pod = json!({ "metadata": { "name": "a-0" }, "status": { "conditions": ready } });
@@ -303,7 +309,8 @@ mod tests {
         format!("{view:?}")
     }
 
-    /// A dead pooled connection is replaced. The fake server rejects the new port-forward, so the error proves the attempt.
+    /// A dead pooled connection is replaced. The fake server rejects the new port-forward, so the
+    /// error proves the attempt.
     #[tokio::test]
     async fn replaces_dead_idle_connection() {
         for is_closed in [true, false] {

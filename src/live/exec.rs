@@ -1,5 +1,5 @@
-//! Runs commands in containers, like `kubectl exec`: to restart a process without deleting its pod, or to query a
-//! database through its CLI.
+//! Runs commands in containers, like `kubectl exec`: to restart a process without deleting its pod,
+//! or to query a database through its CLI.
 
 pub(super) mod detached;
 
@@ -61,8 +61,8 @@ impl<'a> ExecTarget<'a> {
 /// The timeout for a restart command, which only has to trigger the restart.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Runs a restart command once in a pod, provided that the pod still has `uid`. A lost response is not an error, because whether
-/// the restart happened is checked separately.
+/// Runs a restart command once in a pod, provided that the pod still has `uid`. A lost response is
+/// not an error, because whether the restart happened is checked separately.
 pub(crate) async fn exec(
     api: &ApiClient,
     pod: &ObjectKey,
@@ -129,8 +129,8 @@ pub(crate) async fn volume_usage(
 /// The limit for each output stream of a command, in bytes.
 const MAX_OUTPUT_BYTES: u64 = 16 << 20;
 
-/// Runs a command in a pod to completion, and returns its output and exit code. The command must read exactly its `input`,
-/// because not every API server can signal the end of the input.
+/// Runs a command in a pod to completion, and returns its output and exit code. The command must
+/// read exactly its `input`, because not every API server can signal the end of the input.
 pub(super) async fn run_argv(
     api: &ApiClient,
     ExecTarget { namespace, pod, container }: ExecTarget<'_>,
@@ -167,8 +167,8 @@ pub(super) async fn run_argv(
     command_output(exit_status, stdout, stderr)
 }
 
-/// Combines a command's output and exit status. Output errors take precedence, because the status is lost when reading
-/// stops at the size limit.
+/// Combines a command's output and exit status. Output errors take precedence, because the status
+/// is lost when reading stops at the size limit.
 fn command_output(
     exit_status: Option<Status>,
     stdout: Result<String, ExecError>,
@@ -230,7 +230,8 @@ mod tests {
     use crate::k8s::object::Kind;
     use crate::live::client::scripted::{ScriptedResponse, server, variant_name};
 
-    /// Requests a restart while the live pod has `uid`, and returns the result and the requests sent.
+    /// Requests a restart while the live pod has `uid`, and returns the result and the requests
+    /// sent.
     async fn run_restart(uid: &str) -> (Result<(), WriteError>, Vec<String>) {
         let pod = json!({ "metadata": { "name": "a-0", "uid": uid } });
         let message =
@@ -274,12 +275,14 @@ mod tests {
         assert_eq!(command_output(None, Err(too_much.clone()), Ok(String::new())), Err(too_much));
     }
 
-    /// A permission error omits the pod's name, so that the user sees the error once instead of once per pod.
+    /// A permission error omits the pod's name, so that the user sees the error once instead of
+    /// once per pod.
     #[tokio::test]
     async fn permission_error_omits_pod_name() {
         let forbidden = |pod: &str| {
             let message = format!(
-                "pods \"{pod}\" is forbidden: User \"anna\" cannot get resource \"pods/exec\" in API group \"\""
+                "pods \"{pod}\" is forbidden: User \"anna\" cannot get resource \"pods/exec\" in \
+                 API group \"\""
             );
             ScriptedResponse::Respond(
                 403,

@@ -1,5 +1,5 @@
-//! Forwards local ports to a database. Each new connection goes to a member that is currently Ready, so clients that
-//! reconnect survive a member's restart.
+//! Forwards local ports to a database. Each new connection goes to a member that is currently
+//! Ready, so clients that reconnect survive a member's restart.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -19,7 +19,8 @@ use super::port_forward::{
 use crate::observed::ListRequest;
 use crate::world::ReadError;
 
-/// The maximum number of concurrent connections per port; others wait. Each needs its own connection to the API server.
+/// The maximum number of concurrent connections per port; others wait. Each needs its own
+/// connection to the API server.
 const CONNECTIONS_MAX: usize = 100;
 const MEMBERS_MAX: usize = 3;
 /// The delay after `accept` fails because local resources are exhausted.
@@ -34,8 +35,8 @@ pub struct LocalPort {
 }
 
 impl LocalPort {
-    /// Listens on the loopback address, at port `requested` if given. Otherwise uses the same number as the pod's `port`, or any
-    /// free port if that number is in use.
+    /// Listens on the loopback address, at port `requested` if given. Otherwise uses the same
+    /// number as the pod's `port`, or any free port if that number is in use.
     ///
     /// # Errors
     /// Fails if binding is not permitted or the requested port is in use.
@@ -66,8 +67,8 @@ impl LiveWorld {
         port_forward::pod_names(self.api().await?, pods, is_ready).await
     }
 
-    /// Forwards each connection on `ports` to one of `pods`, until the future is dropped. Failed connections are passed
-    /// to `report`.
+    /// Forwards each connection on `ports` to one of `pods`, until the future is dropped. Failed
+    /// connections are passed to `report`.
     ///
     /// # Errors
     /// [`ReadError`] if the Kubernetes client cannot be created.

@@ -20,8 +20,8 @@ pub fn object(kind: Kind, value: Value) -> (ObjectKey, LiveObject) {
     live_object(kind, value)
 }
 
-/// Parses one item of a Kubernetes list or watch response; such items use a different parser than [`object`]. Returns `None` if
-/// the text is not an object.
+/// Parses one item of a Kubernetes list or watch response; such items use a different parser than
+/// [`object`]. Returns `None` if the text is not an object.
 pub fn item(kind: Kind, text: &[u8]) -> Option<(ObjectKey, LiveObject)> {
     let items = vec![serde_json::from_slice(text).ok()?];
     ListResult { items, version: String::new() }.into_live(kind).pop()
@@ -53,7 +53,8 @@ pub fn path(text: &str) -> String {
     requests::convert_field_path(text)
 }
 
-/// Returns `managedFields` with tsinfra's `Update` entry converted to `Apply`, or `None` if tsinfra has no `Update` entry.
+/// Returns `managedFields` with tsinfra's `Update` entry converted to `Apply`, or `None` if tsinfra
+/// has no `Update` entry.
 pub fn ownership(managed: &Value, manifest: &Value) -> Option<Value> {
     migrate_managed_fields(managed, KeptFields::Manifest(manifest))
 }

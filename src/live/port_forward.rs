@@ -1,4 +1,5 @@
-//! Forwards ports to pods through the API server, like `kubectl port-forward`, and selects the pods to use.
+//! Forwards ports to pods through the API server, like `kubectl port-forward`, and selects the pods
+//! to use.
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ const ERROR_TIMEOUT: Duration = Duration::from_millis(200);
 pub(crate) struct ForwardError {
     port: u16,
     cause: String,
-    /// True if the user is unauthenticated or lacks permission, so forwarding to any other pod would also fail.
+    /// True if the user is unauthenticated or lacks permission, so forwarding to any other pod
+    /// would also fail.
     pub(super) is_forbidden: bool,
 }
 
@@ -43,8 +45,8 @@ pub(super) async fn open_forward(
     })
 }
 
-/// Returns the Kubernetes node's error for a broken port-forward, such as "connection refused". The error arrives on a
-/// separate channel.
+/// Returns the Kubernetes node's error for a broken port-forward, such as "connection refused". The
+/// error arrives on a separate channel.
 pub(super) async fn forward_error(forward: &mut Portforwarder, port: u16) -> Option<String> {
     let reported = timeout(ERROR_TIMEOUT, forward.take_error(port)?).await.ok().flatten()?;
     Some(reported.trim().to_owned())

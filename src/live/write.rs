@@ -1,4 +1,5 @@
-//! Writes to the API server: the actions of a plan, dry runs, and a stack's state ConfigMap and lock Lease.
+//! Writes to the API server: the actions of a plan, dry runs, and a stack's state ConfigMap and
+//! lock Lease.
 
 mod attempts;
 pub(crate) mod merge_patch;

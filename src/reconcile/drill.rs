@@ -1,6 +1,8 @@
-//! A drill: restores a backup into a temporary stack, deletes that stack, and records the result in the repository.
+//! A drill: restores a backup into a temporary stack, deletes that stack, and records the result in
+//! the repository.
 //!
-//! Each part is an ordinary plan. The user approves the first one, which shows what the drill creates.
+//! Each part is an ordinary plan. The user approves the first one, which shows what the drill
+//! creates.
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +24,8 @@ use crate::survey::{
 use crate::world::StepOutput;
 use crate::world::records::StackRecords;
 
-/// The most plans that delete a temporary stack: its members, its PVCs, its volumes, and what remains.
+/// The most plans that delete a temporary stack: its members, its PVCs, its volumes, and what
+/// remains.
 const TEARDOWN_PLANS_MAX: usize = 6;
 
 #[derive(Clone, Debug)]
@@ -55,7 +58,8 @@ pub enum DrillError {
 }
 
 impl Reconciler<'_> {
-    /// Runs a drill. `original` is the request for the stack that declares the backup, and `on_part` announces each part.
+    /// Runs a drill. `original` is the request for the stack that declares the backup, and
+    /// `on_part` announces each part.
     pub async fn drill(
         &self,
         original: &ReconcileRequest<'_>,
@@ -187,7 +191,8 @@ impl Reconciler<'_> {
         Ok(parts.reconciler.run(&original.with_operation(operation)).await?.1)
     }
 
-    /// Updates the cached list of backups. Like `tsinfra backups`, this shows no plan and needs no approval.
+    /// Updates the cached list of backups. Like `tsinfra backups`, this shows no plan and needs no
+    /// approval.
     async fn refresh_backups(
         &self,
         original: &ReconcileRequest<'_>,
@@ -262,7 +267,8 @@ pub(super) fn restored_backups(outcome: &ApplyOutcome) -> impl Iterator<Item = R
     })
 }
 
-/// Returns a cluster with the image and the pool sizes that it has now. If it does not exist, the declared values apply.
+/// Returns a cluster with the image and the pool sizes that it has now. If it does not exist, the
+/// declared values apply.
 fn as_running(declared: &Cluster, StackSurvey { stack, observed, .. }: &StackSurvey) -> Cluster {
     let mut cluster = declared.clone();
     let Some(original) = stack

@@ -1,4 +1,5 @@
-//! Records a run in the stack's history and as Kubernetes Events, and finds the runs that may still be finished.
+//! Records a run in the stack's history and as Kubernetes Events, and finds the runs that may still
+//! be finished.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -42,7 +43,8 @@ impl<'a> RunJournal<'a> {
         Self { records, entry: RefCell::new(entry), began: Cell::new(None) }
     }
 
-    /// Returns `None` for a plan that changes nothing of interest: it only saves the state, or only lists backups.
+    /// Returns `None` for a plan that changes nothing of interest: it only saves the state, or only
+    /// lists backups.
     pub(super) fn for_plan(reconciler: &Reconciler<'a>, plan: &'a Plan) -> Option<Self> {
         let Reconciler { world, holder, limits, .. } = *reconciler;
         let command = match (&plan.requested_by, &plan.replaces) {
@@ -61,7 +63,8 @@ impl<'a> RunJournal<'a> {
         Some(journal)
     }
 
-    /// Records the start, so that the history also shows a run that is killed. After a failure, [`Self::end`] tries again.
+    /// Records the start, so that the history also shows a run that is killed. After a failure,
+    /// [`Self::end`] tries again.
     pub async fn begin(&self) {
         if self.began.get().is_some() {
             return;
@@ -122,10 +125,12 @@ impl<'a> RunJournal<'a> {
     }
 }
 
-/// Returns the runs whose remaining steps are still approved, newest first, each with the kind that those steps count as.
+/// Returns the runs whose remaining steps are still approved, newest first, each with the kind that
+/// those steps count as.
 ///
-/// A person's command ends all earlier approvals, and Ctrl-C withdraws the command's own. `settled` lists the runs that have
-/// nothing left, so that their approval never covers a later problem that happens to need the same steps.
+/// A person's command ends all earlier approvals, and Ctrl-C withdraws the command's own. `settled`
+/// lists the runs that have nothing left, so that their approval never covers a later problem that
+/// happens to need the same steps.
 pub fn unfinished<'h>(
     history: &'h History,
     settled: &BTreeSet<u64>,
@@ -150,7 +155,8 @@ pub fn unfinished<'h>(
     found
 }
 
-/// Reads the plans of [`unfinished`] for a person's command. Only a plan of the same stack file counts.
+/// Reads the plans of [`unfinished`] for a person's command. Only a plan of the same stack file
+/// counts.
 pub async fn unfinished_plans(
     records: StackRecords<'_>,
     stack: &Stack,

@@ -1,4 +1,5 @@
-//! Resumes an apply whose plan became stale. The new plan runs without a prompt if it does nothing beyond the approved plan.
+//! Resumes an apply whose plan became stale. The new plan runs without a prompt if it does nothing
+//! beyond the approved plan.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,11 +18,12 @@ use crate::plan::{Plan, Refusal};
 use crate::survey::{self, PlanError, PlanRequest};
 use crate::world::World;
 
-/// The most replans in one apply. Dependent changes need a few replans; more indicate a conflict with another writer.
+/// The most replans in one apply. Dependent changes need a few replans; more indicate a conflict
+/// with another writer.
 pub const REPLANS_MAX: usize = 5;
 
-/// How long to keep replanning while the new plan is refused. Plans can be refused until a restarted, previously removed member
-/// has joined, which takes an IoTDB DataNode up to a minute.
+/// How long to keep replanning while the new plan is refused. Plans can be refused until a
+/// restarted, previously removed member has joined, which takes an IoTDB DataNode up to a minute.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(120);
 
 const REPLAN_INTERVAL: Duration = Duration::from_secs(10);
@@ -51,8 +53,8 @@ pub struct ResumableApply<'a> {
 }
 
 impl ResumableApply<'_> {
-    /// Executes the approved plan, replanning whenever it becomes stale. Returns the last plan and its outcome, with the
-    /// outputs of all plans.
+    /// Executes the approved plan, replanning whenever it becomes stale. Returns the last plan and
+    /// its outcome, with the outputs of all plans.
     pub async fn run(
         &self,
         mut on_event: impl FnMut(&Plan, &StepEvent),
@@ -84,7 +86,8 @@ impl ResumableApply<'_> {
                 }
                 Ok(remaining) => {
                     on_replan(ReplanEvent::Resumed { why, plan: &remaining });
-                    // Each restart of a long rollout may stall replication once, so a replan that makes progress is not counted.
+                    // Each restart of a long rollout may stall replication once, so a replan that
+                    // makes progress is not counted.
                     replans += usize::from(disruptions(&remaining) >= disruptions(&plan));
                     plan = remaining;
                 }
@@ -96,8 +99,9 @@ impl ResumableApply<'_> {
         }
     }
 
-    /// True if the apply may continue with a new plan. A member replacement continues only to clear stalled replication, and only
-    /// if no deletion repeats, because a repeated deletion would hit an object of the new member.
+    /// True if the apply may continue with a new plan. A member replacement continues only to clear
+    /// stalled replication, and only if no deletion repeats, because a repeated deletion would hit
+    /// an object of the new member.
     fn may_continue(&self, remaining: &Plan, outcome: &ApplyOutcome) -> bool {
         let clears_stall = |(id, step): (&StepId, &Step)| step.clears_stall(id);
         let repeats = |(id, step): (&StepId, &Step)| {
@@ -118,7 +122,8 @@ impl ResumableApply<'_> {
         let mut pending = last.steps.iter().filter(|(id, _)| !outcome.done.contains(id));
         let only_waits = pending.all(|(id, step)| step.is_passive() || step.clears_stall(id));
         let is_replacement = self.request.operation.replaced_pod().is_some();
-        // The refusal of a replacement can mean that the member has recovered. Do not wait for it to fail again.
+        // The refusal of a replacement can mean that the member has recovered. Do not wait for it
+        // to fail again.
         let timeout = if is_replacement { Duration::ZERO } else { REFUSAL_TIMEOUT };
         let mut request = self.request.clone();
         if is_replacement && only_waits {

@@ -39,7 +39,8 @@ impl ReconcileRequest<'_> {
         }))
     }
 
-    /// Records the moves of an applied plan, so that no follow-up plan moves the same region group for balance.
+    /// Records the moves of an applied plan, so that no follow-up plan moves the same region group
+    /// for balance.
     pub(super) fn note_moves(&mut self, applied: &Plan) {
         for groups in applied.steps.values().filter_map(Step::catch_up_before) {
             if let GroupSelector::Move(group) = groups.selector {

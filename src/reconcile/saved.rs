@@ -15,7 +15,8 @@ pub enum SavedApplyError {
     Forbidden(Box<Refusal>),
 }
 
-/// Fails if a plan without steps is stale: a member has gone down, or all members that were down have recovered.
+/// Fails if a plan without steps is stale: a member has gone down, or all members that were down
+/// have recovered.
 pub(super) async fn check_health_unchanged(
     world: &dyn World,
     plan: &Plan,

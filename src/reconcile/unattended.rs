@@ -1,7 +1,8 @@
-//! One unattended run: checks the stack that a person last applied, does the allowed work, and reports the rest.
+//! One unattended run: checks the stack that a person last applied, does the allowed work, and
+//! reports the rest.
 //!
-//! Each piece of work is an ordinary plan. `tasks` decides what is due, `perform` runs it within the allow-list and the window,
-//! and `findings` tracks what needs a person.
+//! Each piece of work is an ordinary plan. `tasks` decides what is due, `perform` runs it within
+//! the allow-list and the window, and `findings` tracks what needs a person.
 
 mod findings;
 mod members;
@@ -47,8 +48,9 @@ pub enum NotifyError {
 
 #[derive(Clone, Copy)]
 pub struct UnattendedRun<'a> {
-    /// Runs the plans. Its holder must start with [`UNATTENDED_HOLDER`](crate::lock::UNATTENDED_HOLDER), and its approver and
-    /// limits are not used.
+    /// Runs the plans. Its holder must start with
+    /// [`UNATTENDED_HOLDER`](crate::lock::UNATTENDED_HOLDER), and its approver and limits are not
+    /// used.
     pub reconciler: Reconciler<'a>,
     pub namespace: &'a str,
     pub stack: &'a str,
@@ -56,7 +58,8 @@ pub struct UnattendedRun<'a> {
     /// How the commands that a failed plan prints name the stack. The CronJob has no stack file.
     pub invocation: &'a Invocation,
     pub notifier: Option<&'a dyn Notifier>,
-    /// True if the CronJob started the run, so that it must have a notifier if the stack sets `notify`.
+    /// True if the CronJob started the run, so that it must have a notifier if the stack sets
+    /// `notify`.
     pub is_scheduled: bool,
 }
 
@@ -97,7 +100,8 @@ impl UnattendedRun<'_> {
         cron_job.ok_or_else(|| UnattendedError::NotInstalled(key.to_string()))
     }
 
-    /// Waits for the time between two scheduled runs. [`Self::run`] reports a stored stack that is unusable.
+    /// Waits for the time between two scheduled runs. [`Self::run`] reports a stored stack that is
+    /// unusable.
     pub async fn wait_one_interval(&self) -> Result<(), UnattendedError> {
         if let Ok(Installation { settings, .. }) = self.installation(&self.cron_job().await?) {
             pause(self.reconciler.world, Duration::from_secs(settings.every_seconds)).await;
@@ -153,7 +157,8 @@ impl UnattendedRun<'_> {
             && self.notifier.is_none()
         {
             let message = format!(
-                "No messages can be sent, because Secret `{secret}` does not exist or has no key `url`."
+                "No messages can be sent, because Secret `{secret}` does not exist or has no key \
+                 `url`."
             );
             notes.findings.add(Cause::lasting("webhook secret", message));
         }
@@ -203,7 +208,8 @@ impl UnattendedRun<'_> {
         Ok(UnattendedReport { summary, attention: active.map(|cause| cause.message).collect() })
     }
 
-    /// Emits one Event and sends one message for each confirmed cause. A message that fails is sent again by the next run.
+    /// Emits one Event and sends one message for each confirmed cause. A message that fails is sent
+    /// again by the next run.
     async fn announce(&self, mut control: Control, now: i64) -> Result<Control, UnattendedError> {
         let causes = control
             .attention
@@ -236,7 +242,8 @@ impl UnattendedRun<'_> {
         Ok(control)
     }
 
-    /// Returns the webhook's body. Slack, Mattermost and Google Chat show `text`, and would read `<...>` as a mention or a link.
+    /// Returns the webhook's body. Slack, Mattermost and Google Chat show `text`, and would read
+    /// `<...>` as a mention or a link.
     fn message(&self, cause: &str, message: &str) -> Value {
         let Self { stack, namespace, .. } = *self;
         let text = format!(

@@ -1,5 +1,5 @@
-//! The executor. It runs a plan's steps in dependency order, reads Kubernetes and the databases to detect when each step is
-//! complete, and makes no decisions of its own.
+//! The executor. It runs a plan's steps in dependency order, reads Kubernetes and the databases to
+//! detect when each step is complete, and makes no decisions of its own.
 //!
 //! The first Ctrl-C stops all waiting. Most actions are one short request, which runs to its end. A
 //! statement that responds only after its work, and any request of a backup, is abandoned instead,
@@ -71,9 +71,11 @@ struct ApplyRun<'a> {
     on_event: &'a dyn Fn(&StepEvent),
 }
 
-/// Runs a plan. The first Ctrl-C sets `stop`, which ends all waits and prevents new steps from starting.
+/// Runs a plan. The first Ctrl-C sets `stop`, which ends all waits and prevents new steps from
+/// starting.
 ///
-/// `on_event` receives step events in order. `on_lock_event` is called when the lock is held by another process or is taken over.
+/// `on_event` receives step events in order. `on_lock_event` is called when the lock is held by
+/// another process or is taken over.
 pub async fn run(
     world: &dyn World,
     plan: &Plan,
@@ -116,7 +118,8 @@ pub async fn run_supervised(
 }
 
 impl ApplyRun<'_> {
-    /// Runs the plan of a backup, which takes the lock only for its cut and does not write the stack's state.
+    /// Runs the plan of a backup, which takes the lock only for its cut and does not write the
+    /// stack's state.
     async fn run_without_lock(&self) -> ApplyOutcome {
         let mut outcome = ApplyOutcome::default();
         self.supervisor.begin().await;
@@ -153,8 +156,8 @@ impl ApplyRun<'_> {
         outcome
     }
 
-    /// True if the plan's preconditions still hold, ignoring those of completed steps. A failure that may be temporary is checked
-    /// again before the plan is declared stale.
+    /// True if the plan's preconditions still hold, ignoring those of completed steps. A failure
+    /// that may be temporary is checked again before the plan is declared stale.
     async fn is_plan_current(&self, outcome: &mut ApplyOutcome) -> bool {
         let StepContext { world, plan, stop, .. } = self.context;
         let started = world.elapsed();
@@ -195,7 +198,8 @@ impl ApplyRun<'_> {
         }
     }
 
-    /// Creates the stack's namespace before taking the lock, which is stored there. Kubernetes resolves concurrent creations.
+    /// Creates the stack's namespace before taking the lock, which is stored there. Kubernetes
+    /// resolves concurrent creations.
     async fn create_namespace(&self, outcome: &mut ApplyOutcome) {
         let mut steps = self.context.plan.steps.iter();
         if let Some((id, _)) = steps.find(|(_, step)| is_namespace_creation(&step.action)) {
@@ -204,8 +208,8 @@ impl ApplyRun<'_> {
         }
     }
 
-    /// Runs a plan's steps, and saves the stack's state both before (as intended) and after (as observed). Returns true if
-    /// nothing remains of the stack.
+    /// Runs a plan's steps, and saves the stack's state both before (as intended) and after (as
+    /// observed). Returns true if nothing remains of the stack.
     async fn execute(&self, lock_guard: &LockGuard<'_>, outcome: &mut ApplyOutcome) -> bool {
         let StepContext { world, plan, stop, .. } = self.context;
         // The previous lock holder may have changed the objects that the plan is based on.

@@ -1,4 +1,5 @@
-//! Checks that involve several stack values, such as generated object names, volumes per pool, and replicas per cluster.
+//! Checks that involve several stack values, such as generated object names, volumes per pool, and
+//! replicas per cluster.
 //!
 //! A check uses only values that were read without errors, so that no problem is reported twice.
 
@@ -24,7 +25,8 @@ use tsinfra_model::stack::Stack;
 
 use crate::findings::ErrorLog;
 
-/// Runs all checks. If a cluster's engine is unknown, reports only the errors that occur with every engine.
+/// Runs all checks. If a cluster's engine is unknown, reports only the errors that occur with every
+/// engine.
 pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     let engine = |cluster: &String| ["cluster", cluster, "engine"].map(str::to_owned);
     let names = stack.clusters.keys();
@@ -39,7 +41,8 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
             trial.mark_valid(&engine(name));
             if let Some(cluster) = stack.clusters.get_mut(*name) {
                 cluster.engine = chosen.unwrap_or(cluster.engine);
-                // The cluster was read with the defaults of all engines, so reset those that do not apply.
+                // The cluster was read with the defaults of all engines, so reset those that do not
+                // apply.
                 let has_count = |kind| driver(cluster.engine).info().engine_count(kind).is_some();
                 if !has_count(CountKind::SchemaReplicas) {
                     cluster.schema_replication = 1;

@@ -18,7 +18,8 @@ pub(super) use quoted::{quoted, redact_line};
 pub(super) use sources::Sources;
 use tsinfra_model::wording::escape_untrusted;
 
-/// The maximum number of errors that are rendered. Users read no further, and most errors probably share one cause.
+/// The maximum number of errors that are rendered. Users read no further, and most errors probably
+/// share one cause.
 pub const SHOWN_MAX: usize = 50;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,8 +52,8 @@ impl StackErrors {
         Self::from_sources(Sources::new(file_name, source), errors)
     }
 
-    /// Creates the report for a stack and its modules. An error in a module is reported once, however often the module
-    /// is used.
+    /// Creates the report for a stack and its modules. An error in a module is reported once,
+    /// however often the module is used.
     pub(super) fn from_sources(sources: Sources, errors: Vec<StackError>) -> Self {
         let mut reported = BTreeSet::new();
         let is_new = |error: &StackError| reported.insert(sources.dedup_key(error));
@@ -76,8 +77,8 @@ impl StackErrors {
         SourceLocation { file, bytes, line, column }
     }
 
-    /// Renders the errors and a summary line, wrapped to `width` columns (at least 60). Without colour, the drawing
-    /// uses only ASCII.
+    /// Renders the errors and a summary line, wrapped to `width` columns (at least 60). Without
+    /// colour, the drawing uses only ASCII.
     pub fn render(&self, colour: bool, width: usize) -> String {
         let width = width.max(60);
         let theme = if colour { GraphicalTheme::unicode() } else { GraphicalTheme::none() };
@@ -151,7 +152,8 @@ struct FileLabels<'a> {
 }
 
 impl FileLabels<'_> {
-    /// Returns an error that has only one file's labels, with spans made relative to `start`, the offset of that file.
+    /// Returns an error that has only one file's labels, with spans made relative to `start`, the
+    /// offset of that file.
     fn to_error(&self, message: &str, start: usize) -> StackError {
         let labels = self.labels.iter().map(|label| {
             let span = label.span.start - start..label.span.end.saturating_sub(start);

@@ -1,4 +1,5 @@
-//! Decodes files as editors, Windows and PowerShell save them, including UTF-16 and comments in a legacy code page.
+//! Decodes files as editors, Windows and PowerShell save them, including UTF-16 and comments in a
+//! legacy code page.
 
 use std::borrow::Cow;
 
@@ -30,14 +31,16 @@ pub fn decode_utf16(bytes: &[u8]) -> Option<String> {
     String::from_utf16(&units.collect::<Vec<u16>>()).ok()
 }
 
-/// Returns whether a spreadsheet saved the text as one-column CSV, which quotes lines and doubles the quotes in them.
+/// Returns whether a spreadsheet saved the text as one-column CSV, which quotes lines and doubles
+/// the quotes in them.
 pub(super) fn is_csv(text: &str) -> bool {
     let quoted = |line: &&str| line.starts_with('"') && line.contains("= \"\"");
     text.lines().filter(quoted).nth(1).is_some()
 }
 
-/// Decodes a file with comments in a legacy code page, by replacing their non-ASCII bytes with `?`. Returns `None` if
-/// there is invalid UTF-8 outside comments, because the code page cannot be determined.
+/// Decodes a file with comments in a legacy code page, by replacing their non-ASCII bytes with `?`.
+/// Returns `None` if there is invalid UTF-8 outside comments, because the code page cannot be
+/// determined.
 pub(super) fn decode_legacy_comments(bytes: &[u8]) -> Option<String> {
     // In a multi-line string, `#` does not start a comment.
     let has = |mark: &[u8; 3]| bytes.windows(3).any(|window| window == mark);

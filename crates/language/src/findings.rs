@@ -1,4 +1,5 @@
-//! The errors found while reading a stack, the span of every key and value, and the values that are invalid.
+//! The errors found while reading a stack, the span of every key and value, and the values that are
+//! invalid.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,8 @@ pub(super) struct KeySpans {
     pub(super) value: Range<usize>,
 }
 
-/// Collects errors during parsing and validation, and suppresses errors that follow from earlier ones.
+/// Collects errors during parsing and validation, and suppresses errors that follow from earlier
+/// ones.
 ///
 /// Every value that is being read holds a reference to the log, so the log has interior mutability.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +25,8 @@ pub(super) struct ErrorLog {
     errors: RefCell<Vec<StackError>>,
     spans: RefCell<BTreeMap<KeyPath, KeySpans>>,
     invalid_paths: RefCell<BTreeSet<KeyPath>>,
-    /// The spans affected by TOML syntax errors. Further errors inside these spans are not reported.
+    /// The spans affected by TOML syntax errors. Further errors inside these spans are not
+    /// reported.
     suppressed_spans: RefCell<Vec<Range<usize>>>,
     /// Whether a syntax error may have affected the rest of the file.
     has_unrecovered_error: Cell<bool>,
@@ -32,7 +35,8 @@ pub(super) struct ErrorLog {
 }
 
 impl ErrorLog {
-    /// Reports a syntax error that parsing could not skip. Suppresses later errors in `span`, and all later conflict errors.
+    /// Reports a syntax error that parsing could not skip. Suppresses later errors in `span`, and
+    /// all later conflict errors.
     pub(super) fn report_unrecovered_syntax(&self, error: StackError, span: Range<usize>) {
         self.suppressed_spans.borrow_mut().push(span);
         self.has_unrecovered_error.set(true);
@@ -68,8 +72,8 @@ impl ErrorLog {
         self.report(error.code(ErrorCode::Module));
     }
 
-    /// Reports a missing value or a conflict between values. Does nothing after a syntax error that parsing could not skip,
-    /// because the syntax error may be the cause.
+    /// Reports a missing value or a conflict between values. Does nothing after a syntax error that
+    /// parsing could not skip, because the syntax error may be the cause.
     pub(super) fn report_conflict(&self, error: StackError) {
         if !self.has_unrecovered_error.get() {
             let code =
@@ -96,7 +100,8 @@ impl ErrorLog {
         Self { errors: RefCell::default(), ..self.clone() }
     }
 
-    /// Records those `errors` that also occur, with the same position and message, in every list in `others`.
+    /// Records those `errors` that also occur, with the same position and message, in every list in
+    /// `others`.
     pub(super) fn add_common(&self, errors: Vec<StackError>, others: &[Vec<StackError>]) {
         let dedup_key = |error: &StackError| {
             let start = error.labels.first().map(|label| label.span.start);

@@ -1,19 +1,23 @@
-//! The formatter for stacks and modules. A canonical format keeps reviews free of whitespace changes.
+//! The formatter for stacks and modules. A canonical format keeps reviews free of whitespace
+//! changes.
 
 use taplo::formatter::{Options, format};
 
 use crate::diagnostics::line_and_column;
 use crate::{encoding, lookalikes};
 
-/// The maximum number of entries in a list or table. The formatter's cost is quadratic in this number.
+/// The maximum number of entries in a list or table. The formatter's cost is quadratic in this
+/// number.
 pub const ENTRIES_MAX: usize = 3000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FormatError {
     InvalidToml,
-    /// The file is valid only after Unicode look-alikes, such as curly quotes, are replaced. Holds the line number.
+    /// The file is valid only after Unicode look-alikes, such as curly quotes, are replaced. Holds
+    /// the line number.
     LookalikeChars(usize),
-    /// The file uses syntax beyond TOML 1.0, which the formatter does not support. Holds the line number.
+    /// The file uses syntax beyond TOML 1.0, which the formatter does not support. Holds the line
+    /// number.
     UnsupportedSyntax(usize),
     /// The formatted text could not be verified to have the same content.
     ContentChanged,

@@ -31,9 +31,9 @@ const STACK: [Key; 8] = [
     Key::new(
         "name",
         ValueType::Text,
-        "The name of the stack. tsinfra sets the name as the label `tsinfra.dev/stack` on every object that it \
-         creates. The name must be unique in the Kubernetes cluster, because StorageClasses and \
-         PersistentVolumes are not namespaced.",
+        "The name of the stack. tsinfra sets the name as the label `tsinfra.dev/stack` on every \
+         object that it creates. The name must be unique in the Kubernetes cluster, because \
+         StorageClasses and PersistentVolumes are not namespaced.",
     )
     .required()
     .example("\"plant\""),
@@ -59,16 +59,17 @@ const STACK: [Key; 8] = [
     Key::new(
         "registry",
         ValueType::Text,
-        "A mirror from which to pull every image, including sidecars and `helper_image`. The mirror replaces each image's \
-         own registry, and the rest of the name stays the same. A change causes a rolling restart.",
+        "A mirror from which to pull every image, including sidecars and `helper_image`. The \
+         mirror replaces each image's own registry, and the rest of the name stays the same. A \
+         change causes a rolling restart.",
     )
     .default("each image's own registry")
     .example("\"registry.plant.local\""),
     Key::new(
         "helper_image",
         ValueType::Text,
-        "The container image of the Jobs that `prepare` and `recycle` run. The image must \
-         contain `sh`, `ls`, `grep`, and a `find` that supports `-delete`.",
+        "The container image of the Jobs that `prepare` and `recycle` run. The image must contain \
+         `sh`, `ls`, `grep`, and a `find` that supports `-delete`.",
     )
     .default("`docker.io/library/busybox:1.37.0`")
     .example("\"registry.plant.local/busybox:1.37.0\""),
@@ -136,7 +137,8 @@ const MOVE: [Key; 2] = [
 const MOVED: Key = Key::new(
     "moved",
     ValueType::Tables(|| MOVE.into()),
-    "Renames a cluster, pool, storage tier or module without creating, deleting or restarting anything.",
+    "Renames a cluster, pool, storage tier or module without creating, deleting or restarting \
+     anything.",
 );
 
 pub fn stack() -> Vec<Key> {

@@ -26,11 +26,12 @@ pub use modules::ReadContext;
 use toml::de::DeTable;
 use tsinfra_model::stack::Stack;
 
-/// The size limit of a stack file, in bytes. Even a stack with 1,000 volumes uses only about 10% of the limit, so a larger file
-/// is probably the wrong file, such as a disk image.
+/// The size limit of a stack file, in bytes. Even a stack with 1,000 volumes uses only about 10% of
+/// the limit, so a larger file is probably the wrong file, such as a disk image.
 pub const FILE_BYTES_MAX: usize = 1024 * 1024;
 
-/// Parses a stack without modules or external inputs, or returns all of its errors. `file_name` is only for display.
+/// Parses a stack without modules or external inputs, or returns all of its errors. `file_name` is
+/// only for display.
 pub fn read(file_name: &str, text: &str) -> Result<Stack, StackErrors> {
     read_with(file_name, text, &ReadContext::none())
 }
@@ -45,10 +46,11 @@ pub fn read_with(
     }
     if encoding::is_csv(text) {
         let error = StackError::new(
-            "the file was saved as CSV: its lines are quoted, and the quotes inside them are doubled",
+            "the file was saved as CSV: its lines are quoted, and the quotes inside them are \
+             doubled",
         );
-        let help = "this happens when a spreadsheet saves the file. Restore the previous version and edit it in a text \
-             editor";
+        let help = "this happens when a spreadsheet saves the file. Restore the previous version \
+                    and edit it in a text editor";
         return Err(file_error(file_name, error.help(help)));
     }
     let (findings, mut sources) = (ErrorLog::default(), Sources::new(file_name, text));
@@ -98,11 +100,15 @@ fn file_error(file_name: &str, error: StackError) -> StackErrors {
 
 fn too_large(bytes: usize) -> StackError {
     StackError::new(format!("the file is too large: {bytes} bytes (the limit is {FILE_BYTES_MAX})"))
-        .help("check that this is the stack's TOML file. If the file is correct, split the stack into several stacks")
+        .help(
+            "check that this is the stack's TOML file. If the file is correct, split the stack \
+             into several stacks",
+        )
 }
 
 fn invalid_utf8(file_name: &str, bytes: &[u8], valid: usize) -> StackErrors {
-    // Replacement characters only follow the valid prefix, so `valid` is the same offset in `bytes` and `text`.
+    // Replacement characters only follow the valid prefix, so `valid` is the same offset in `bytes`
+    // and `text`.
     let text = String::from_utf8_lossy(bytes);
     let end = text[valid..].chars().next().map_or(valid, |c| valid + c.len_utf8());
     let error = StackError::new("the file is not valid UTF-8")

@@ -1,8 +1,8 @@
-//! Normalizes typed or pasted Unicode characters, such as full-width forms, curly quotes and invisible spaces, if they
-//! unambiguously stand for TOML syntax.
+//! Normalizes typed or pasted Unicode characters, such as full-width forms, curly quotes and
+//! invisible spaces, if they unambiguously stand for TOML syntax.
 //!
-//! Strings and comments are left unchanged. Replacements are padded to the same byte length, so offsets still match the
-//! file.
+//! Strings and comments are left unchanged. Replacements are padded to the same byte length, so
+//! offsets still match the file.
 
 use std::borrow::Cow;
 use std::iter::Peekable;
@@ -12,8 +12,8 @@ use std::str::CharIndices;
 const OPENING_QUOTES: [char; 7] = ['“', '”', '„', '‘', '’', '＂', '＇'];
 const CLOSING_QUOTES: [char; 6] = ['”', '“', '’', '‘', '＂', '＇'];
 
-/// Removes a Markdown fence and replaces typographic characters in a stack, module or inputs file. Preserves all byte
-/// offsets.
+/// Removes a Markdown fence and replaces typographic characters in a stack, module or inputs file.
+/// Preserves all byte offsets.
 pub fn normalize_toml(text: &str) -> String {
     normalize(&strip_fence(text)).into_owned()
 }
@@ -49,7 +49,8 @@ fn is_blank(ch: char) -> bool {
     ch.is_whitespace() || is_invisible(ch)
 }
 
-/// Returns a description of a look-alike character for an error message, and the ASCII character to use instead.
+/// Returns a description of a look-alike character for an error message, and the ASCII character to
+/// use instead.
 pub(super) fn describe_lookalike(ch: char) -> Option<(&'static str, char)> {
     if OPENING_QUOTES.contains(&ch) || CLOSING_QUOTES.contains(&ch) {
         return Some(("a curly quote", '"'));
@@ -138,7 +139,8 @@ impl Normalizer<'_> {
         }
     }
 
-    /// Converts a string in non-ASCII quotes, if it ends on the same line and contains no ASCII quote.
+    /// Converts a string in non-ASCII quotes, if it ends on the same line and contains no ASCII
+    /// quote.
     fn curly_string(&mut self, at: usize, opening: char) {
         self.remaining.next();
         let begin = at + opening.len_utf8();
@@ -163,7 +165,8 @@ impl Normalizer<'_> {
         }
     }
 
-    /// Converts an unquoted word or number to ASCII. Spaces that preserve the byte length go after the word, not inside it.
+    /// Converts an unquoted word or number to ASCII. Spaces that preserve the byte length go after
+    /// the word, not inside it.
     fn word(&mut self) {
         let mut padding = 0;
         // `[[` is one token, so the padding goes after both brackets and before the name.
@@ -196,7 +199,8 @@ fn closing_quote_offset(inner: &str, quote: &str, escapes: bool) -> Option<usize
     }
 }
 
-/// Removes leading and trailing whitespace, and the zero-width characters that pasted text often contains.
+/// Removes leading and trailing whitespace, and the zero-width characters that pasted text often
+/// contains.
 pub(super) fn trim_invisible(text: &str) -> String {
     let text = text.trim_matches(|ch: char| ch.is_whitespace() || is_invisible(ch));
     // Keep the zero-width joiner and non-joiner, which are meaningful in some scripts.
@@ -204,7 +208,8 @@ pub(super) fn trim_invisible(text: &str) -> String {
     text.chars().filter(is_kept).collect()
 }
 
-/// Replaces all Unicode look-alike characters with their ASCII equivalents. Meant for values that must be ASCII.
+/// Replaces all Unicode look-alike characters with their ASCII equivalents. Meant for values that
+/// must be ASCII.
 pub(super) fn to_ascii(text: &str) -> String {
     let text = trim_invisible(text);
     let chars = text.chars().filter(|ch| !is_invisible(*ch));
@@ -216,7 +221,8 @@ pub(super) fn fold_keyword(word: &str) -> String {
     to_ascii(word).chars().filter(|ch| ch.is_alphanumeric()).collect::<String>().to_lowercase()
 }
 
-/// Returns the ASCII equivalent of a full-width character, or of a dash that an editor substituted for `-`.
+/// Returns the ASCII equivalent of a full-width character, or of a dash that an editor substituted
+/// for `-`.
 fn ascii_equivalent(ch: char) -> Option<char> {
     match ch {
         '\u{ff01}'..='\u{ff5e}' => char::from_u32(u32::from(ch) - 0xfee0),

@@ -1,8 +1,9 @@
-//! Modules: reusable clusters and storage tiers that are defined in their own directory and parameterized by inputs.
+//! Modules: reusable clusters and storage tiers that are defined in their own directory and
+//! parameterized by inputs.
 //!
-//! Before a stack is validated, each `[module.NAME]` table is replaced by the module's declarations, under names such
-//! as `site-b.main`. Every value keeps a span in [`Sources`], so an error shows both its own location and the module
-//! call.
+//! Before a stack is validated, each `[module.NAME]` table is replaced by the module's
+//! declarations, under names such as `site-b.main`. Every value keeps a span in [`Sources`], so an
+//! error shows both its own location and the module call.
 
 mod address;
 mod call;
@@ -41,7 +42,8 @@ const DEPTH_MAX: usize = 16;
 
 const INSTANCES_MAX: usize = 10_000;
 
-/// The number of invalid expressions at which evaluation stops, because each "did you mean" hint searches all names.
+/// The number of invalid expressions at which evaluation stops, because each "did you mean" hint
+/// searches all names.
 const ERRORS_MAX: usize = 100;
 
 /// The expanded declarations of a stack or a module.
@@ -67,8 +69,8 @@ pub(super) fn needs_expansion(entries: &DeTable<'_>, text: &str) -> bool {
     text.contains("${") || ["module", "inputs"].iter().any(|key| entries.contains_key(*key))
 }
 
-/// Expands all modules and expressions in a stack's tables. Also returns the names of the module instances, and the
-/// hosts that their outputs refer to.
+/// Expands all modules and expressions in a stack's tables. Also returns the names of the module
+/// instances, and the hosts that their outputs refer to.
 pub(super) fn expand<'t>(
     mut entries: DeTable<'t>,
     context: &'t ReadContext<'_>,
@@ -122,7 +124,8 @@ struct ModuleExpander<'a, 't> {
     size: usize,
     /// The number of invalid expressions so far.
     errors: usize,
-    /// True once a size or error limit has stopped module expansion. Ensures that the limit is reported only once.
+    /// True once a size or error limit has stopped module expansion. Ensures that the limit is
+    /// reported only once.
     is_aborted: bool,
 }
 
@@ -165,7 +168,8 @@ impl<'t> ModuleExpander<'_, 't> {
         declarations
     }
 
-    /// Replaces all expressions in a module's outputs, which may also refer to the addresses of its `clusters`.
+    /// Replaces all expressions in a module's outputs, which may also refer to the addresses of its
+    /// `clusters`.
     fn interpolate_outputs(
         &mut self,
         outputs: &mut DeTable<'t>,
@@ -184,7 +188,8 @@ impl<'t> ModuleExpander<'_, 't> {
             .extend(used.map(|(name, address)| (format!("{}{name}", scope.prefix), address.host)));
     }
 
-    /// Expands the module calls in one stack or module. A call that uses another call's outputs is expanded after that call.
+    /// Expands the module calls in one stack or module. A call that uses another call's outputs is
+    /// expanded after that call.
     fn expand_calls(
         &mut self,
         entries: &mut DeTable<'t>,
@@ -203,9 +208,13 @@ impl<'t> ModuleExpander<'_, 't> {
             let names: Vec<String> = cycle.iter().map(|call| format!("`{}`", call.name)).collect();
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
             let error = StackError::new("dependency cycle between module outputs")
-                .label(first.span.clone(), format!("unresolved modules: {}", summarize_names(&names)))
+                .label(
+                    first.span.clone(),
+                    format!("unresolved modules: {}", summarize_names(&names)),
+                )
                 .help(
-                    "declare the shared value in one module, and pass it to the other module as an input",
+                    "declare the shared value in one module, and pass it to the other module as \
+                     an input",
                 );
             self.findings.report_module_error(error);
         }
@@ -301,7 +310,8 @@ impl<'t> ModuleExpander<'_, 't> {
         expanded.outputs
     }
 
-    /// Parses a module's file. Returns its tables, and the span of its first byte for errors about the whole module.
+    /// Parses a module's file. Returns its tables, and the span of its first byte for errors about
+    /// the whole module.
     fn read_module(
         &mut self,
         call: &ModuleCall<'t>,
@@ -335,7 +345,8 @@ impl<'t> ModuleExpander<'_, 't> {
             Ok(texts) => texts,
             Err(reason) => {
                 let message = format!("cannot read module {}: {reason}", quoted(&call.name));
-                let help = "set `source` to a directory that contains a `module.toml`, relative to this file";
+                let help = "set `source` to a directory that contains a `module.toml`, relative \
+                            to this file";
                 self.findings.report_module_error(error_at_source(message, "cannot be read", help));
                 return None;
             }
@@ -367,7 +378,8 @@ impl<'t> ModuleExpander<'_, 't> {
                         return;
                     }
                     let span = match from {
-                        // All entries of a `for_each` share the expression, so the value keeps its own span.
+                        // All entries of a `for_each` share the expression, so the value keeps its
+                        // own span.
                         Some(from) if scope.each.is_some() => from,
                         Some(from) => {
                             if self.findings.is_default(&from) {
@@ -412,7 +424,8 @@ impl<'t> ModuleExpander<'_, 't> {
         }
     }
 
-    /// Replaces all expressions in a cluster. TOML has no null, so a key whose expression evaluates to `{}` is omitted.
+    /// Replaces all expressions in a cluster. TOML has no null, so a key whose expression evaluates
+    /// to `{}` is omitted.
     fn interpolate_cluster(&mut self, cluster: &mut TomlNode<'t>, scope: &ExpressionScope<'t>) {
         let DeValue::Table(keys) = cluster.get_mut() else {
             return self.interpolate(cluster, scope);
@@ -426,7 +439,8 @@ impl<'t> ModuleExpander<'_, 't> {
         }
     }
 
-    /// Adds `bytes` to the size of the expanded stack. Returns `None` if the stack is too large or expansion has already stopped.
+    /// Adds `bytes` to the size of the expanded stack. Returns `None` if the stack is too large or
+    /// expansion has already stopped.
     fn add_size(&mut self, bytes: usize, span: &Range<usize>) -> Option<()> {
         self.size = self.size.saturating_add(bytes);
         if self.is_aborted {

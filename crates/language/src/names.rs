@@ -60,7 +60,8 @@ pub(super) const LABEL_VALUE: TextFormat<'_> = TextFormat {
     help: "use only letters, digits, `-`, `_` and `.`, and start and end with a letter or a digit",
 };
 
-/// Validates a DNS-1123 label: at most 63 of `a-z`, `0-9` and `-`, with a letter or digit at both ends.
+/// Validates a DNS-1123 label: at most 63 of `a-z`, `0-9` and `-`, with a letter or digit at both
+/// ends.
 pub(super) fn dns_label(name: &str) -> Result<(), TextError> {
     if name.is_empty() {
         return Err(TextError::Empty);
@@ -92,7 +93,8 @@ pub(super) fn subdomain(name: &str) -> Result<(), TextError> {
     name.split('.').try_for_each(dns_label)
 }
 
-/// Validates a provisioner name: a domain with an optional `/name`, such as `rancher.io/local-path`.
+/// Validates a provisioner name: a domain with an optional `/name`, such as
+/// `rancher.io/local-path`.
 pub(super) fn provisioner(name: &str) -> Result<(), TextError> {
     match name.split_once('/') {
         Some((domain, name)) => subdomain(domain).and_then(|()| label_value(name)),
@@ -121,7 +123,8 @@ pub(super) fn label_key(key: &str) -> Result<(), TextError> {
     label_value(name)
 }
 
-/// Validates a label value: empty, or letters, digits, `-`, `_` and `.` with a letter or digit at both ends.
+/// Validates a label value: empty, or letters, digits, `-`, `_` and `.` with a letter or digit at
+/// both ends.
 pub(super) fn label_value(value: &str) -> Result<(), TextError> {
     let inner = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if let Some(c) = value.chars().find(|c| !inner(*c)) {
@@ -151,7 +154,8 @@ fn describe_char(c: char) -> String {
     }
 }
 
-/// Returns "Greek" or "Cyrillic" for a letter of those alphabets, which are easy to mistake for Latin letters.
+/// Returns "Greek" or "Cyrillic" for a letter of those alphabets, which are easy to mistake for
+/// Latin letters.
 fn script(letter: char) -> Option<&'static str> {
     match letter {
         '\u{370}'..='\u{3ff}' => Some("Greek"),

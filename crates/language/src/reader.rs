@@ -17,7 +17,8 @@ use crate::findings::{ErrorLog, KeyPath};
 use crate::keys::{Key, aliases, helm};
 use crate::names::TextFormat;
 
-/// The key of `[[moved]]`, a stack's only top-level array of tables. Its entries are identified by index, not by name.
+/// The key of `[[moved]]`, a stack's only top-level array of tables. Its entries are identified by
+/// index, not by name.
 const MOVED: &str = "moved";
 
 impl<'a> Value<'a> {
@@ -70,7 +71,8 @@ impl<'a> TomlTable<'a> {
     }
 
     fn report_unknown_key(&self, key: &Spanned<DeString<'_>>, is_table: bool) {
-        // A parent table appears in several headers, so one header can misspell a key that is also present.
+        // A parent table appears in several headers, so one header can misspell a key that is also
+        // present.
         let candidates = self.keys.iter().map(|key| key.name);
         let candidates = candidates.filter(|key| is_table || !self.has(key));
         let is_in_cluster = self.path.first().is_some_and(|root| root == "cluster");

@@ -1,7 +1,8 @@
 //! Builds a [`Stack`] from TOML, and validates each value individually.
 //!
-//! An invalid value is replaced by a placeholder and marked as invalid, so that the rest of the file can still be
-//! checked. A stack with placeholders is never returned to the caller of `stack::read`.
+//! An invalid value is replaced by a placeholder and marked as invalid, so that the rest of the
+//! file can still be checked. A stack with placeholders is never returned to the caller of
+//! `stack::read`.
 
 mod backup;
 mod cluster;
@@ -35,7 +36,8 @@ use crate::keys;
 use crate::names::{self, DNS_LABEL, SUBDOMAIN, TextFormat};
 use crate::reader::{TomlTable, Value};
 
-/// Reports syntax errors, and returns the text with the broken parts blanked out if the rest can then be parsed.
+/// Reports syntax errors, and returns the text with the broken parts blanked out if the rest can
+/// then be parsed.
 pub(super) fn recover_syntax<'t>(text: &'t str, findings: &ErrorLog) -> Cow<'t, str> {
     let (_, errors) = DeTable::parse_recoverable(text);
     let Some(patched) = recovery::recover(text, &errors) else {

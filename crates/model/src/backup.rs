@@ -1,7 +1,9 @@
-//! Backups as data: the catalog of a repository, manifests, retention, and the tasks and Jobs that move the files.
+//! Backups as data: the catalog of a repository, manifests, retention, and the tasks and Jobs that
+//! move the files.
 //!
-//! A repository holds three kinds of restic snapshots, which their tags link to one backup: the files of each member, the manifest,
-//! and the record of each drill. A backup exists only if its manifest does.
+//! A repository holds three kinds of restic snapshots, which their tags link to one backup: the
+//! files of each member, the manifest, and the record of each drill. A backup exists only if its
+//! manifest does.
 
 pub mod catalog;
 pub mod cache;

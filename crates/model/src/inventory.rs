@@ -1,7 +1,8 @@
-//! The stack's state: the list of objects that the stack owns, stored in Kubernetes next to those objects.
+//! The stack's state: the list of objects that the stack owns, stored in Kubernetes next to those
+//! objects.
 //!
-//! The state is a ConfigMap that is also a valid ApplySet parent (KEP-3659), so other tools can detect that the objects
-//! have an owner.
+//! The state is a ConfigMap that is also a valid ApplySet parent (KEP-3659), so other tools can
+//! detect that the objects have an owner.
 
 pub mod compression;
 pub mod control;
@@ -27,8 +28,8 @@ use crate::sealed::{
 };
 use crate::stack::addresses::RenameMap;
 
-/// The state format that this program writes. It reads any state with the same major version. Unknown fields from a
-/// later minor version are ignored, and dropped on the next write.
+/// The state format that this program writes. It reads any state with the same major version.
+/// Unknown fields from a later minor version are ignored, and dropped on the next write.
 pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 12 };
 
 /// The state of a stack.
@@ -48,10 +49,12 @@ pub struct Inventory {
     /// The Kubernetes object names of each pool that does not use tsinfra's default names.
     #[serde(default, skip_serializing_if = "NameIndex::is_conventional")]
     pub pools: NameIndex,
-    /// The released volumes that predate this state, as after a namespace deletion. Each is listed until its pool is created.
+    /// The released volumes that predate this state, as after a namespace deletion. Each is listed
+    /// until its pool is created.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub stranded_volumes: BTreeSet<String>,
-    /// The names of the inputs that the last apply set. Their values may be confidential, and are never stored.
+    /// The names of the inputs that the last apply set. Their values may be confidential, and are
+    /// never stored.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub inputs: BTreeSet<String>,
 }
@@ -60,17 +63,19 @@ pub struct Inventory {
 pub struct InventoryItem {
     /// The object's UID. Empty until the object has been created.
     pub uid: String,
-    /// The digest of the last manifest that was applied in full, or empty if unknown. If the stack still produces that manifest,
-    /// any difference in the live object is drift.
+    /// The digest of the last manifest that was applied in full, or empty if unknown. If the stack
+    /// still produces that manifest, any difference in the live object is drift.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub applied: String,
     /// True if tsinfra has started to delete the object. Its absence is then not reported as drift.
     #[serde(rename = "going", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_deleting: bool,
-    /// True if the stack has stopped managing the object, even if the object still has the stack's labels.
+    /// True if the stack has stopped managing the object, even if the object still has the stack's
+    /// labels.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub released: bool,
-    /// True if a PVC was re-created outside tsinfra, and an apply recorded its new UID before its member was replaced.
+    /// True if a PVC was re-created outside tsinfra, and an apply recorded its new UID before its
+    /// member was replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recreated: bool,
     /// True if a PVC held a member's data when its cluster was imported.
@@ -79,8 +84,9 @@ pub struct InventoryItem {
 }
 
 impl InventoryItem {
-    /// Updates an object's record in the state from the live object. A different UID resets the record. `is_deleting` is cleared
-    /// unless the object is terminating, because the deletion was then reverted or never started.
+    /// Updates an object's record in the state from the live object. A different UID resets the
+    /// record. `is_deleting` is cleared unless the object is terminating, because the deletion was
+    /// then reverted or never started.
     pub fn update_from_live(&mut self, uid: &str, is_terminating: bool) {
         if self.uid != uid {
             *self = Self { uid: uid.to_owned(), ..Self::default() };
@@ -88,8 +94,8 @@ impl InventoryItem {
         self.is_deleting &= is_terminating;
     }
 
-    /// True if an object in the state should exist: it was observed once, the stack still manages it, and tsinfra has not started
-    /// to delete it.
+    /// True if an object in the state should exist: it was observed once, the stack still manages
+    /// it, and tsinfra has not started to delete it.
     pub fn is_expected(&self) -> bool {
         !self.uid.is_empty() && !self.is_deleting && !self.released
     }
@@ -119,10 +125,12 @@ pub struct ClusterState {
     /// The initial values of the settings that cannot change after the first start, by pool.
     #[serde(rename = "fixed", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub immutable_settings: BTreeMap<String, BTreeMap<String, String>>,
-    /// True if tsinfra has temporarily limited region migration, and still has to restore the original setting.
+    /// True if tsinfra has temporarily limited region migration, and still has to restore the
+    /// original setting.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_migration_limited: bool,
-    /// True if tsinfra lowered the WAL file size to clear stalled replication, and still has to restore the original size.
+    /// True if tsinfra lowered the WAL file size to clear stalled replication, and still has to
+    /// restore the original size.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_wal_size_lowered: bool,
     /// The settings that statements have changed in running members, by pod name.
@@ -131,10 +139,12 @@ pub struct ClusterState {
     /// The latest unclean stop of each member that replicates asynchronously, by pod name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unclean_stops: BTreeMap<String, UncleanStop>,
-    /// The members that lost their data when the cluster was destroyed, if other members' data was retained.
+    /// The members that lost their data when the cluster was destroyed, if other members' data was
+    /// retained.
     #[serde(rename = "deleted", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub deleted_members: BTreeSet<String>,
-    /// The databases that a restore has started but not finished to fill. An empty name stands for the whole cluster.
+    /// The databases that a restore has started but not finished to fill. An empty name stands for
+    /// the whole cluster.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub restoring: BTreeSet<String>,
     /// True from the first step of an imported cluster's takeover until the first ordinary apply.
@@ -150,19 +160,24 @@ pub struct OnlineSettings {
     /// The start time of the container that received the statement.
     pub started_at: String,
     pub values: BTreeMap<String, String>,
-    /// False until the member has accepted the statement. The member then has either the old or the new values.
+    /// False until the member has accepted the statement. The member then has either the old or the
+    /// new values.
     pub is_confirmed: bool,
 }
 
-/// An unclean stop of a member, such as a crash, after which its replicas may be missing acknowledged rows.
+/// An unclean stop of a member, such as a crash, after which its replicas may be missing
+/// acknowledged rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UncleanStop {
-    /// Text that identifies one unclean stop, such as its time, so that the stop is not reported again after a repair. It is
-    /// empty if no stop is known, but a comparison has found that a replica of the member lacks rows.
+    /// Text that identifies one unclean stop, such as its time, so that the stop is not reported
+    /// again after a repair. It is empty if no stop is known, but a comparison has found that a
+    /// replica of the member lacks rows.
     pub evidence: String,
-    /// The member's ID in the database, if known. A replacement member with the same pod name has a different ID.
+    /// The member's ID in the database, if known. A replacement member with the same pod name has a
+    /// different ID.
     pub member_id: Option<i64>,
-    /// True if the member's replicas were repaired after its unclean stop, or if the member held no replicas.
+    /// True if the member's replicas were repaired after its unclean stop, or if the member held no
+    /// replicas.
     pub is_repaired: bool,
 }
 
@@ -172,7 +187,8 @@ impl Inventory {
         Self { format: INVENTORY_FORMAT, stack, namespace, ..Self::default() }
     }
 
-    /// True if two states have the same objects, clusters and names. A missing state (`None`) equals a state without objects.
+    /// True if two states have the same objects, clusters and names. A missing state (`None`)
+    /// equals a state without objects.
     pub fn has_same_content(&self, other: Option<&Self>) -> bool {
         match other {
             Some(other) => {
@@ -186,8 +202,9 @@ impl Inventory {
         }
     }
 
-    /// Returns the format version for a document that embeds the state: `usual`, or one that older releases reject.
-    /// Those releases would ignore custom names, delete a generated password as undeclared, and leave log volumes behind.
+    /// Returns the format version for a document that embeds the state: `usual`, or one that older
+    /// releases reject. Those releases would ignore custom names, delete a generated password as
+    /// undeclared, and leave log volumes behind.
     pub fn required_format(&self, usual: Format) -> Format {
         let is_new = |key: &ObjectKey| {
             key.kind == Kind::Secret && !names::is_certificates_name(&key.name)
@@ -201,12 +218,14 @@ impl Inventory {
         ObjectKey::namespaced(Kind::ConfigMap, namespace, format!("tsinfra-{stack}"))
     }
 
-    /// Returns the ConfigMap data key that holds a copy of a cluster's ID for pods to read. tsinfra never reads it.
+    /// Returns the ConfigMap data key that holds a copy of a cluster's ID for pods to read. tsinfra
+    /// never reads it.
     pub fn cluster_id_key(cluster: &str) -> String {
         format!("cluster-id.{cluster}")
     }
 
-    /// Serializes the state as a ConfigMap manifest. Real and simulated clusters store the same manifest.
+    /// Serializes the state as a ConfigMap manifest. Real and simulated clusters store the same
+    /// manifest.
     pub fn to_config_map(&self) -> Value {
         let group_kind = |kind: Kind| match kind.api_version().split_once('/') {
             Some((group, _)) => format!("{kind}.{group}"),
@@ -257,8 +276,8 @@ impl Inventory {
         map
     }
 
-    /// Parses the state from a ConfigMap. Corrupt or externally modified content is an error, never an empty state. A
-    /// state without a digest is accepted unverified.
+    /// Parses the state from a ConfigMap. Corrupt or externally modified content is an error, never
+    /// an empty state. A state without a digest is accepted unverified.
     pub fn from_config_map(config_map: &Value) -> Result<Self, InventoryError> {
         let entry = |section: &str, key: &str| config_map.get(section)?.get(key)?.as_str();
         let text = match entry("binaryData", COMPRESSED_STATE_KEY) {
@@ -290,15 +309,17 @@ impl Inventory {
     }
 }
 
-/// The ConfigMap data key that lists, for pods to read, the members that must not start without data.
+/// The ConfigMap data key that lists, for pods to read, the members that must not start without
+/// data.
 pub const INHERITED_MEMBERS_KEY: &str = "inherited-members";
 
 const STATE_KEY: &str = "inventory.json";
 
 const COMPRESSED_STATE_KEY: &str = "inventory.json.gz";
 
-/// Returns the placeholder that `data` holds when the state is compressed. It has a higher major version, so a tsinfra
-/// without compression support reports a newer format instead of a missing state.
+/// Returns the placeholder that `data` holds when the state is compressed. It has a higher major
+/// version, so a tsinfra without compression support reports a newer format instead of a missing
+/// state.
 fn compressed_placeholder() -> String {
     let format = Format { major: INVENTORY_FORMAT.major + 1, minor: 0 };
     sealed::seal(json!({ "format": format, "packed": COMPRESSED_STATE_KEY })).to_string()
@@ -308,27 +329,30 @@ fn compressed_placeholder() -> String {
 pub enum InventoryError {
     /// The state's ConfigMap has no `inventory.json` key.
     #[error(
-        "the ConfigMap has no key `{STATE_KEY}`. If you are sure that the stack manages no objects, delete the ConfigMap"
+        "the ConfigMap has no key `{STATE_KEY}`. If you are sure that the stack manages no \
+         objects, delete the ConfigMap"
     )]
     Missing,
     #[error("`{STATE_KEY}` is corrupt ({0}); restore the ConfigMap from a backup")]
     Corrupt(String),
     /// The state does not match its digest.
     #[error(
-        "`{STATE_KEY}` was changed outside tsinfra or is corrupt. Restore the ConfigMap from a backup. If you are \
-         sure that `{STATE_KEY}` is correct, remove its `digest` field to accept it"
+        "`{STATE_KEY}` was changed outside tsinfra or is corrupt. Restore the ConfigMap from a \
+         backup. If you are sure that `{STATE_KEY}` is correct, remove its `digest` field to \
+         accept it"
     )]
     DigestMismatch,
     #[error(
-        "`{STATE_KEY}` has format {0}, but this version of tsinfra reads format {known}; use the tsinfra version that \
-         wrote the state",
+        "`{STATE_KEY}` has format {0}, but this version of tsinfra reads format {known}; use the \
+         tsinfra version that wrote the state",
         known = INVENTORY_FORMAT.major
     )]
     UnsupportedFormat(Format),
-    /// The state was written in a later minor format version, and has content that this release cannot safely ignore.
+    /// The state was written in a later minor format version, and has content that this release
+    /// cannot safely ignore.
     #[error(
-        "`{STATE_KEY}` (format {format}) has content that this version of tsinfra does not support ({why}); use the \
-         tsinfra version that wrote the state"
+        "`{STATE_KEY}` (format {format}) has content that this version of tsinfra does not \
+         support ({why}); use the tsinfra version that wrote the state"
     )]
     UnsupportedContent {
         format: Format,
@@ -336,13 +360,15 @@ pub enum InventoryError {
         why: String,
     },
     #[error(
-        "`{STATE_KEY}` belongs to stack `{stack}` in namespace `{namespace}`; restore the ConfigMap from a backup"
+        "`{STATE_KEY}` belongs to stack `{stack}` in namespace `{namespace}`; restore the \
+         ConfigMap from a backup"
     )]
     WrongStack { stack: String, namespace: String },
 }
 
 impl InventoryError {
-    /// Returns the namespace that the state was copied from, if the state belongs to `stack` in a different namespace.
+    /// Returns the namespace that the state was copied from, if the state belongs to `stack` in a
+    /// different namespace.
     pub fn copied_from(&self, namespace: &str, stack: &str) -> Option<String> {
         let Self::WrongStack { stack: owner, namespace: first } = self else { return None };
         (owner == stack && first != namespace).then(|| first.clone())
@@ -360,7 +386,8 @@ impl From<SealError> for InventoryError {
     }
 }
 
-/// Returns the ApplySet ID of a stack: `applyset-<base64url(sha256(name.namespace.kind.group))>-v1`.
+/// Returns the ApplySet ID of a stack:
+/// `applyset-<base64url(sha256(name.namespace.kind.group))>-v1`.
 pub fn apply_set_id(namespace: &str, stack: &str) -> String {
     let parent = format!("{}.{namespace}.ConfigMap.", Inventory::key(namespace, stack).name);
     format!("applyset-{}-v1", URL_SAFE_NO_PAD.encode(Sha256::digest(parent.as_bytes())))

@@ -1,12 +1,14 @@
 //! The stack lock, which allows one apply at a time. Does no I/O.
 //!
-//! The lock is a Lease next to the stack's state. Clocks of different hosts are never compared: a holder is considered dead once
-//! its Lease has not changed for [`LEASE_DURATION`] plus [`REQUEST_TIMEOUT`] on the observer's own clock. client-go's leader
-//! election does the same, but provides no fencing.
+//! The lock is a Lease next to the stack's state. Clocks of different hosts are never compared: a
+//! holder is considered dead once its Lease has not changed for [`LEASE_DURATION`] plus
+//! [`REQUEST_TIMEOUT`] on the observer's own clock. client-go's leader election does the same, but
+//! provides no fencing.
 //!
-//! Here the Lease also provides fencing. Before each action, the holder writes the step's name into the Lease with
-//! compare-and-swap, so a process that has lost the lock detects this before it acts. The Lease is therefore also a journal of
-//! the steps that have started and are not known to have finished.
+//! Here the Lease also provides fencing. Before each action, the holder writes the step's name into
+//! the Lease with compare-and-swap, so a process that has lost the lock detects this before it
+//! acts. The Lease is therefore also a journal of the steps that have started and are not known to
+//! have finished.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,22 +19,27 @@ use crate::k8s::object::{FIELD_MANAGER, Kind, LABEL_MANAGED_BY, LABEL_STACK, Obj
 use crate::k8s::views::LeaseView;
 use crate::observed::{LiveObject, ObjectVersion};
 
-/// How long the stack lock's Lease stays valid without renewal. The holder renews it three times in this period.
+/// How long the stack lock's Lease stays valid without renewal. The holder renews it three times in
+/// this period.
 pub const LEASE_DURATION: Duration = Duration::from_secs(30);
 
-/// How long after the last confirmed lock renewal an action may still send a request. The request then ends, at most
-/// [`REQUEST_TIMEOUT`] later, before another process can consider the lock holder dead.
+/// How long after the last confirmed lock renewal an action may still send a request. The request
+/// then ends, at most [`REQUEST_TIMEOUT`] later, before another process can consider the lock
+/// holder dead.
 pub const WRITE_DEADLINE: Duration = Duration::from_secs(20);
 
-/// The time allowed for renewing the lock before an action. Equals [`LEASE_DURATION`] minus [`WRITE_DEADLINE`].
+/// The time allowed for renewing the lock before an action. Equals [`LEASE_DURATION`] minus
+/// [`WRITE_DEADLINE`].
 pub const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The timeout of one request. A request from a dead lock holder can therefore stay in flight for at most this long.
+/// The timeout of one request. A request from a dead lock holder can therefore stay in flight for
+/// at most this long.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Annotation of the lock's Lease: the command that the lock holder runs, such as `apply`.
 const ANNOTATION_PURPOSE: &str = "tsinfra.dev/purpose";
-/// Annotation of the lock's Lease: a JSON list of the steps in progress. A step is added before its action runs.
+/// Annotation of the lock's Lease: a JSON list of the steps in progress. A step is added before its
+/// action runs.
 const ANNOTATION_IN_PROGRESS: &str = "tsinfra.dev/begun";
 const ANNOTATION_MORE_IN_PROGRESS: &str = "tsinfra.dev/more-begun";
 
@@ -48,12 +55,14 @@ pub struct StackLock {
     pub renewed: String,
     /// The number of times that the lock has changed hands (`leaseTransitions`).
     pub epoch: i64,
-    /// The steps that have started and are not known to have finished. After a crash, they may be incomplete.
+    /// The steps that have started and are not known to have finished. After a crash, they may be
+    /// incomplete.
     pub in_progress: BTreeSet<String>,
     pub more_in_progress: usize,
 }
 
-/// The start of the holder's name if an unattended run holds the lock. Such a run gives way to every other command.
+/// The start of the holder's name if an unattended run holds the lock. Such a run gives way to
+/// every other command.
 pub const UNATTENDED_HOLDER: &str = "unattended run ";
 
 pub fn is_unattended(holder: &str) -> bool {
@@ -103,8 +112,8 @@ fn epoch(lease: &LiveObject) -> i64 {
     LeaseView(&lease.value).transitions().unwrap_or(0)
 }
 
-/// Returns a Lease's next `leaseTransitions` value, saturating at `i32::MAX` because the API server stores 32 bits. Saturation is
-/// harmless, because tsinfra never compares these values.
+/// Returns a Lease's next `leaseTransitions` value, saturating at `i32::MAX` because the API server
+/// stores 32 bits. Saturation is harmless, because tsinfra never compares these values.
 pub fn next_epoch(epoch: i64) -> i64 {
     epoch.saturating_add(1).clamp(1, i64::from(i32::MAX))
 }

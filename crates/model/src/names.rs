@@ -1,7 +1,9 @@
-//! Builds and parses the names of StatefulSets, pods, PVCs and related objects. All naming rules are in this module.
+//! Builds and parses the names of StatefulSets, pods, PVCs and related objects. All naming rules
+//! are in this module.
 //!
-//! Kubernetes fixes two rules: a pod is `SET-ORDINAL`, and a PVC is `TEMPLATE-SET-ORDINAL`. Every other name is tsinfra's
-//! convention. The state can override the convention for a pool, so a pool's names come from the [`NameIndex`].
+//! Kubernetes fixes two rules: a pod is `SET-ORDINAL`, and a PVC is `TEMPLATE-SET-ORDINAL`. Every
+//! other name is tsinfra's convention. The state can override the convention for a pool, so a
+//! pool's names come from the [`NameIndex`].
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -83,7 +85,8 @@ pub fn class_name(stack: &str, tier: &str) -> String {
     format!("{stack}-{tier}")
 }
 
-/// Returns the name of a local volume. It contains the node for readability, and a hash of the path for uniqueness.
+/// Returns the name of a local volume. It contains the node for readability, and a hash of the path
+/// for uniqueness.
 pub fn volume_name(stack: &str, tier: &str, node: &str, hash: &str) -> String {
     format!("{stack}-{tier}-{node}-{hash}")
 }
@@ -102,7 +105,8 @@ pub fn unattended_name(stack: &str) -> String {
     format!("tsinfra-{stack}")
 }
 
-/// The name of the roles of unattended runs. Stacks with the same name in different namespaces need separate ClusterRoles.
+/// The name of the roles of unattended runs. Stacks with the same name in different namespaces need
+/// separate ClusterRoles.
 pub fn unattended_role_name(namespace: &str, stack: &str) -> String {
     format!("tsinfra:{namespace}:{stack}:unattended")
 }
@@ -111,7 +115,8 @@ pub fn budget_name(cluster: &str, domain: &str) -> String {
     format!("{cluster}-{domain}")
 }
 
-/// Returns the name of a helper Job. The task, tier and node are truncated to `max` characters together.
+/// Returns the name of a helper Job. The task, tier and node are truncated to `max` characters
+/// together.
 pub fn job_name(task: &str, tier: &str, node: &str, max: usize, hash: &str) -> String {
     let readable = format!("{task}-{tier}-{}", node.replace('.', "-"));
     let readable: String = readable.chars().take(max).collect();
@@ -137,8 +142,8 @@ fn beside(other: &ObjectKey, kind: Kind, name: String) -> ObjectKey {
     ObjectKey { kind, namespace: other.namespace.clone(), name }
 }
 
-/// The names that a pool's objects get at creation. They never change: Kubernetes cannot rename objects, and the
-/// database identifies a member by its address.
+/// The names that a pool's objects get at creation. They never change: Kubernetes cannot rename
+/// objects, and the database identifies a member by its address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ResourceNames {
@@ -149,14 +154,17 @@ pub struct ResourceNames {
     pub stateful_set: String,
     /// The governing (headless) Service.
     pub service: String,
-    /// The names of the volume claim templates that do not use the default name, such as `data`, by what the volume stores.
+    /// The names of the volume claim templates that do not use the default name, such as `data`, by
+    /// what the volume stores.
     pub claim_templates: BTreeMap<VolumeContent, String>,
     pub selector: Labels,
     /// The name of the database container, or `None` for the engine's default container name.
     pub container: Option<String>,
-    /// The `subPath` of each directory that is not at the engine's default place on its volume, by mount path.
+    /// The `subPath` of each directory that is not at the engine's default place on its volume, by
+    /// mount path.
     pub data_paths: BTreeMap<String, String>,
-    /// The end of a member's address, after `POD.SERVICE`. `None` means `.NAMESPACE.svc.CLUSTER_DOMAIN`.
+    /// The end of a member's address, after `POD.SERVICE`. `None` means
+    /// `.NAMESPACE.svc.CLUSTER_DOMAIN`.
     pub address_suffix: Option<String>,
     /// True if another tool created the pool.
     #[serde(default)]
@@ -164,7 +172,8 @@ pub struct ResourceNames {
     /// The name under which members join the cluster, if it is not `cluster`.
     #[serde(default)]
     pub cluster_name: Option<String>,
-    /// The ports between the cluster's members that differ from tsinfra's, each after tsinfra's number.
+    /// The ports between the cluster's members that differ from tsinfra's, each after tsinfra's
+    /// number.
     #[serde(default)]
     pub ports: Vec<(u16, u16)>,
 }
@@ -202,10 +211,11 @@ impl ResourceNames {
     }
 }
 
-/// Maps pools to the names of their Kubernetes objects, and objects back to their cluster, StatefulSet and member.
+/// Maps pools to the names of their Kubernetes objects, and objects back to their cluster,
+/// StatefulSet and member.
 ///
-/// The index stores only custom names. Any other pool gets tsinfra's default names, even if the stack does not declare it. Clones
-/// share their content.
+/// The index stores only custom names. Any other pool gets tsinfra's default names, even if the
+/// stack does not declare it. Clones share their content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<ResourceNames>", into = "Vec<ResourceNames>")]
 pub struct NameIndex(Option<Arc<CustomNames>>);
@@ -247,7 +257,8 @@ impl NameIndex {
         self.0.as_ref().is_some_and(|custom| custom.sets.contains_key(cluster))
     }
 
-    /// Returns the names of any inherited pool of a cluster. Its `cluster_name` and `ports` apply to all pools of the cluster.
+    /// Returns the names of any inherited pool of a cluster. Its `cluster_name` and `ports` apply
+    /// to all pools of the cluster.
     pub fn inherited(&self, cluster: &str) -> Option<&ResourceNames> {
         self.custom().find(|names| names.is_inherited && names.cluster == cluster)
     }
@@ -256,7 +267,8 @@ impl NameIndex {
         self.custom_set(set).is_some_and(|names| names.is_inherited)
     }
 
-    /// Records the object names of one pool of `stack`. Names that equal tsinfra's defaults are not stored.
+    /// Records the object names of one pool of `stack`. Names that equal tsinfra's defaults are not
+    /// stored.
     pub fn record(&mut self, stack: &str, names: ResourceNames) {
         let others = self
             .custom()
@@ -295,8 +307,8 @@ impl NameIndex {
         custom.map_or_else(|| conventional_name(cluster, pool), |names| names.stateful_set.clone())
     }
 
-    /// Returns the cluster names that a StatefulSet's name could contain, shortest first. The default name `CLUSTER-POOL` is
-    /// ambiguous, because both halves may contain hyphens.
+    /// Returns the cluster names that a StatefulSet's name could contain, shortest first. The
+    /// default name `CLUSTER-POOL` is ambiguous, because both halves may contain hyphens.
     pub fn possible_clusters<'a>(&'a self, set: &'a ObjectKey) -> impl Iterator<Item = &'a str> {
         let custom = self.custom_set(&set.name).map(|names| names.cluster.as_str());
         let prefixes = splits(&set.name).map(|(cluster, _)| cluster);
@@ -311,7 +323,8 @@ impl NameIndex {
         beside(set, Kind::Service, self.service_name(&set.name).to_owned())
     }
 
-    /// Returns the StatefulSet that would use `service` as its headless Service, judging by name only.
+    /// Returns the StatefulSet that would use `service` as its headless Service, judging by name
+    /// only.
     pub fn set_of_service(&self, service: &ObjectKey) -> Option<ObjectKey> {
         let custom = self.custom().find(|names| names.service == service.name);
         let set = custom.map_or(&service.name, |names| &names.stateful_set);
@@ -337,7 +350,8 @@ impl NameIndex {
         self.custom_set(set).map_or(content.as_str(), |names| names.claim_template(content))
     }
 
-    /// Returns what the PVCs from one of a StatefulSet's volume claim templates store: data or the write-ahead log.
+    /// Returns what the PVCs from one of a StatefulSet's volume claim templates store: data or the
+    /// write-ahead log.
     pub fn content_of_template(&self, set: &str, template: &str) -> Option<VolumeContent> {
         VolumeContent::ALL.into_iter().find(|content| self.template_name(set, *content) == template)
     }
@@ -362,7 +376,8 @@ impl NameIndex {
         VolumeContent::ALL.map(|content| self.claim(set, content, ordinal))
     }
 
-    /// Returns the name prefixes of a StatefulSet's PVCs, starting with the prefix of the data PVCs.
+    /// Returns the name prefixes of a StatefulSet's PVCs, starting with the prefix of the data
+    /// PVCs.
     pub fn claim_prefixes(&self, set: &ObjectKey) -> [ObjectKey; VolumeContent::ALL.len()] {
         VolumeContent::ALL.map(|content| {
             let name = format!("{}-{}-", self.template_name(&set.name, content), set.name);
@@ -370,8 +385,9 @@ impl NameIndex {
         })
     }
 
-    /// Parses a PVC's name into what the PVC stores (data or WAL) and its pod's name. Custom template names are tried first,
-    /// because a name such as `data-dir` also starts with the default name `data`.
+    /// Parses a PVC's name into what the PVC stores (data or WAL) and its pod's name. Custom
+    /// template names are tried first, because a name such as `data-dir` also starts with the
+    /// default name `data`.
     fn split_claim<'a>(&self, claim: &'a ObjectKey) -> Option<(VolumeContent, &'a str)> {
         let custom_set = |pod: &str| self.custom_set(split_pod(pod)?.0);
         let custom = splits(&claim.name).take_while(|_| !self.is_conventional()).find_map(
@@ -416,7 +432,8 @@ impl NameIndex {
             && self.member_of_claim(claim).is_some_and(|pod| ordinal_in(set, pod).is_some())
     }
 
-    /// Returns the StatefulSet that a pod or a PVC belongs to. Given a StatefulSet, returns that StatefulSet.
+    /// Returns the StatefulSet that a pod or a PVC belongs to. Given a StatefulSet, returns that
+    /// StatefulSet.
     pub fn set_of(&self, key: &ObjectKey) -> Option<ObjectKey> {
         match key.kind {
             Kind::Pod => set_of_pod(key),

@@ -44,52 +44,60 @@ use crate::names::{
 pub struct Observed {
     /// The requested objects that exist.
     pub objects: Objects,
-    /// True if the objects came from a watch cache. Cached data may predate the last write, so use it only to decide that a step
-    /// must keep waiting.
+    /// True if the objects came from a watch cache. Cached data may predate the last write, so use
+    /// it only to decide that a step must keep waiting.
     #[serde(skip)]
     pub is_cached: bool,
-    /// The Nodes of unready pods, read individually if Nodes were not listed. `None` means that the Node does not
-    /// exist.
+    /// The Nodes of unready pods, read individually if Nodes were not listed. `None` means that the
+    /// Node does not exist.
     #[serde(skip)]
     pub suspect_nodes: BTreeMap<ObjectKey, Option<LiveObject>>,
     /// Warning events, newest first.
     pub events: Vec<WarningEvent>,
     /// The status of each requested database, by cluster.
     pub databases: BTreeMap<String, DatabaseView>,
-    /// The members that hold each region replica, by cluster. Read only on request, during planning.
+    /// The members that hold each region replica, by cluster. Read only on request, during
+    /// planning.
     #[serde(skip)]
     pub replica_maps: BTreeMap<String, ReplicaMapView>,
-    /// The replication gauges of each pod whose metrics were requested, or the reason why they could not be read.
+    /// The replication gauges of each pod whose metrics were requested, or the reason why they
+    /// could not be read.
     #[serde(skip)]
     pub metrics: BTreeMap<ObjectKey, Result<Streams, String>>,
-    /// The replication streams whose peer did not confirm its backlog within a few seconds. Read only by `status`.
+    /// The replication streams whose peer did not confirm its backlog within a few seconds. Read
+    /// only by `status`.
     #[serde(skip)]
     pub overdue: BTreeSet<replication::Stream>,
-    /// The clusters whose credentials Secret is certain to be invalid, with the reason. Checked only for planning.
+    /// The clusters whose credentials Secret is certain to be invalid, with the reason. Checked
+    /// only for planning.
     #[serde(skip)]
     pub invalid_credentials: BTreeMap<String, Unsupported>,
-    /// The certificate Secrets that are due for renewal, with their expiry times. Computed when the Secrets are read, because the
-    /// planner has no clock.
+    /// The certificate Secrets that are due for renewal, with their expiry times. Computed when the
+    /// Secrets are read, because the planner has no clock.
     #[serde(skip)]
     pub expiring: BTreeMap<ObjectKey, String>,
     /// The pods whose generated certificates have expired.
     #[serde(skip)]
     pub expired: BTreeSet<ObjectKey>,
-    /// The certificate in each requested `tls.secret`, or the reason why members cannot use that Secret.
+    /// The certificate in each requested `tls.secret`, or the reason why members cannot use that
+    /// Secret.
     #[serde(skip)]
     pub supplied_certificates: BTreeMap<ObjectKey, Result<SuppliedCertificate, String>>,
     /// The usage of each requested volume by PVC, or the reason why it is unknown.
     #[serde(skip)]
     pub usage: BTreeMap<ObjectKey, Result<usage::VolumeUsage, String>>,
-    /// The time of the observation in Unix seconds. Set only for a stack with backups, whose ages a plan shows.
+    /// The time of the observation in Unix seconds. Set only for a stack with backups, whose ages a
+    /// plan shows.
     #[serde(skip)]
     pub time: i64,
     /// The stack's state.
     pub inventory: Option<Inventory>,
-    /// The state's object names plus the inherited names of clusters that are not in the state yet, if there are such clusters.
+    /// The state's object names plus the inherited names of clusters that are not in the state yet,
+    /// if there are such clusters.
     #[serde(skip)]
     pub inherited_names: Option<NameIndex>,
-    /// The namespace that the state was copied from, if any. `inventory` is then `None`, and every plan is refused.
+    /// The namespace that the state was copied from, if any. `inventory` is then `None`, and every
+    /// plan is refused.
     #[serde(skip)]
     pub copied_from: Option<String>,
 }
@@ -103,8 +111,8 @@ pub struct SuppliedCertificate {
     pub expiry: jiff::Timestamp,
 }
 
-/// The UID and `resourceVersion` that identify one revision of an object. The UID is needed because an update re-creates a
-/// deleted Lease regardless of the `resourceVersion`.
+/// The UID and `resourceVersion` that identify one revision of an object. The UID is needed because
+/// an update re-creates a deleted Lease regardless of the `resourceVersion`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectVersion {
     pub uid: String,
@@ -122,9 +130,11 @@ impl ObjectVersion {
 /// An object as stored by the API server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveObject {
-    /// The object without `metadata.managedFields`. Shared, because objects are large and observed often.
+    /// The object without `metadata.managedFields`. Shared, because objects are large and observed
+    /// often.
     pub value: Arc<Value>,
-    /// The fields that each manager owns, as [`crate::k8s::fields`] paths. Excludes the status subresource.
+    /// The fields that each manager owns, as [`crate::k8s::fields`] paths. Excludes the status
+    /// subresource.
     pub managers: Arc<Managers>,
     /// A cached digest of `value` and `managers`.
     #[serde(skip)]
@@ -162,8 +172,8 @@ impl LiveObject {
         Self { value: Arc::new(value), managers: managers.into(), digest: Memo::default() }
     }
 
-    /// Returns an object's cached digest, calling `compute` if there is none. All clones share one cache slot, so every caller
-    /// must pass a `compute` that gives the same result.
+    /// Returns an object's cached digest, calling `compute` if there is none. All clones share one
+    /// cache slot, so every caller must pass a `compute` that gives the same result.
     pub(crate) fn cached_digest(&self, compute: impl FnOnce() -> String) -> String {
         self.digest.get_or_compute(self, compute)
     }
@@ -179,12 +189,14 @@ impl LiveObject {
         self.managers.get(manager).unwrap_or(&NO_FIELDS)
     }
 
-    /// Returns the fields that applying `manifest` removes unless it sets them. Also correct after a restore from a backup.
+    /// Returns the fields that applying `manifest` removes unless it sets them. Also correct after
+    /// a restore from a backup.
     pub fn own_fields(&self, manifest: &Value) -> Cow<'_, BTreeSet<String>> {
         restored::owned(manifest, &self.value, &self.managers)
     }
 
-    /// Returns the managers that hold tsinfra's fields, or `None` if the object was not restored from a backup.
+    /// Returns the managers that hold tsinfra's fields, or `None` if the object was not restored
+    /// from a backup.
     pub fn restorers(&self) -> Option<BTreeSet<&str>> {
         restored::restorers(&self.value, &self.managers)
     }
@@ -219,8 +231,9 @@ impl LiveObject {
         object::annotation(&self.value, name)
     }
 
-    /// Returns whether the object's labels assign it to this stack. A cluster-scoped object also needs the stack's
-    /// ApplySet ID, because another namespace may have a stack with the same name.
+    /// Returns whether the object's labels assign it to this stack. A cluster-scoped object also
+    /// needs the stack's ApplySet ID, because another namespace may have a stack with the same
+    /// name.
     pub fn has_stack_labels(&self, stack: &str, namespace: &str, key: &ObjectKey) -> bool {
         self.label(LABEL_STACK) == Some(stack)
             && match &key.namespace {
@@ -248,7 +261,8 @@ impl LiveObject {
         !self.is_ready() && self.as_pod().statuses().any(fails)
     }
 
-    /// Returns whether the pod was ready, and has become unready although its container is still running.
+    /// Returns whether the pod was ready, and has become unready although its container is still
+    /// running.
     pub fn has_lost_readiness(&self) -> bool {
         let time = |text: Option<&str>| text?.parse::<jiff::Timestamp>().ok();
         let changed =
@@ -262,19 +276,21 @@ impl LiveObject {
         self.is_ready() && !self.is_terminating()
     }
 
-    /// Returns whether the StatefulSet has exactly `replicas` pods that are ready and at the latest revision.
+    /// Returns whether the StatefulSet has exactly `replicas` pods that are ready and at the latest
+    /// revision.
     pub fn is_rolled_out(&self, replicas: i64) -> bool {
         let counts = [self.as_set().ready_replicas(), self.as_set().updated_replicas()];
         counts.iter().all(|count| count.unwrap_or(0) == replicas) && self.has_observed_generation()
     }
 
-    /// Returns whether Kubernetes restarts this StatefulSet's pods automatically. With `OnDelete` it does not, so there
-    /// is no rollout to wait for.
+    /// Returns whether Kubernetes restarts this StatefulSet's pods automatically. With `OnDelete`
+    /// it does not, so there is no rollout to wait for.
     pub fn has_rolling_update(&self) -> bool {
         self.as_set().update_strategy() != Some("OnDelete")
     }
 
-    /// Returns whether the StatefulSet has exactly `replicas` ready pods and no automatic rollout in progress.
+    /// Returns whether the StatefulSet has exactly `replicas` ready pods and no automatic rollout
+    /// in progress.
     pub fn is_fully_ready(&self, replicas: i64) -> bool {
         let ready = self.as_set().ready_replicas().unwrap_or(0) == replicas;
         if self.has_rolling_update() {
@@ -289,8 +305,8 @@ impl LiveObject {
         self.as_set().observed_generation() == self.metadata().generation()
     }
 
-    /// Returns whether the StatefulSet has an unfinished rollout, in which outdated pods restart once the others are
-    /// ready.
+    /// Returns whether the StatefulSet has an unfinished rollout, in which outdated pods restart
+    /// once the others are ready.
     pub fn is_rolling(&self) -> bool {
         // With `OnDelete`, Kubernetes never updates `currentRevision`.
         if !self.has_rolling_update() {
@@ -305,7 +321,8 @@ impl LiveObject {
         self.metadata().condition(name)
     }
 
-    /// Returns the integer at a JSON pointer. Only tests and the sandbox use pointers; other code uses the views.
+    /// Returns the integer at a JSON pointer. Only tests and the sandbox use pointers; other code
+    /// uses the views.
     pub fn number(&self, pointer: &str) -> Option<i64> {
         object::at(&self.value, pointer).and_then(Value::as_i64)
     }
@@ -323,7 +340,8 @@ pub struct WarningEvent {
     pub kind: String,
     /// The name of the involved object.
     pub name: String,
-    /// The UID of the event's object, which distinguishes it from earlier objects with the same name. Empty if unknown.
+    /// The UID of the event's object, which distinguishes it from earlier objects with the same
+    /// name. Empty if unknown.
     #[serde(default)]
     pub uid: String,
     /// When the event last occurred, in RFC 3339. Empty if unknown.
@@ -344,18 +362,20 @@ pub struct WarningEvent {
 pub enum DatabaseView {
     /// The database has no ready pod to query.
     Absent,
-    /// A database pod exists but gave no usable response. Never treat this case as if the database did not exist.
+    /// A database pod exists but gave no usable response. Never treat this case as if the database
+    /// did not exist.
     Unreachable { why: Outage },
     /// The database responded with its topology.
     #[serde(rename = "seen")]
     Available(Topology),
 }
 
-/// The result of querying a database for the locations of its region replicas. The planner uses the locations if they are
-/// available, and also works without them.
+/// The result of querying a database for the locations of its region replicas. The planner uses the
+/// locations if they are available, and also works without them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplicaMapView {
-    /// The replica locations that the database reported. In an `Arc`, because there may be hundreds of thousands of replicas.
+    /// The replica locations that the database reported. In an `Arc`, because there may be hundreds
+    /// of thousands of replicas.
     Available(Arc<ReplicaMap>),
     /// The query failed.
     Unavailable { why: String },
@@ -381,7 +401,8 @@ impl<E: ToString> From<Result<ReplicaMap, E>> for ReplicaMapView {
 }
 
 impl Observed {
-    /// Returns the pools' object names from the stack's state, or tsinfra's default names if the state was not read.
+    /// Returns the pools' object names from the stack's state, or tsinfra's default names if the
+    /// state was not read.
     pub fn names(&self) -> &NameIndex {
         let recorded = self.inventory.as_ref().map(|state| &state.pools);
         self.inherited_names.as_ref().or(recorded).unwrap_or(NameIndex::CONVENTIONAL)
@@ -401,9 +422,9 @@ impl Observed {
         Some(state.cluster_id.as_str()).filter(|id| !id.is_empty())
     }
 
-    /// True if a database's leader appears to hang: the database does not respond, although all pods of `sets` exist and most are
-    /// ready. Unready pods must be new or crash-looping, because a hung leader stops new members from joining and crashes members
-    /// that log in at startup.
+    /// True if a database's leader appears to hang: the database does not respond, although all
+    /// pods of `sets` exist and most are ready. Unready pods must be new or crash-looping, because
+    /// a hung leader stops new members from joining and crashes members that log in at startup.
     pub fn is_leader_hung<'a>(
         &self,
         database: &DatabaseScope,
@@ -434,7 +455,8 @@ impl Observed {
             && sets.all(is_fully_ready)
     }
 
-    /// Returns the pods of a StatefulSet (matched by the name `<set>-N`) or of a Job (matched by label).
+    /// Returns the pods of a StatefulSet (matched by the name `<set>-N`) or of a Job (matched by
+    /// label).
     pub fn pods_of(&self, set: &ObjectKey) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
         object::with_prefix(&self.objects, names::pod_prefix(set)).filter(move |(key, pod)| {
             if set.kind == Kind::Job {
@@ -471,7 +493,8 @@ impl Observed {
         volume.is_terminating().then_some(name)
     }
 
-    /// Returns the Warning events of an object, newest first. Excludes those of earlier objects with the same name.
+    /// Returns the Warning events of an object, newest first. Excludes those of earlier objects
+    /// with the same name.
     pub fn warnings<'a>(&'a self, key: &'a ObjectKey) -> impl Iterator<Item = &'a WarningEvent> {
         let uid = self.objects.get(key).map(LiveObject::uid).filter(|uid| !uid.is_empty());
         self.events.iter().filter(move |event| {
@@ -481,7 +504,8 @@ impl Observed {
         })
     }
 
-    /// Looks up a Node. Returns `None` if the Node was not read, and `Some(None)` if it does not exist.
+    /// Looks up a Node. Returns `None` if the Node was not read, and `Some(None)` if it does not
+    /// exist.
     pub fn node(&self, name: &str) -> Option<Option<&LiveObject>> {
         let key = ObjectKey::cluster_scoped(Kind::Node, name);
         if let Some(live) = self.objects.get(&key) {
@@ -495,8 +519,9 @@ impl Observed {
         self.of_kind(Kind::Node).next().is_some()
     }
 
-    /// Returns the Nodes to read because they run unready pods: a Node's failure may explain why its pods are unready. The number
-    /// is capped, and the result is empty if all Nodes were already listed.
+    /// Returns the Nodes to read because they run unready pods: a Node's failure may explain why
+    /// its pods are unready. The number is capped, and the result is empty if all Nodes were
+    /// already listed.
     pub fn suspect_node_keys(&self) -> Vec<ObjectKey> {
         if self.has_nodes() {
             return Vec::new();

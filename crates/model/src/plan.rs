@@ -49,9 +49,10 @@ use crate::stack::addresses::{RenameMap, ResourceAddress};
 
 /// The format version of saved plans.
 ///
-/// A plan with a different major version is refused. Unknown fields from a later minor version are ignored, so such fields must
-/// be for display only. [`Step`], [`PlanBasis`] and the types in them are the exception: an unknown field, action, precondition
-/// or wait rejects the whole file, so that no step runs partly understood and no check is skipped.
+/// A plan with a different major version is refused. Unknown fields from a later minor version are
+/// ignored, so such fields must be for display only. [`Step`], [`PlanBasis`] and the types in them
+/// are the exception: an unknown field, action, precondition or wait rejects the whole file, so
+/// that no step runs partly understood and no check is skipped.
 pub const PLAN_FORMAT: Format = Format { major: 1, minor: 18 };
 
 /// A complete description of an apply, computed in advance.
@@ -75,7 +76,8 @@ pub struct Plan {
     /// The pod name of the member that the plan replaces, if any.
     #[serde(default)]
     pub replaces: Option<String>,
-    /// The command, such as `restart`, that requested the plan, with the placeholder `STACK` for the stack file's path.
+    /// The command, such as `restart`, that requested the plan, with the placeholder `STACK` for
+    /// the stack file's path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_by: Option<String>,
     /// The subcommand that requested the plan.
@@ -87,13 +89,15 @@ pub struct Plan {
     /// The clusters, pools and tiers that the plan renames. Their objects keep their names.
     #[serde(default)]
     pub moved: Vec<ResourceMove>,
-    /// The current names of the clusters, pools and tiers whose objects were created under other names.
+    /// The current names of the clusters, pools and tiers whose objects were created under other
+    /// names.
     #[serde(default)]
     pub names: RenameMap,
     pub changes: BTreeMap<ObjectKey, Change>,
     /// The plan's steps, by ID. [`Plan::order`] checks that their dependencies are acyclic.
     pub steps: BTreeMap<StepId, Step>,
-    /// The changes that tsinfra's safety rules or Kubernetes reject. A plan with any refusal is never applied.
+    /// The changes that tsinfra's safety rules or Kubernetes reject. A plan with any refusal is
+    /// never applied.
     #[serde(rename = "blocked")]
     pub refusals: Vec<Refusal>,
     /// The fields that both the stack and another field manager set.
@@ -102,16 +106,19 @@ pub struct Plan {
     #[serde(rename = "outlooks", default)]
     pub impacts: Vec<RegionImpact>,
     pub notes: Vec<String>,
-    /// The fixes for members that will not recover automatically, by pod name. Plan files keep only the text of these fixes.
+    /// The fixes for members that will not recover automatically, by pod name. Plan files keep only
+    /// the text of these fixes.
     #[serde(skip)]
     pub remedies: BTreeMap<String, Remedy>,
     /// The pod names of members that are down, and that no step restores or waits for.
     #[serde(default)]
     pub missing: Vec<String>,
-    /// The result of `stop`, `start` or `vacate`, in full sentences. Valid only if the plan is empty.
+    /// The result of `stop`, `start` or `vacate`, in full sentences. Valid only if the plan is
+    /// empty.
     #[serde(skip)]
     pub conclusions: Vec<String>,
-    /// The stack's state to save after the last step. Before the first step, the apply also saves the state that it intends.
+    /// The stack's state to save after the last step. Before the first step, the apply also saves
+    /// the state that it intends.
     pub inventory: Inventory,
     /// Whether the stored state is outdated and must be saved even if there are no steps.
     #[serde(rename = "is_record_due", default)]
@@ -153,8 +160,9 @@ const LEGACY_CREATE_REASON: &str = "the stack declares it and it is not there";
 impl Change {
     /// True if an object is created only because it does not exist yet.
     ///
-    /// The reason's text is compared, because nothing else in a plan identifies a StatefulSet that is re-created for its orphaned
-    /// pods. If you reword [`DEFAULT_CREATE_REASON`], keep accepting the old sentence here: saved plans contain it.
+    /// The reason's text is compared, because nothing else in a plan identifies a StatefulSet that
+    /// is re-created for its orphaned pods. If you reword [`DEFAULT_CREATE_REASON`], keep accepting
+    /// the old sentence here: saved plans contain it.
     pub fn has_default_reason(&self) -> bool {
         [DEFAULT_CREATE_REASON, LEGACY_CREATE_REASON].contains(&self.reason.as_str())
     }
@@ -273,7 +281,8 @@ impl Plan {
         }
     }
 
-    /// Stores the command line in the plan, and inserts its stack file and options into the commands that the plan suggests.
+    /// Stores the command line in the plan, and inserts its stack file and options into the
+    /// commands that the plan suggests.
     #[must_use]
     pub fn with_invocation(mut self, invocation: Invocation) -> Self {
         let refusals =
@@ -284,7 +293,8 @@ impl Plan {
         Self { called: invocation, ..self }
     }
 
-    /// Returns the command line that requested the plan, reconstructed for older plan files. Suggested commands reuse it.
+    /// Returns the command line that requested the plan, reconstructed for older plan files.
+    /// Suggested commands reuse it.
     pub fn effective_invocation(&self) -> Cow<'_, Invocation> {
         if !self.called.file.is_empty() {
             return Cow::Borrowed(&self.called);
@@ -349,7 +359,8 @@ impl Plan {
         waits.flatten().cloned().collect()
     }
 
-    /// Returns the addresses of the members that the plan removes, or expects to be removed already.
+    /// Returns the addresses of the members that the plan removes, or expects to be removed
+    /// already.
     pub fn departing_members(&self) -> BTreeSet<String> {
         let departing = self.steps.values().flat_map(|step| {
             let awaited = match &step.until {
@@ -437,8 +448,8 @@ impl Plan {
         step.risk == Risk::Moves && !impacts.any(|impact| impact.bytes.is_some())
     }
 
-    /// True if a step causes the database to move data on its own: onto new members, or off members that must no longer store
-    /// data.
+    /// True if a step causes the database to move data on its own: onto new members, or off members
+    /// that must no longer store data.
     fn triggers_automatic_moves(&self, step: &Step) -> bool {
         match &step.until {
             Until::Database { cluster, fact: DatabaseCondition::EmptyComputeNode { .. } } => {

@@ -1,8 +1,10 @@
-//! The format version and the integrity digest of saved plans and of the stack's state. Does no I/O.
+//! The format version and the integrity digest of saved plans and of the stack's state. Does no
+//! I/O.
 //!
-//! Both kinds of data are versioned by one rule. A new minor version only adds fields that an older tsinfra may ignore, and drop
-//! when it writes. Any field that must be honored or preserved requires a new major version. Data with a different major version
-//! is rejected without being interpreted.
+//! Both kinds of data are versioned by one rule. A new minor version only adds fields that an older
+//! tsinfra may ignore, and drop when it writes. Any field that must be honored or preserved
+//! requires a new major version. Data with a different major version is rejected without being
+//! interpreted.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,18 +24,20 @@ const DIGEST: &str = "digest";
 /// A format version, written `major.minor`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Format {
-    /// The major version, which changes when the format becomes incompatible. Never 0 in stored data.
+    /// The major version, which changes when the format becomes incompatible. Never 0 in stored
+    /// data.
     pub major: u32,
     /// The minor version, which increases when optional fields are added.
     pub minor: u32,
 }
 
-/// The format of a state or plan that 0.1.1 and earlier would misread, and must therefore reject. Version 2.0 is the placeholder
-/// for a compressed state.
+/// The format of a state or plan that 0.1.1 and earlier would misread, and must therefore reject.
+/// Version 2.0 is the placeholder for a compressed state.
 pub const GUARDED_FORMAT: Format = Format { major: 2, minor: 1 };
 
 impl Format {
-    /// Parses a string such as `"1.0"`, or a bare number such as `1`, which the earliest files used.
+    /// Parses a string such as `"1.0"`, or a bare number such as `1`, which the earliest files
+    /// used.
     fn from_json(value: &Value) -> Option<Self> {
         let parse_digits = |text: &str| {
             let is_numeric = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -70,7 +74,8 @@ impl<'de> Deserialize<'de> for Format {
     }
 }
 
-/// A parsed state or saved plan whose format version is supported and whose digest, if present, is correct.
+/// A parsed state or saved plan whose format version is supported and whose digest, if present, is
+/// correct.
 #[derive(Clone, Debug, PartialEq)]
 pub struct VerifiedDocument {
     pub format: Format,
@@ -100,7 +105,8 @@ pub fn seal(mut value: Value) -> Value {
 
 /// Parses and verifies stored data, given the format version that this program supports.
 ///
-/// A missing digest is not an error: the caller checks [`VerifiedDocument::has_digest`] if it requires one.
+/// A missing digest is not an error: the caller checks [`VerifiedDocument::has_digest`] if it
+/// requires one.
 pub fn open(bytes: &[u8], supported: Format) -> Result<VerifiedDocument, SealError> {
     if estimate_parsed_bytes(bytes) > PARSED_BYTES_MAX {
         return Err(SealError::InvalidJson("the file contains too many JSON values".to_owned()));
@@ -119,10 +125,12 @@ pub fn open(bytes: &[u8], supported: Format) -> Result<VerifiedDocument, SealErr
     Ok(VerifiedDocument { format, value, has_digest })
 }
 
-/// The memory limit for a parsed file. A saved plan is at most 64 MiB, and takes about 7 times its size when parsed.
+/// The memory limit for a parsed file. A saved plan is at most 64 MiB, and takes about 7 times its
+/// size when parsed.
 const PARSED_BYTES_MAX: usize = 640 << 20;
 
-/// Returns an upper estimate of the memory that `json` takes as a [`Value`]. `{"a":0}` takes 90 times its size.
+/// Returns an upper estimate of the memory that `json` takes as a [`Value`]. `{"a":0}` takes 90
+/// times its size.
 fn estimate_parsed_bytes(json: &[u8]) -> usize {
     let (mut sum, mut is_in_string, mut is_escaped) = (0, false, false);
     for byte in json {
@@ -131,7 +139,8 @@ fn estimate_parsed_bytes(json: &[u8]) -> usize {
             b'\\' => is_escaped = true,
             b'"' => is_in_string = !is_in_string,
             _ if is_in_string => {}
-            // One node of a B-tree, the first four slots of a vector, and one more slot with room to grow.
+            // One node of a B-tree, the first four slots of a vector, and one more slot with room
+            // to grow.
             b'{' => sum += 640,
             b'[' => sum += 128,
             b',' => sum += 96,
@@ -147,8 +156,8 @@ pub fn unknown_field_message(error: &serde_json::Error) -> String {
     text.split_once(", expected").map_or(text.as_str(), |(start, _)| start).to_owned()
 }
 
-/// Returns the hex SHA-256 of a value without its `digest` field. Fields are sorted by name, so whitespace and order do
-/// not matter.
+/// Returns the hex SHA-256 of a value without its `digest` field. Fields are sorted by name, so
+/// whitespace and order do not matter.
 fn digest(value: &Value) -> String {
     let text = match value {
         Value::Object(entries) if entries.contains_key(DIGEST) => {

@@ -51,14 +51,17 @@ pub struct Stack {
     pub namespace: String,
     /// The DNS domain of the Kubernetes cluster, `cluster.local` by default.
     pub cluster_domain: String,
-    /// The host that `${cluster.NAME.address}` evaluated to, for each cluster that a module output refers to.
+    /// The host that `${cluster.NAME.address}` evaluated to, for each cluster that a module output
+    /// refers to.
     pub output_hosts: BTreeMap<String, String>,
     /// The node directories that may contain local volumes. Empty allows any directory.
     pub paths: Vec<String>,
-    /// The image, with its tag, of the Jobs that prepare and wipe local volume directories. Defaults to [`HELPER_IMAGE`].
+    /// The image, with its tag, of the Jobs that prepare and wipe local volume directories.
+    /// Defaults to [`HELPER_IMAGE`].
     pub helper_image: String,
     pub helper_pod: PodIdentity,
-    /// The mirror that replaces the registry of every image: a host, with an optional port and path.
+    /// The mirror that replaces the registry of every image: a host, with an optional port and
+    /// path.
     pub registry: Option<String>,
     #[serde(skip)]
     pub target: Target,
@@ -69,12 +72,14 @@ pub struct Stack {
     pub moved: Vec<ResourceMove>,
     pub moved_modules: Vec<ModuleMove>,
     pub inputs: InputNames,
-    /// The names of all module instances, such as `site-b`. Nested instances are prefixed with their parents' names.
+    /// The names of all module instances, such as `site-b`. Nested instances are prefixed with
+    /// their parents' names.
     pub modules: BTreeSet<String>,
-    /// The current names of renamed resources. Empty after parsing, and set by [`Stack::with_original_names`].
+    /// The current names of renamed resources. Empty after parsing, and set by
+    /// [`Stack::with_original_names`].
     pub renames: RenameMap,
-    /// The Kubernetes object names of each pool. Parsing sets the default names, and any custom names are later read from the
-    /// state.
+    /// The Kubernetes object names of each pool. Parsing sets the default names, and any custom
+    /// names are later read from the state.
     pub names: NameIndex,
 }
 
@@ -111,7 +116,8 @@ pub struct Tier {
     pub name: String,
     pub reclaim: Reclaim,
     pub kind: TierKind,
-    /// Whether a Job creates or only checks each volume's directory beforehand. `None` means no Job, as for all CSI tiers.
+    /// Whether a Job creates or only checks each volume's directory beforehand. `None` means no
+    /// Job, as for all CSI tiers.
     pub prepare: Option<PrepareMode>,
     /// The policy for reusing released volumes.
     pub recycle: Recycle,
@@ -122,7 +128,8 @@ pub struct Tier {
 pub enum Recycle {
     /// An operator must wipe the directory and delete the volume.
     Manual,
-    /// A Job wipes the directory, and the volume is created again. Each volume requires `--consent`.
+    /// A Job wipes the directory, and the volume is created again. Each volume requires
+    /// `--consent`.
     Scrub,
 }
 
@@ -135,8 +142,9 @@ pub enum PrepareMode {
     Expect,
 }
 
-/// The default image of the Jobs that prepare and wipe local volume directories. It is small and provides `sh`, `ls`, `grep` and
-/// `find`. The tag is pinned, so the code that runs on the nodes changes only when tsinfra or the stack changes.
+/// The default image of the Jobs that prepare and wipe local volume directories. It is small and
+/// provides `sh`, `ls`, `grep` and `find`. The tag is pinned, so the code that runs on the nodes
+/// changes only when tsinfra or the stack changes.
 pub const HELPER_IMAGE: &str = "docker.io/library/busybox:1.37.0";
 
 /// Returns whether the directory `inner` is `outer` or is inside it. Neither may end with `/`.
@@ -186,8 +194,8 @@ pub enum TierKind {
 pub enum VolumeBindingMode {
     /// Provisions the volume after its pod is scheduled, in that pod's location.
     WaitForFirstConsumer,
-    /// Provisions the volume immediately, in a location that the driver chooses. The pod must then run where it can
-    /// reach the volume.
+    /// Provisions the volume immediately, in a location that the driver chooses. The pod must then
+    /// run where it can reach the volume.
     Immediate,
 }
 
@@ -207,36 +215,41 @@ pub struct Cluster {
     pub engine: EngineKind,
     /// The engine's version, e.g. `2.0.5`.
     pub version: String,
-    /// Whether the Kubernetes objects that hold the cluster's data are protected from deletion. `None` keeps an existing
-    /// cluster's protection. A `false` that is only an input's default is stored as `None`, so it cannot remove protection.
+    /// Whether the Kubernetes objects that hold the cluster's data are protected from deletion.
+    /// `None` keeps an existing cluster's protection. A `false` that is only an input's default is
+    /// stored as `None`, so it cannot remove protection.
     pub protect: Option<bool>,
     pub image: Image,
-    /// The Secret with the `user` and `password` that tsinfra logs in with, or `None` for the engine's default
-    /// credentials.
+    /// The Secret with the `user` and `password` that tsinfra logs in with, or `None` for the
+    /// engine's default credentials.
     pub credentials: Option<String>,
-    /// Whether tsinfra creates the `credentials` Secret with a random password if the Secret does not exist.
+    /// Whether tsinfra creates the `credentials` Secret with a random password if the Secret does
+    /// not exist.
     pub generates_password: bool,
     /// The URL of the database's REST service, or `None` to port-forward to a pod.
     pub url: Option<String>,
-    /// The send rate limit of each member, in bytes per second, while tsinfra migrates region groups. If `None`, the
-    /// database's settings apply.
+    /// The send rate limit of each member, in bytes per second, while tsinfra migrates region
+    /// groups. If `None`, the database's settings apply.
     pub migration_speed: Option<Quantity>,
     /// True if the stack turns off TLS certificates for a database engine that normally uses them.
     pub is_insecure: bool,
     /// The stack's `tls`, or `None` for the engine's default.
     pub tls: Option<TlsSource>,
-    /// The point at which the database acknowledges a write. If `None`, a new cluster is synchronous and an existing
-    /// cluster keeps its mode.
+    /// The point at which the database acknowledges a write. If `None`, a new cluster is
+    /// synchronous and an existing cluster keeps its mode.
     pub durability: Option<Durability>,
-    /// The failure domains across which the members of each pool must be spread. If `None`, spreading is only preferred.
+    /// The failure domains across which the members of each pool must be spread. If `None`,
+    /// spreading is only preferred.
     pub spread: Option<Spread>,
     /// The schema replication factor. 1 if the engine sets replication per database.
     pub schema_replication: u32,
     /// The data replication factor. 1 if the engine sets replication per database.
     pub data_replication: u32,
-    /// The size of the metadata quorum for engines that pick its members through SQL (TDengine's mnodes). 0 for other engines.
+    /// The size of the metadata quorum for engines that pick its members through SQL (TDengine's
+    /// mnodes). 0 for other engines.
     pub voters: u32,
-    /// The databases that the stack declares in the cluster, by name. Empty if the engine does not support declaring them.
+    /// The databases that the stack declares in the cluster, by name. Empty if the engine does not
+    /// support declaring them.
     pub databases: BTreeMap<String, DatabaseSpec>,
     /// Settings that are passed through to the engine, with its own names and units.
     pub settings: BTreeMap<String, String>,
@@ -295,12 +308,14 @@ pub struct PodIdentity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RunAsUser {
     Id(i64),
-    /// No `runAsUser` is set, so the platform assigns the user ID, as OpenShift does from the namespace's ID range.
+    /// No `runAsUser` is set, so the platform assigns the user ID, as OpenShift does from the
+    /// namespace's ID range.
     Platform,
 }
 
 impl PodIdentity {
-    /// Returns the user ID from the stack, falling back to `image_user`. Returns `None` if the platform assigns the ID.
+    /// Returns the user ID from the stack, falling back to `image_user`. Returns `None` if the
+    /// platform assigns the ID.
     pub fn user_id(&self, image_user: Option<i64>) -> Option<i64> {
         match self.user {
             Some(RunAsUser::Id(id)) => Some(id),
@@ -318,7 +333,8 @@ pub struct PodOptions {
     pub priority_class: Option<String>,
     /// Extra labels of the pods.
     pub labels: BTreeMap<String, String>,
-    /// Extra annotations of the pods. They do not apply to the StatefulSet, whose annotations tsinfra manages.
+    /// Extra annotations of the pods. They do not apply to the StatefulSet, whose annotations
+    /// tsinfra manages.
     pub annotations: BTreeMap<String, String>,
     pub identity: PodIdentity,
     /// Whether the pods request the `RuntimeDefault` seccomp profile. `None` means that they do.
@@ -362,7 +378,8 @@ pub struct Pool {
     pub secret_settings: BTreeMap<String, SecretKey>,
     /// The pod options, merged with the cluster's.
     pub pod: PodOptions,
-    /// Which of `nodes`, `cpu` and `memory` the user did not set, so that a built-in default or an input's default applies.
+    /// Which of `nodes`, `cpu` and `memory` the user did not set, so that a built-in default or an
+    /// input's default applies.
     pub defaulted: BTreeSet<String>,
     pub grace_seconds: i64,
     /// The timeout for one member to become ready, in seconds.
@@ -370,7 +387,8 @@ pub struct Pool {
     pub inherited: Option<inherited::InheritedPool>,
 }
 
-/// The requests and limits of a member that differ from the short form of `resources`, in which requests equal limits.
+/// The requests and limits of a member that differ from the short form of `resources`, in which
+/// requests equal limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceBounds {
     pub cpu_request: Option<Quantity>,
@@ -392,7 +410,8 @@ pub struct Storage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expose {
     pub kind: ExposeKind,
-    /// The protocols of the client Service, in the stack's order. Empty for the engine's default ports.
+    /// The protocols of the client Service, in the stack's order. Empty for the engine's default
+    /// ports.
     pub ports: Vec<ClientProtocol>,
     /// The annotations of the client Service, typically for configuring a load balancer.
     pub annotations: BTreeMap<String, String>,
@@ -407,7 +426,8 @@ pub enum ExposeKind {
     LoadBalancer,
 }
 
-/// The maximum length of a StatefulSet name. The name plus an 11-character hash must fit in a 63-character pod label.
+/// The maximum length of a StatefulSet name. The name plus an 11-character hash must fit in a
+/// 63-character pod label.
 pub const POOL_NAME_MAX: usize = 52;
 
 impl Stack {
@@ -415,7 +435,8 @@ impl Stack {
         self.names.for_pool(&self.name, &cluster.name, &pool.name)
     }
 
-    /// Returns the object key of a pool's StatefulSet. Also works for a pool that the stack does not declare.
+    /// Returns the object key of a pool's StatefulSet. Also works for a pool that the stack does
+    /// not declare.
     pub fn stateful_set(&self, cluster: &str, pool: &str) -> ObjectKey {
         ObjectKey::namespaced(
             Kind::StatefulSet,
@@ -435,7 +456,8 @@ impl Stack {
 }
 
 impl Pool {
-    /// Returns the volumes that each pod in the pool has, with what each volume stores. The data volume comes first.
+    /// Returns the volumes that each pod in the pool has, with what each volume stores. The data
+    /// volume comes first.
     pub fn storage(&self) -> impl Iterator<Item = (VolumeContent, &Storage)> {
         let separate_volumes =
             self.separate_volumes.iter().map(|(content, storage)| (*content, storage));
@@ -454,7 +476,8 @@ impl Pool {
         )
     }
 
-    /// Returns the millicores and the bytes of memory that each pod requests, including its sidecars.
+    /// Returns the millicores and the bytes of memory that each pod requests, including its
+    /// sidecars.
     pub fn pod_requests(&self) -> (u64, u64) {
         let (cpu, memory) = self.requests();
         (
@@ -481,14 +504,16 @@ impl Cluster {
         (driver(self.engine).info().monitoring.exporter)(pool.role, &setting)
     }
 
-    /// Returns the name and value of each cluster or pool setting that looks like a secret but is written directly in the stack.
+    /// Returns the name and value of each cluster or pool setting that looks like a secret but is
+    /// written directly in the stack.
     pub fn literal_secrets(&self) -> impl Iterator<Item = (&String, &String)> {
         let pool_settings = self.pools.values().flat_map(|pool| &pool.settings);
         self.settings.iter().chain(pool_settings).filter(|(name, value)| looks_secret(name, value))
     }
 
-    /// Returns the pool that bootstraps the cluster: the `control` pool, or else the first `mixed` pool. The pool's first pod is
-    /// the seed node. If the engine picks its metadata quorum through SQL, the pool's lowest ordinals form the quorum.
+    /// Returns the pool that bootstraps the cluster: the `control` pool, or else the first `mixed`
+    /// pool. The pool's first pod is the seed node. If the engine picks its metadata quorum through
+    /// SQL, the pool's lowest ordinals form the quorum.
     pub fn bootstrap_pool(&self) -> Option<&Pool> {
         let with_role = |role| self.pools.values().find(move |pool| pool.role == role);
         with_role(Role::Control).or_else(|| with_role(Role::Mixed))

@@ -1,4 +1,5 @@
-//! Formatting for display: escaping of untrusted text (rule 14 in `docs/safety.md`), counts, sizes and durations.
+//! Formatting for display: escaping of untrusted text (rule 14 in `docs/safety.md`), counts, sizes
+//! and durations.
 
 use std::borrow::Cow;
 
@@ -57,8 +58,8 @@ pub fn summarize_names(names: &[&str]) -> String {
     }
 }
 
-/// Escapes the same characters as [`escape_untrusted`] with JSON escapes, so that the JSON value is unchanged. Preserves newlines
-/// and spaces between fields.
+/// Escapes the same characters as [`escape_untrusted`] with JSON escapes, so that the JSON value is
+/// unchanged. Preserves newlines and spaces between fields.
 pub fn escape_untrusted_json(text: &str) -> String {
     let mut output = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
@@ -79,7 +80,8 @@ pub fn escape_untrusted_json(text: &str) -> String {
     output
 }
 
-/// True if `text` needs no escaping. The loop has no early exit, so that the compiler vectorizes it.
+/// True if `text` needs no escaping. The loop has no early exit, so that the compiler vectorizes
+/// it.
 fn is_plain_ascii(text: &str) -> bool {
     text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~'))
 }
@@ -112,7 +114,8 @@ pub fn capitalized(text: &str) -> String {
     letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
 }
 
-/// Formats a duration: `45s`, `15m`, `1h30m`. Two days or more are rounded up to days and hours: `30d17h`.
+/// Formats a duration: `45s`, `15m`, `1h30m`. Two days or more are rounded up to days and hours:
+/// `30d17h`.
 pub fn seconds(count: u64) -> String {
     const DAYS_FROM_HOURS: u64 = 48;
     if count / 3600 >= DAYS_FROM_HOURS {

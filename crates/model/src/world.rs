@@ -1,7 +1,7 @@
 //! The interface through which tsinfra reads and changes a cluster.
 //!
-//! An implementation only reports facts and performs actions. Pure modules interpret the facts, so that the live and
-//! simulated implementations cannot interpret them differently.
+//! An implementation only reports facts and performs actions. Pure modules interpret the facts, so
+//! that the live and simulated implementations cannot interpret them differently.
 
 pub mod records;
 
@@ -20,30 +20,32 @@ use crate::plan::step::Action;
 
 /// A Kubernetes cluster and the databases that run on it: either a real cluster or the sandbox.
 ///
-/// Callers take `&dyn World`, so that planning and applying are compiled once rather than once per implementation. A
-/// world is used from a single thread.
+/// Callers take `&dyn World`, so that planning and applying are compiled once rather than once per
+/// implementation. A world is used from a single thread.
 #[async_trait::async_trait(?Send)]
 pub trait World {
     /// Returns `sandbox`, or the API server's address.
     fn target(&self) -> String;
 
-    /// Reads everything in `scope`. Objects that do not exist are omitted from the result. A failed read is an error,
-    /// never a missing object.
+    /// Reads everything in `scope`. Objects that do not exist are omitted from the result. A failed
+    /// read is an error, never a missing object.
     async fn observe(&self, scope: &ReadScope) -> Result<Observed, ReadError>;
 
     /// Performs a server-side dry run.
     async fn preview(&self, request: &DryRunRequest) -> Result<DryRunResult, ReadError>;
 
-    /// Performs a plan step's action, and returns its output, if any. [`Action::Await`] does nothing.
+    /// Performs a plan step's action, and returns its output, if any. [`Action::Await`] does
+    /// nothing.
     async fn perform(&self, action: &Action) -> Result<Option<StepOutput>, WriteError>;
 
-    /// Returns the database's explanation, if any, of why the drain of the member with this ID is stuck. For display only, never
-    /// for decisions.
+    /// Returns the database's explanation, if any, of why the drain of the member with this ID is
+    /// stuck. For display only, never for decisions.
     async fn diagnose_drain(&self, _database: &DatabaseScope, _id: i64) -> Option<String> {
         None
     }
 
-    /// Serves a request of a backup, a restore or a comparison of replicas. After an error, the request may have taken effect in part.
+    /// Serves a request of a backup, a restore or a comparison of replicas. After an error, the
+    /// request may have taken effect in part.
     async fn access_data(
         &self,
         _request: &DataRequest<'_>,
@@ -59,8 +61,8 @@ pub trait World {
 
     /// Writes one of tsinfra's own objects with compare-and-swap, and returns the new version.
     ///
-    /// Creates the object if `version` is `None` and the object does not exist. Replaces the object if it still has
-    /// `version`. Otherwise fails with [`WriteError::Stale`].
+    /// Creates the object if `version` is `None` and the object does not exist. Replaces the object
+    /// if it still has `version`. Otherwise fails with [`WriteError::Stale`].
     async fn compare_and_swap(
         &self,
         object: &ObjectKey,
@@ -71,12 +73,14 @@ pub trait World {
     /// Creates a Kubernetes Event. Events are informational, so a failure is ignored.
     async fn emit_event(&self, _namespace: &str, _event: &Value) {}
 
-    /// Returns those of the given RBAC permissions that the user lacks. Empty if permissions cannot be checked.
+    /// Returns those of the given RBAC permissions that the user lacks. Empty if permissions cannot
+    /// be checked.
     async fn missing_permissions(&self, _permissions: &Permissions) -> Vec<Permission> {
         Vec::new()
     }
 
-    /// Returns the current time in RFC 3339, with microseconds. Only backups and schedules depend on it.
+    /// Returns the current time in RFC 3339, with microseconds. Only backups and schedules depend
+    /// on it.
     fn timestamp(&self) -> String;
 
     /// Returns [`Self::timestamp`] in Unix seconds.
@@ -87,13 +91,14 @@ pub trait World {
     /// Returns as soon as an object or database in `scope` may have changed, or after `timeout`.
     async fn wait_for_change(&self, scope: &ReadScope, timeout: Duration);
 
-    /// Returns the current cause of slow requests, such as a server that rejects them. For display only, never for
-    /// decisions.
+    /// Returns the current cause of slow requests, such as a server that rejects them. For display
+    /// only, never for decisions.
     fn delay_cause(&self) -> Option<String> {
         None
     }
 
-    /// Returns the time since the cluster connection or the sandbox was opened. The sandbox uses virtual time.
+    /// Returns the time since the cluster connection or the sandbox was opened. The sandbox uses
+    /// virtual time.
     fn elapsed(&self) -> Duration;
 }
 
@@ -105,14 +110,17 @@ pub async fn pause(world: &dyn World, duration: Duration) {
     }
 }
 
-/// The data that a completed plan step returns. Only the result of a backup step is printed, and nothing is stored.
+/// The data that a completed plan step returns. Only the result of a backup step is printed, and
+/// nothing is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepOutput {
     /// The database accepted the statement.
     StatementAccepted,
-    /// A long-running statement was sent, but no response arrived. tsinfra must poll the database to detect whether it worked.
+    /// A long-running statement was sent, but no response arrived. tsinfra must poll the database
+    /// to detect whether it worked.
     StatementUnanswered,
-    /// The termination message of the Job's successful pod, which is empty if the pod wrote none. The text is untrusted.
+    /// The termination message of the Job's successful pod, which is empty if the pod wrote none.
+    /// The text is untrusted.
     JobMessage(String),
     Backup(Box<BackupResult>),
 }
@@ -142,12 +150,13 @@ pub struct DryRunResult {
 pub enum Preview {
     /// The API server would store this object (shown without `metadata.managedFields`).
     Stored(Value),
-    /// Other field managers own some of the fields. Lists each manager and field path, in the API server's order.
+    /// Other field managers own some of the fields. Lists each manager and field path, in the API
+    /// server's order.
     Conflict(Vec<(String, String)>),
     /// The API server would reject the object with this message.
     Rejected(String),
-    /// The object to create already exists, or the object to update was replaced or deleted. tsinfra's earlier read of the
-    /// cluster is therefore stale or incomplete.
+    /// The object to create already exists, or the object to update was replaced or deleted.
+    /// tsinfra's earlier read of the cluster is therefore stale or incomplete.
     Stale(String),
     /// A dry run is not possible, for example because the namespace does not exist yet.
     Unchecked(String),
@@ -171,7 +180,8 @@ pub struct Permission {
     pub verb: &'static str,
 }
 
-/// Maps each RBAC permission to the names of the objects that require it. An empty set of names means all objects.
+/// Maps each RBAC permission to the names of the objects that require it. An empty set of names
+/// means all objects.
 pub type Permissions = BTreeMap<Permission, BTreeSet<String>>;
 
 impl Permission {
@@ -205,7 +215,8 @@ pub enum WriteError {
     /// Kubernetes rejected the request.
     #[error("{0}")]
     Denied(String),
-    /// The database is temporarily unavailable or busy with another operation. Nothing was changed, so a retry is safe.
+    /// The database is temporarily unavailable or busy with another operation. Nothing was changed,
+    /// so a retry is safe.
     #[error("{0}")]
     Busy(String),
     /// The action may or may not have taken effect. Observe the cluster again before retrying.
@@ -215,8 +226,9 @@ pub enum WriteError {
 
 /// Implements the listed [`World`] methods by delegation. Use it inside an `impl World` block.
 ///
-/// A wrapper names its inner world: `delegate_world!(me => me.inner; target, observe, elapsed);`. An enum lists its variants:
-/// `delegate_world!([Self::Sandbox, Self::Live]; target, observe, elapsed);`.
+/// A wrapper names its inner world: `delegate_world!(me => me.inner; target, observe,
+/// elapsed);`. An enum lists its variants: `delegate_world!([Self::Sandbox, Self::Live]; target,
+/// observe, elapsed);`.
 #[macro_export]
 macro_rules! delegate_world {
     ($me:ident => $inner:expr; $($what:ident),+ $(,)?) => {
@@ -235,7 +247,8 @@ macro_rules! delegate_world {
             $($variant($world) => $call,)+
         }
     };
-    // The `async_trait` expansion of an `async fn`, written out because the attribute cannot see macro output.
+    // The `async_trait` expansion of an `async fn`, written out because the attribute cannot see
+    // macro output.
     (# $to:tt $name:ident<$($life:lifetime),+>($($argument:ident: $type:ty),+) -> $answer:ty) => {
         fn $name<'world, $($life,)+ 'call>(
             &'world self,
@@ -324,5 +337,6 @@ macro_rules! delegate_world {
     };
 }
 
-/// The words in a [`Preview::Rejected`] for an object whose custom resource definition is not installed.
+/// The words in a [`Preview::Rejected`] for an object whose custom resource definition is not
+/// installed.
 pub const NOT_SERVED: &str = "does not serve";

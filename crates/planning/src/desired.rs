@@ -36,8 +36,8 @@ pub use self::model::{Desired, DesiredCluster, DesiredPool};
 pub use self::object::DesiredObject;
 use self::storage::TierHosts;
 
-/// Translates a stack into its desired objects. `observed` is needed for tiers that select nodes by label, and to
-/// preserve live values whose change would restart members needlessly.
+/// Translates a stack into its desired objects. `observed` is needed for tiers that select nodes by
+/// label, and to preserve live values whose change would restart members needlessly.
 pub fn build(stack: &Stack, observed: &Observed) -> Desired {
     let observed = &*without_foreign_members(stack, observed);
     let mut objects = BTreeMap::from_iter(unattended::objects(stack, observed));
@@ -93,7 +93,8 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
     Desired { pods_to_move: spread::report::pods_to_move(stack, &desired, observed), ..desired }
 }
 
-/// Omits the StatefulSets and pods that await their takeover, so that no value of theirs is preserved.
+/// Omits the StatefulSets and pods that await their takeover, so that no value of theirs is
+/// preserved.
 fn without_foreign_members<'a>(stack: &Stack, observed: &'a Observed) -> Cow<'a, Observed> {
     let mut own = Cow::Borrowed(observed);
     for set in foreign::awaiting_takeover(stack, observed)
@@ -106,14 +107,16 @@ fn without_foreign_members<'a>(stack: &Stack, observed: &'a Observed) -> Cow<'a,
     own
 }
 
-/// Returns warnings about PodDisruptionBudgets and NetworkPolicies that interfere with the stack's clusters.
+/// Returns warnings about PodDisruptionBudgets and NetworkPolicies that interfere with the stack's
+/// clusters.
 pub fn interference_warnings(stack: &Stack, desired: &Desired, observed: &Observed) -> Vec<String> {
     let mut warnings = budgets::overlap_warnings(desired, observed);
     warnings.extend(services::blocked::warnings(stack, desired, observed));
     warnings
 }
 
-/// Returns a copy of the stack in which pools that cannot scale in yet keep their members, and the size that each requested.
+/// Returns a copy of the stack in which pools that cannot scale in yet keep their members, and the
+/// size that each requested.
 fn with_deferred_scale_in<'a>(
     stack: &'a Stack,
     observed: &Observed,

@@ -17,18 +17,21 @@ use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 
-/// The clusters, pools and members that the stack declares. `facts` finds undeclared ones, because that depends on ownership.
+/// The clusters, pools and members that the stack declares. `facts` finds undeclared ones, because
+/// that depends on ownership.
 pub struct Model<'a> {
     /// The declared clusters, sorted by name.
     pub clusters: Vec<ClusterModel<'a>>,
-    /// For each StatefulSet, the index of its cluster in `clusters` and the index of its pool in that cluster.
+    /// For each StatefulSet, the index of its cluster in `clusters` and the index of its pool in
+    /// that cluster.
     sets: BTreeMap<&'a ObjectKey, (usize, usize)>,
     /// For each pod name, the pod's StatefulSet and ordinal.
     pods: BTreeMap<&'a str, (&'a ObjectKey, usize)>,
 }
 
 impl<'a> Model<'a> {
-    /// Combines a stack with its desired and observed objects. `desired` must have been built from `stack`.
+    /// Combines a stack with its desired and observed objects. `desired` must have been built from
+    /// `stack`.
     pub fn new(stack: &'a Stack, desired: &'a Desired, observed: &'a Observed) -> Self {
         let join = |declared| ClusterModel::new(stack, desired, observed, declared);
         let clusters: Vec<ClusterModel<'a>> = stack.clusters.values().filter_map(join).collect();

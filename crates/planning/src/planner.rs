@@ -1,4 +1,5 @@
-//! Compares desired with observed objects to determine the changes, their order and the refusals. The planner is pure.
+//! Compares desired with observed objects to determine the changes, their order and the refusals.
+//! The planner is pure.
 
 pub mod timeouts;
 pub mod input;
@@ -32,7 +33,8 @@ use crate::planner::rules::objects::{
 };
 use crate::planner::steps::ownership::{adopt, take_over};
 
-/// The dry runs that [`plan`] needs: new or changed objects, and one pod of each pool that gets new pods. A destroy needs none.
+/// The dry runs that [`plan`] needs: new or changed objects, and one pod of each pool that gets new
+/// pods. A destroy needs none.
 pub fn dry_run_requests(
     stack: &Stack,
     desired: &Desired,

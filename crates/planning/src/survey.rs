@@ -37,10 +37,12 @@ use crate::planner::{
 };
 use crate::survey::member_name::MemberNameError;
 
-/// The maximum number of concurrent dry runs. A dry run costs the API server ten times as much as a GET (measured).
+/// The maximum number of concurrent dry runs. A dry run costs the API server ten times as much as a
+/// GET (measured).
 const CONCURRENT_DRY_RUNS_MAX: usize = 8;
 
-/// How often one plan may read the cluster at most. Planning starts over if an object changes between the read and its dry run.
+/// How often one plan may read the cluster at most. Planning starts over if an object changes
+/// between the read and its dry run.
 const OBSERVATIONS_MAX: usize = 4;
 
 #[derive(Clone, Debug)]
@@ -74,7 +76,8 @@ pub enum PlanError {
 /// The desired and observed state of a stack.
 #[derive(Clone, Debug)]
 pub struct StackSurvey {
-    /// The stack, with renamed clusters, pools and tiers under the names that they were created with.
+    /// The stack, with renamed clusters, pools and tiers under the names that they were created
+    /// with.
     pub stack: Stack,
     /// The mapping between original and current names.
     pub naming: Renames,
@@ -88,8 +91,8 @@ impl StackSurvey {
     }
 }
 
-/// Reads a stack's live objects and databases, plus whatever `extend_scope` adds. If the first read reveals renames or custom
-/// object names, the stack is read again under those names.
+/// Reads a stack's live objects and databases, plus whatever `extend_scope` adds. If the first read
+/// reveals renames or custom object names, the stack is read again under those names.
 pub async fn observe(
     world: &dyn World,
     stack: &Stack,
@@ -150,8 +153,8 @@ pub async fn observe_for_plan(
         let seen = world.observe(&more).await?;
         survey.observed.objects.extend(seen.objects);
         if are_bound || more.nodes && desired::pod::keepalive::is_allowed(&survey.observed) {
-            // The location of the members' volumes determines how strict the topology spread can be. The Nodes' versions
-            // determine the pods' sysctls.
+            // The location of the members' volumes determines how strict the topology spread can
+            // be. The Nodes' versions determine the pods' sysctls.
             survey.desired = desired::build(&survey.stack, &survey.observed);
         }
         survey.observed.replica_maps = seen.replica_maps;
@@ -169,8 +172,9 @@ pub async fn observe_for_plan(
     Ok(survey)
 }
 
-/// The databases whose login needs a check, because they have not yet accepted the credentials in their Secret. Unreachable
-/// databases and absent ones with stored data are skipped: they already have a password.
+/// The databases whose login needs a check, because they have not yet accepted the credentials in
+/// their Secret. Unreachable databases and absent ones with stored data are skipped: they already
+/// have a password.
 fn unverified_logins(survey: &StackSurvey) -> Vec<DatabaseScope> {
     let StackSurvey { stack, desired, observed, .. } = survey;
     let stores = |cluster: &str| {
@@ -287,16 +291,19 @@ pub fn connection_to(target: &Target) -> Connection {
     }
 }
 
-/// A snapshot of a stack's desired and live state, with the results of the server-side dry runs based on that snapshot.
+/// A snapshot of a stack's desired and live state, with the results of the server-side dry runs
+/// based on that snapshot.
 struct DryRunSurvey {
     survey: StackSurvey,
     previews: BTreeMap<ObjectKey, Previewed>,
-    /// The dry runs that failed because their object changed after tsinfra read it, each with the reason.
+    /// The dry runs that failed because their object changed after tsinfra read it, each with the
+    /// reason.
     changed: Vec<(DryRunRequest, String)>,
 }
 
-/// Reads the cluster and dry-runs the changes. Repeats both if objects change in between, as during a concurrent apply. Stops if
-/// the same conflict occurs twice, because then the object exists but the read misses it.
+/// Reads the cluster and dry-runs the changes. Repeats both if objects change in between, as during
+/// a concurrent apply. Stops if the same conflict occurs twice, because then the object exists but
+/// the read misses it.
 async fn observe_and_dry_run(
     world: &dyn World,
     request: &PlanRequest<'_>,
@@ -357,7 +364,8 @@ async fn observe_and_dry_run_once(
     Ok(DryRunSurvey { survey, previews, changed })
 }
 
-/// Dry-runs a server-side apply. If fields conflict and tsinfra may take them over from their managers, retries with `force`.
+/// Dry-runs a server-side apply. If fields conflict and tsinfra may take them over from their
+/// managers, retries with `force`.
 async fn dry_run(
     world: &dyn World,
     request: &DryRunRequest,

@@ -45,7 +45,8 @@ impl Advice {
         members.find(is_replaced).cloned()
     }
 
-    /// Rewrites advice to replace a member, so that it explains why the replacement is refused and what to do first.
+    /// Rewrites advice to replace a member, so that it explains why the replacement is refused and
+    /// what to do first.
     pub fn explain_refused_replacement(
         &mut self,
         member: &str,
@@ -63,8 +64,8 @@ impl Advice {
 
 /// Returns the next command, or `None` if there is no problem or it will resolve automatically.
 ///
-/// `plan` is the plan for an apply, if one could be computed, with `STACK` still in its commands. `now` is the current
-/// time in the format of lock timestamps.
+/// `plan` is the plan for an apply, if one could be computed, with `STACK` still in its commands.
+/// `now` is the current time in the format of lock timestamps.
 pub fn next(
     survey: &StackSurvey,
     plan: Option<&Plan>,
@@ -85,7 +86,8 @@ pub fn next(
     for_problem.or_else(|| backups::next(survey, invocation))
 }
 
-/// Returns the next command for the most serious problem with a member or a database, while no command holds the lock.
+/// Returns the next command for the most serious problem with a member or a database, while no
+/// command holds the lock.
 fn next_for_problem(
     survey: &StackSurvey,
     plan: Option<&Plan>,
@@ -96,12 +98,14 @@ fn next_for_problem(
         |why: String, template: &str| Some(Advice { why, command: invocation.command(template) });
     if let Some(address) = health::partly_stopped(survey) {
         let why = invocation.expand_commands(&format!(
-            "{address} is partly stopped. To finish the stop, run `tsinfra stop STACK {address}`. To start the cluster, run:"
+            "{address} is partly stopped. To finish the stop, run `tsinfra stop STACK {address}`. \
+             To start the cluster, run:"
         ));
         return advice(why, &format!("start STACK {address}"));
     }
     let problem = problems::first(survey, now);
-    // An expired certificate explains an outage, and an expiring one matters more than a member that is starting.
+    // An expired certificate explains an outage, and an expiring one matters more than a member
+    // that is starting.
     let is_minor = problem.as_ref().is_none_or(|problem| problem.is_transient)
         || !survey.observed.expired.is_empty();
     if let Some(advice) = certificates::next(survey, invocation, now).filter(|_| is_minor) {
@@ -162,7 +166,8 @@ fn next_for_problem(
     })
 }
 
-/// Reports a database outage while an apply holds the lock. An apply can wait a long time, but monitoring must alert at once.
+/// Reports a database outage while an apply holds the lock. An apply can wait a long time, but
+/// monitoring must alert at once.
 fn outage_during(
     lock: &StackLock,
     survey: &StackSurvey,
@@ -178,14 +183,15 @@ fn outage_during(
         .filter(|cluster| survey.observed.stored_cluster_id(cluster.name).is_some());
     let why = known.find_map(|cluster| health::outage(survey, cluster))?;
     let why = format!(
-        "{why}. An apply by {} is in progress. Check the output of that apply, then check the status again.",
+        "{why}. An apply by {} is in progress. Check the output of that apply, then check the \
+         status again.",
         lock.holder
     );
     Some(Advice { why, command: invocation.command("status STACK") })
 }
 
-/// Returns the command to suggest for a plan: normally `apply`. Suggests `plan` if the plan is refused, or if it creates a
-/// StatefulSet, whose members may have been destroyed on purpose.
+/// Returns the command to suggest for a plan: normally `apply`. Suggests `plan` if the plan is
+/// refused, or if it creates a StatefulSet, whose members may have been destroyed on purpose.
 fn command_for_plan(plan: &Plan) -> &'static str {
     let creates = |action: &Action| matches!(action, Action::Create { object, .. } if object.kind == Kind::StatefulSet);
     if plan.refusals.is_empty() && !plan.steps.values().any(|step| creates(&step.action)) {
@@ -198,7 +204,8 @@ fn command_for_plan(plan: &Plan) -> &'static str {
 /// The clock skew that is tolerated before a lock holder is considered dead, in seconds.
 const MAX_CLOCK_SKEW_SECONDS: i64 = 300;
 
-/// True if the lock's holder has renewed the lock recently. Clocks differ between hosts, so an unclear case counts as alive.
+/// True if the lock's holder has renewed the lock recently. Clocks differ between hosts, so an
+/// unclear case counts as alive.
 fn is_holder_alive(lock: &StackLock, now: &str) -> bool {
     let times = parse_time(now).zip(parse_time(&lock.renewed));
     let age = times.map(|(now, renewed)| now.saturating_sub(renewed));
@@ -207,8 +214,9 @@ fn is_holder_alive(lock: &StackLock, now: &str) -> bool {
     age.is_none_or(|age| age < lease_seconds.saturating_add(MAX_CLOCK_SKEW_SECONDS))
 }
 
-/// Suggests the next command after the process that held the stack lock died. Only `apply` is suggested again. For any other
-/// command the advice is `plan`, because the lock does not record which part of the stack was targeted.
+/// Suggests the next command after the process that held the stack lock died. Only `apply` is
+/// suggested again. For any other command the advice is `plan`, because the lock does not record
+/// which part of the stack was targeted.
 fn after_dead_holder(lock: &StackLock, invocation: &Invocation) -> Advice {
     // The Lease's content is untrusted and must not be printed verbatim.
     let (command, next) = match lock.purpose.as_str() {
@@ -237,7 +245,8 @@ fn diagnostic_command(
             };
             kubectl(&target, &survey.stack.namespace, &what)
         }
-        // An apply would only time out. The sandbox has no logs, and its members crash because of injected failures.
+        // An apply would only time out. The sandbox has no logs, and its members crash because of
+        // injected failures.
         Some(pod) if survey.observed.objects.get(pod).is_some_and(pods::is_crashing) => {
             format!("tsinfra sandbox recover {}", pod.name)
         }

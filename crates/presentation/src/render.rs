@@ -1,4 +1,5 @@
-//! Formats plans, progress, status and graphs for users and scripts. The functions return text and do no I/O.
+//! Formats plans, progress, status and graphs for users and scripts. The functions return text and
+//! do no I/O.
 
 pub mod keys;
 pub mod explain;

@@ -1,4 +1,5 @@
-//! The sandbox, a simulated Kubernetes cluster, and rehearsals, which inject faults into sandbox runs.
+//! The sandbox, a simulated Kubernetes cluster, and rehearsals, which inject faults into sandbox
+//! runs.
 //!
 //! The Rust items of this crate are internal. Any release may change or remove them.
 

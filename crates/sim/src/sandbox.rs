@@ -1,26 +1,31 @@
 //! A simulated Kubernetes cluster with simulated databases, stored in a file.
 //!
-//! The simulation is deterministic: time is virtual, and UIDs and addresses derive from a seed and counters, so the same actions
-//! produce the same bytes. All behavior is pure functions on one value, [`SimCluster`]; only `store` does I/O. The modeled
-//! behavior follows Kubernetes 1.36.
+//! The simulation is deterministic: time is virtual, and UIDs and addresses derive from a seed and
+//! counters, so the same actions produce the same bytes. All behavior is pure functions on one
+//! value, [`SimCluster`]; only `store` does I/O. The modeled behavior follows Kubernetes 1.36.
 //!
 //! Modeled:
-//! - create, server-side apply with field managers and conflicts, defaults, immutable fields and UID preconditions
-//! - the StatefulSet controller (ordering, rolling updates, partitions, PVCs), orphaning deletes and pod adoption
+//! - create, server-side apply with field managers and conflicts, defaults, immutable fields and
+//!   UID preconditions
+//! - the StatefulSet controller (ordering, rolling updates, partitions, PVCs), orphaning deletes
+//!   and pod adoption
 //! - scheduling by resources, taints, selectors, node affinity, anti-affinity and topology spread
 //! - local and provisioned volumes, with both reclaim policies, deletion protection and expansion
 //! - the pod lifecycle: image pull, init containers, start, readiness and stop
 //! - node ports, load balancers and the status of disruption budgets
 //! - the members of the databases
-//! - backups: the Jobs that run restic, their repositories, and rows that derive from the loaded regions
+//! - backups: the Jobs that run restic, their repositories, and rows that derive from the loaded
+//!   regions
 //!
 //! Not modeled:
-//! - admission webhooks and policies, Pod Security (except for host paths in Jobs), quotas, limit ranges, service accounts and
-//!   RBAC, so a dry run of a pod succeeds without warnings
+//! - admission webhooks and policies, Pod Security (except for host paths in Jobs), quotas, limit
+//!   ranges, service accounts and RBAC, so a dry run of a pod succeeds without warnings
 //! - eviction, and therefore the enforcement of disruption budgets; percentages in budgets
-//! - nodes that fill up or fail spontaneously (`tsinfra sandbox fail`, tests and rehearsals inject failures)
+//! - nodes that fill up or fail spontaneously (`tsinfra sandbox fail`, tests and rehearsals inject
+//!   failures)
 //! - real probes (a pod is Ready when its database is)
-//! - CronJobs, and Jobs other than tsinfra's own (which have one pod at a time and a deadline, but no back-off)
+//! - CronJobs, and Jobs other than tsinfra's own (which have one pod at a time and a deadline, but
+//!   no back-off)
 //! - PVC retention policies other than Retain, a default StorageClass, and binding delays
 //! - controller revisions (a lost pod returns with the newest template, even during a rollout)
 //! - pod affinity other than to one named pod, scheduling preferences and priorities
@@ -87,14 +92,15 @@ pub struct Sandbox {
     store: Option<Store>,
     is_read_only: bool,
     opened_at_ms: u64,
-    /// The error of a failed save in a method that cannot return errors. Later reads and writes report the error.
+    /// The error of a failed save in a method that cannot return errors. Later reads and writes
+    /// report the error.
     save_error: RefCell<Option<String>>,
     views: ViewCache,
 }
 
 impl Sandbox {
-    /// Opens or creates the sandbox in a directory, and locks it until the value is dropped. A new sandbox has only
-    /// three nodes.
+    /// Opens or creates the sandbox in a directory, and locks it until the value is dropped. A new
+    /// sandbox has only three nodes.
     pub fn open(dir: &Path) -> Result<Self, SandboxError> {
         let store = Store::lock(dir)?;
         let mut cluster = store::load(dir)?.unwrap_or_else(initial_cluster);
@@ -105,8 +111,8 @@ impl Sandbox {
         Ok(Self::new(cluster, Some(store), false))
     }
 
-    /// Opens the sandbox in a directory for reading and planning. Takes no lock, saves nothing and refuses every
-    /// action.
+    /// Opens the sandbox in a directory for reading and planning. Takes no lock, saves nothing and
+    /// refuses every action.
     pub fn read_only(dir: &Path) -> Result<Self, SandboxError> {
         Ok(Self::new(store::load(dir)?.unwrap_or_else(initial_cluster), None, true))
     }
@@ -130,7 +136,8 @@ impl Sandbox {
         }
     }
 
-    /// Adds the nodes and StorageClasses that a stack expects on a real cluster. Returns whether any were missing.
+    /// Adds the nodes and StorageClasses that a stack expects on a real cluster. Returns whether
+    /// any were missing.
     pub fn add_prerequisites(&self, prerequisites: &Prerequisites) -> bool {
         let before = self.cluster.borrow().revision;
         prerequisites::add_missing(&mut self.cluster.borrow_mut(), prerequisites);
@@ -157,7 +164,8 @@ impl Sandbox {
         self.cluster.borrow().clone()
     }
 
-    /// Applies a change to a copy of the cluster. The copy replaces the cluster only after it has been saved.
+    /// Applies a change to a copy of the cluster. The copy replaces the cluster only after it has
+    /// been saved.
     fn transact(
         &self,
         change: impl FnOnce(&mut SimCluster) -> Result<(), SimApiError>,
@@ -188,7 +196,8 @@ impl Sandbox {
         }
     }
 
-    /// Starts a wait for a change, with a timeout. Call [`yield_now`] next, then [`Self::continue_wait`].
+    /// Starts a wait for a change, with a timeout. Call [`yield_now`] next, then
+    /// [`Self::continue_wait`].
     pub(crate) fn begin_wait(&self, scope: &ReadScope, timeout: Duration) -> PendingWait {
         let end_ms = self.cluster().end_time_ms(timeout);
         PendingWait {
@@ -198,7 +207,8 @@ impl Sandbox {
         }
     }
 
-    /// Advances virtual time until `wait` times out, or until an object or a watched database has changed since `wait` began.
+    /// Advances virtual time until `wait` times out, or until an object or a watched database has
+    /// changed since `wait` began.
     pub(crate) fn continue_wait(&self, scope: &ReadScope, wait: &PendingWait) {
         let mut ticked = false;
         // A changed object ends the wait, so the databases need not be queried.
@@ -219,8 +229,9 @@ impl Sandbox {
         }
     }
 
-    /// Advances time until an object or a database's reported state changes, which time alone can cause. If the state is equal at
-    /// both ends of an interval without object changes, it is assumed constant throughout.
+    /// Advances time until an object or a database's reported state changes, which time alone can
+    /// cause. If the state is equal at both ends of an interval without object changes, it is
+    /// assumed constant throughout.
     fn tick_until_observable_change(&self, databases: &[DatabaseScope], wait: &PendingWait) {
         let mut cluster = self.cluster.borrow_mut();
         let start = cluster.clone();
@@ -265,8 +276,8 @@ pub(crate) struct PendingWait {
     views: Vec<DatabaseView>,
 }
 
-/// Yields once, so that other ready tasks run before virtual time advances. If those tasks advance the clock, the elapsed time
-/// counts toward the caller's timeout.
+/// Yields once, so that other ready tasks run before virtual time advances. If those tasks advance
+/// the clock, the elapsed time counts toward the caller's timeout.
 pub(crate) async fn yield_now() {
     let mut has_yielded = false;
     poll_fn(|task| {
@@ -308,8 +319,8 @@ impl SimCluster {
         ticks::advance_until_change(self, millis(timeout));
     }
 
-    /// Applies a JSON merge patch as a tool other than tsinfra. `manager` takes ownership of the changed fields, as with any
-    /// write other than server-side apply.
+    /// Applies a JSON merge patch as a tool other than tsinfra. `manager` takes ownership of the
+    /// changed fields, as with any write other than server-side apply.
     pub fn edit_as(
         &mut self,
         manager: &str,
@@ -319,7 +330,8 @@ impl SimCluster {
         requests::edit(self, key, manager, patch).map_err(WriteError::from)
     }
 
-    /// Deletes a StatefulSet as a tool other than tsinfra, orphaning its pods. Does nothing if the StatefulSet is missing.
+    /// Deletes a StatefulSet as a tool other than tsinfra, orphaning its pods. Does nothing if the
+    /// StatefulSet is missing.
     pub fn orphan(&mut self, set: &ObjectKey) {
         requests::begin_orphan_deletion(self, set);
     }

@@ -1,4 +1,5 @@
-//! The responses that a multi-step read has collected so far. A read is a pure function that reports the queries it still lacks.
+//! The responses that a multi-step read has collected so far. A read is a pure function that
+//! reports the queries it still lacks.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,8 @@ pub enum Unanswered {
 pub type QueryResult<T> = Result<T, Unanswered>;
 
 impl Answers {
-    /// Requests all missing responses at once. Without this, each missing response costs one more evaluation of the read.
+    /// Requests all missing responses at once. Without this, each missing response costs one more
+    /// evaluation of the read.
     pub fn require(&self, queries: impl IntoIterator<Item = Statement>) -> QueryResult<()> {
         let missing = queries.into_iter().filter(|query| !self.0.contains_key(query));
         let missing: Vec<Statement> = missing.collect();

@@ -1,4 +1,5 @@
-//! The definitions of databases, schemas and users, as the statements that create them. Backups store these types.
+//! The definitions of databases, schemas and users, as the statements that create them. Backups
+//! store these types.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,8 @@ use crate::statement::{SqlDialect, Statement};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Definitions {
     pub databases: Vec<DatabaseDefinition>,
-    /// The objects that belong to no database, such as users. Only the restore of a whole cluster creates them.
+    /// The objects that belong to no database, such as users. Only the restore of a whole cluster
+    /// creates them.
     pub global: Vec<Definition>,
     /// The objects of this cluster that a backup cannot contain, as noun phrases.
     pub omitted: Vec<String>,
@@ -56,8 +58,9 @@ pub enum ValueKind {
 /// A statement that creates one object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
-    /// Identifies the object within its database, and must not contain the database's name. A restore skips a definition if the
-    /// target already has one with this key, and fails if the key is still missing at the end.
+    /// Identifies the object within its database, and must not contain the database's name. A
+    /// restore skips a definition if the target already has one with this key, and fails if the key
+    /// is still missing at the end.
     pub key: String,
     pub stage: RestoreStage,
     #[serde(default, skip_serializing_if = "SqlDialect::is_default")]
@@ -65,12 +68,13 @@ pub struct Definition {
     pub parts: Vec<DefinitionPart>,
 }
 
-/// When a restore runs a definition. In each stage, the definitions of databases precede the global ones, except in
-/// [`Self::First`].
+/// When a restore runs a definition. In each stage, the definitions of databases precede the global
+/// ones, except in [`Self::First`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RestoreStage {
-    /// Before the databases exist. Every restore runs the global definitions of this stage, because databases depend on them.
+    /// Before the databases exist. Every restore runs the global definitions of this stage, because
+    /// databases depend on them.
     First,
     BeforeRows,
     AfterRows,

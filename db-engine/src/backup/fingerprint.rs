@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The relative difference up to which two aggregates are equal. Floating-point results depend on the order of the rows.
+/// The relative difference up to which two aggregates are equal. Floating-point results depend on
+/// the order of the rows.
 const TOLERANCE: f64 = 1e-6;
 
-/// The digest of each series or table column that has values in a time range. The names exclude the database.
+/// The digest of each series or table column that has values in a time range. The names exclude the
+/// database.
 pub type Fingerprint = BTreeMap<String, SeriesDigest>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -16,7 +18,8 @@ pub struct SeriesDigest {
     pub count: u64,
     /// Aggregates that read every value. `None` stands for a result that is not a finite number.
     ///
-    /// Rounding errors must stay small relative to the largest aggregate. A sum alone does not qualify, because its terms can cancel.
+    /// Rounding errors must stay small relative to the largest aggregate. A sum alone does not
+    /// qualify, because its terms can cancel.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aggregates: Vec<Option<f64>>,
 }
@@ -28,7 +31,8 @@ pub fn aggregate(value: &Value) -> Option<f64> {
 
 impl SeriesDigest {
     pub fn matches(&self, other: &Self) -> bool {
-        // A result near zero is mostly the rounding error of larger terms, so those set a lower bound for the tolerance.
+        // A result near zero is mostly the rounding error of larger terms, so those set a lower
+        // bound for the tolerance.
         let largest =
             self.aggregates.iter().flatten().fold(0.0, |max, aggregate| aggregate.abs().max(max));
         let is_close = |pair: (&Option<f64>, &Option<f64>)| match pair {
@@ -47,7 +51,8 @@ impl SeriesDigest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StableFingerprint {
     pub series: Fingerprint,
-    /// The series that clients changed during the backup, with their number of values afterwards. They are not compared.
+    /// The series that clients changed during the backup, with their number of values afterwards.
+    /// They are not compared.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub changed: BTreeMap<String, u64>,
 }
@@ -61,7 +66,8 @@ pub enum Strictness {
 }
 
 impl StableFingerprint {
-    /// Combines the fingerprints from before and after an export. A series that is equal in both is equal in the export.
+    /// Combines the fingerprints from before and after an export. A series that is equal in both is
+    /// equal in the export.
     pub fn between(before: &Fingerprint, after: &Fingerprint) -> Self {
         let mut stable = Self::default();
         for name in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {

@@ -1,7 +1,7 @@
 //! Divides a database's history into the time ranges that a backup fingerprints separately.
 //!
-//! Late writes change the newest rows, and a TTL removes the oldest. The ranges are therefore short at both ends, so that such a
-//! change excludes few rows from the comparison.
+//! Late writes change the newest rows, and a TTL removes the oldest. The ranges are therefore short
+//! at both ends, so that such a change excludes few rows from the comparison.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::DatabaseDefinition;
 
-/// The distances of the range boundaries from either end, in seconds: a minute, an hour, a day, 30 days and a year.
+/// The distances of the range boundaries from either end, in seconds: a minute, an hour, a day, 30
+/// days and a year.
 const STEPS: [i64; 5] = [60, 3_600, 86_400, 2_592_000, 31_536_000];
 
-/// Rows that expire within this many seconds are not fingerprinted, because they could expire during the backup.
+/// Rows that expire within this many seconds are not fingerprinted, because they could expire
+/// during the backup.
 const EXPIRY_MARGIN: i64 = 3_600;
 
 /// A half-open range of timestamps, in the database's precision.
@@ -34,8 +36,8 @@ pub fn has_expired_rows(database: &DatabaseDefinition, range: TimeRange, now: i6
         && expiry_horizon(database, now).is_some_and(|horizon| range.start < horizon)
 }
 
-/// Divides `bounds` into ascending, adjacent ranges. They end at the cut-off time, which is `now` or the newest row if that is
-/// older. They start after the rows that expire soon.
+/// Divides `bounds` into ascending, adjacent ranges. They end at the cut-off time, which is `now`
+/// or the newest row if that is older. They start after the rows that expire soon.
 pub fn divide(database: &DatabaseDefinition, bounds: TimeRange, now: i64) -> Vec<TimeRange> {
     let ticks = |seconds: i64| seconds.saturating_mul(database.ticks_per_second);
     let half_life = database.retention_seconds.and_then(|seconds| i64::try_from(seconds / 2).ok());

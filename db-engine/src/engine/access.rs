@@ -4,23 +4,28 @@ use crate::cluster::ClientProtocol;
 use crate::workload::Port;
 
 pub trait ClientAccess {
-    /// The protocols that clients can use, each with its container port. The first is the default for clients.
+    /// The protocols that clients can use, each with its container port. The first is the default
+    /// for clients.
     fn client_protocols(&self) -> &'static [(ClientProtocol, Port)];
 
-    /// The settings that members need to serve a protocol, with their values. The first setting switches the protocol on.
+    /// The settings that members need to serve a protocol, with their values. The first setting
+    /// switches the protocol on.
     fn protocol_settings(&self, _: ClientProtocol) -> &'static [(&'static str, &'static str)] {
         &[]
     }
 
-    /// A shell command that connects to the database. `None` if the protocol has no such command, or cannot work from there.
+    /// A shell command that connects to the database. `None` if the protocol has no such command,
+    /// or cannot work from there.
     fn client_command(&self, protocol: ClientProtocol, to: &ClientEndpoint<'_>) -> Option<String>;
 
-    /// A shell command that converts the certificates in a directory into the format that the connection command needs.
+    /// A shell command that converts the certificates in a directory into the format that the
+    /// connection command needs.
     fn trust_store_command(&self, _dir: &str) -> Option<String> {
         None
     }
 
-    /// What a client must change to use a protocol if it cannot resolve the members' DNS names, in full sentences.
+    /// What a client must change to use a protocol if it cannot resolve the members' DNS names, in
+    /// full sentences.
     fn outside_advice(&self, _: ClientProtocol) -> Option<&'static str> {
         None
     }

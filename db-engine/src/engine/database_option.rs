@@ -1,6 +1,8 @@
-//! The options of a declared database. One table per engine drives validation, the manual, the statements and the simulator.
+//! The options of a declared database. One table per engine drives validation, the manual, the
+//! statements and the simulator.
 //!
-//! Values are compared as text, so the stack's value and the database's value are both brought into one canonical form.
+//! Values are compared as text, so the stack's value and the database's value are both brought into
+//! one canonical form.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +42,8 @@ pub enum OptionKind {
     Integer(i64, i64),
     Bool,
     Keyword(fn() -> Vec<&'static str>),
-    /// A period such as `10d`, in this inclusive range of milliseconds. [`UNLIMITED`] counts as `u64::MAX`.
+    /// A period such as `10d`, in this inclusive range of milliseconds. [`UNLIMITED`] counts as
+    /// `u64::MAX`.
     Period(u64, u64),
 }
 
@@ -96,7 +99,8 @@ pub enum InvalidOptionValue {
     NotAPeriod,
 }
 
-/// Parses a period such as `90d`, `12h` or [`UNLIMITED`] into milliseconds. Databases store periods as signed 64-bit integers.
+/// Parses a period such as `90d`, `12h` or [`UNLIMITED`] into milliseconds. Databases store periods
+/// as signed 64-bit integers.
 pub fn period_ms(text: &str) -> Option<u64> {
     if text.eq_ignore_ascii_case(UNLIMITED) {
         return Some(u64::MAX);
@@ -116,7 +120,8 @@ pub fn format_period(ms: u64) -> String {
     }
 }
 
-/// Returns the [`TTL`] in milliseconds. A TTL that was set by SQL need not be a whole number of minutes.
+/// Returns the [`TTL`] in milliseconds. A TTL that was set by SQL need not be a whole number of
+/// minutes.
 pub fn ttl_ms(options: &OptionValues) -> Option<u64> {
     let ttl = options.get(TTL)?;
     period_ms(ttl).or_else(|| ttl.strip_suffix("ms")?.parse().ok())

@@ -7,11 +7,13 @@ use crate::engine::{ResponseError, Unsupported};
 use crate::statement::{Answer, Statement};
 
 /// The fix for a layout that tsinfra cannot take over.
-pub const COPY_THE_DATA: &str = "create a new cluster with `tsinfra init`, back up the old cluster with the database's own \
-    export tool, and restore that backup into the new cluster";
+pub const COPY_THE_DATA: &str = "create a new cluster with `tsinfra init`, back up the old \
+                                 cluster with the database's own export tool, and restore that \
+                                 backup into the new cluster";
 
 pub trait Import {
-    /// Reads a container's configuration. Returns `None` if the container does not run a member of this engine.
+    /// Reads a container's configuration. Returns `None` if the container does not run a member of
+    /// this engine.
     fn read_container(
         &self,
         container: &ForeignContainer,
@@ -23,15 +25,18 @@ pub trait Import {
     /// The port on which tsinfra queries the database.
     fn query_port(&self) -> u16;
 
-    /// The variable and value that open [`Self::query_port`], if the vendor's image leaves it closed.
+    /// The variable and value that open [`Self::query_port`], if the vendor's image leaves it
+    /// closed.
     fn query_service_setting(&self) -> Option<(&'static str, &'static str)> {
         None
     }
 
-    /// A shell pattern, relative to the data directory, that matches once a member has started there.
+    /// A shell pattern, relative to the data directory, that matches once a member has started
+    /// there.
     fn data_marker(&self, role: Role) -> &'static str;
 
-    /// The query for the cluster-wide settings that are in effect, if they can differ from the containers' configuration.
+    /// The query for the cluster-wide settings that are in effect, if they can differ from the
+    /// containers' configuration.
     fn effective_settings_statement(&self) -> Option<Statement> {
         None
     }
@@ -76,7 +81,8 @@ pub struct ForeignConfig {
     pub role: Role,
     /// The settings in the engine's own names, without those that tsinfra manages.
     pub settings: BTreeMap<String, String>,
-    /// The variables and files whose meaning the other fields contain, or that tsinfra's pod template replaces.
+    /// The variables and files whose meaning the other fields contain, or that tsinfra's pod
+    /// template replaces.
     pub understood: BTreeSet<String>,
     pub data_dir: String,
     pub log_dir: String,

@@ -12,7 +12,8 @@ pub trait HasEngineInfo {
     fn info(&self) -> &EngineInfo;
 }
 
-/// Everything about an engine that does not depend on a cluster. No field has a default, so a new engine must decide each one.
+/// Everything about an engine that does not depend on a cluster. No field has a default, so a new
+/// engine must decide each one.
 #[derive(Clone)]
 pub struct EngineInfo {
     pub terms: &'static EngineTerms,
@@ -40,95 +41,114 @@ pub struct EngineInfo {
 
     /// The first release whose image accepts tsinfra's environment variables.
     pub oldest_release: &'static str,
-    /// The newest release that tsinfra knows. `tsinfra init` puts this version in new stacks; plans warn about later ones.
+    /// The newest release that tsinfra knows. `tsinfra init` puts this version in new stacks; plans
+    /// warn about later ones.
     pub newest_release: &'static str,
     pub image_needs_root: bool,
-    /// The words by which the engine's images are recognized in objects that tsinfra did not create.
+    /// The words by which the engine's images are recognized in objects that tsinfra did not
+    /// create.
     pub image_words: &'static [&'static str],
 
-    /// The known setting names, one per line. The list comes from a single release, so other releases may have more.
+    /// The known setting names, one per line. The list comes from a single release, so other
+    /// releases may have more.
     pub known_settings: &'static str,
     pub setting_names_ignore_case: bool,
-    /// The settings that are fixed at a cluster's first start, each with the reason. A later change has no effect or prevents a
-    /// restart.
+    /// The settings that are fixed at a cluster's first start, each with the reason. A later change
+    /// has no effect or prevents a restart.
     pub fixed_settings: &'static [(&'static str, &'static str)],
-    /// The settings that tsinfra manages and a stack may not set, each with advice for a user who tries.
+    /// The settings that tsinfra manages and a stack may not set, each with advice for a user who
+    /// tries.
     pub reserved_settings: &'static [(&'static str, &'static str)],
     /// Whether settings are cluster-wide, so that pools cannot override them.
     pub has_only_global_settings: bool,
     /// The setting that limits a member's region replicas, if any.
     pub region_limit_setting: Option<&'static str>,
 
-    /// The user and password of a new cluster, used if the stack names no Secret. For an engine without authentication, use any
-    /// user and an empty password. Plans for protected clusters then advise setting a password, and `credentials` has no effect.
+    /// The user and password of a new cluster, used if the stack names no Secret. For an engine
+    /// without authentication, use any user and an empty password. Plans for protected clusters
+    /// then advise setting a password, and `credentials` has no effect.
     pub default_login: (&'static str, &'static str),
     pub responds_before_ready: bool,
     /// Whether some statements run as commands in a member's pod.
     pub runs_commands: bool,
-    /// The queries that read the cluster's members and their state. Any member that serves requests can run them.
+    /// The queries that read the cluster's members and their state. Any member that serves requests
+    /// can run them.
     pub topology_statements: Vec<Statement>,
-    /// A harmless query that returns rows only while the cluster has a quorum. It is sent before each change, because a cluster
-    /// without a quorum may accept a change and apply it much later.
+    /// A harmless query that returns rows only while the cluster has a quorum. It is sent before
+    /// each change, because a cluster without a quorum may accept a change and apply it much later.
     pub majority_probe: Statement,
-    /// A harmless query that tests a login. Where possible, an engine should choose a query that works without a quorum.
+    /// A harmless query that tests a login. Where possible, an engine should choose a query that
+    /// works without a quorum.
     pub liveness_probe: Statement,
 
-    /// The statement that initializes a new cluster, sent once to the seed member. With `None`, the seed bootstraps automatically
-    /// whenever its volume is empty, unless [`Self::seed_variable`] points it to another member.
+    /// The statement that initializes a new cluster, sent once to the seed member. With `None`, the
+    /// seed bootstraps automatically whenever its volume is empty, unless [`Self::seed_variable`]
+    /// points it to another member.
     pub bootstrap_statement: Option<Statement>,
-    /// The environment variable with the seed's address, if the seed bootstraps a new cluster whenever its volume is empty. Its
-    /// value must never change.
+    /// The environment variable with the seed's address, if the seed bootstraps a new cluster
+    /// whenever its volume is empty. Its value must never change.
     pub fixed_seed_variable: Option<&'static str>,
-    /// The environment variable with the address through which members of the seed pool join. Set only if the variable is read at
-    /// first start alone and may change, which lets a wiped seed member rejoin. The value may be a list that begins with
-    /// `seed_host`; while the seed is being replaced, the value is one other member's address.
+    /// The environment variable with the address through which members of the seed pool join. Set
+    /// only if the variable is read at first start alone and may change, which lets a wiped seed
+    /// member rejoin. The value may be a list that begins with `seed_host`; while the seed is being
+    /// replaced, the value is one other member's address.
     pub seed_variable: Option<&'static str>,
-    /// The environment variable for the cluster's ID, set once tsinfra's state records the ID. A member with this variable and an
-    /// empty volume does not bootstrap a cluster. It waits until the database has dropped the member it replaces, then joins.
+    /// The environment variable for the cluster's ID, set once tsinfra's state records the ID. A
+    /// member with this variable and an empty volume does not bootstrap a cluster. It waits until
+    /// the database has dropped the member it replaces, then joins.
     pub cluster_id_variable: Option<&'static str>,
-    /// The start of the command-line argument that passes a member's zone, if the database places replicas by zone.
+    /// The start of the command-line argument that passes a member's zone, if the database places
+    /// replicas by zone.
     pub zone_argument: Option<&'static str>,
-    /// True if new members can join only through the pool that bootstrapped the cluster. That pool then cannot be removed.
+    /// True if new members can join only through the pool that bootstrapped the cluster. That pool
+    /// then cannot be removed.
     pub joins_through_seed_pool: bool,
     /// True if a pool of control members (metadata voters) can be scaled in.
     pub can_remove_voters: bool,
 
-    /// The command that restarts the database process inside its pod, so that the pod's DNS name survives a leader election.
-    /// `None` if elections do not depend on the old leader's DNS name.
+    /// The command that restarts the database process inside its pod, so that the pod's DNS name
+    /// survives a leader election. `None` if elections do not depend on the old leader's DNS name.
     pub restart_command: Option<Vec<String>>,
-    /// True if the leader keeps using a member's old address after a power failure, until the TCP connection times out. Electing
-    /// a new leader clears the stale address.
+    /// True if the leader keeps using a member's old address after a power failure, until the TCP
+    /// connection times out. Electing a new leader clears the stale address.
     pub leader_caches_addresses: bool,
 
-    /// True if the database moves data to new members automatically. Unless `scale_out` is `none`, `apply` then waits until the
-    /// members' replica counts (`TopologyMember::regions`) are balanced.
+    /// True if the database moves data to new members automatically. Unless `scale_out` is `none`,
+    /// `apply` then waits until the members' replica counts (`TopologyMember::regions`) are
+    /// balanced.
     pub rebalances_automatically: bool,
-    /// True if a statement can move a region group to chosen members. tsinfra then drains members with explicit moves.
+    /// True if a statement can move a region group to chosen members. tsinfra then drains members
+    /// with explicit moves.
     pub can_move_groups: bool,
     /// Whether the database itself drains compute-only members.
     pub drains_compute_members: bool,
-    /// How many region groups a member can send or receive at once. `None` means one move at a time in the whole cluster.
+    /// How many region groups a member can send or receive at once. `None` means one move at a time
+    /// in the whole cluster.
     pub max_concurrent_moves: Option<u32>,
     /// A clause for the user that describes what moving a replica to another member does.
     pub move_description: &'static str,
-    /// The failure domain across which the database spreads a group's replicas when it drains a member on its own. Moves that
-    /// tsinfra plans ignore this value. An engine that moves no replicas uses [`Separation::Members`].
+    /// The failure domain across which the database spreads a group's replicas when it drains a
+    /// member on its own. Moves that tsinfra plans ignore this value. An engine that moves no
+    /// replicas uses [`Separation::Members`].
     pub replica_separation: Separation,
-    /// The minimum and maximum time to move an almost empty replica. Only plans that move region groups use these times, so an
-    /// engine that reports no regions may set both to zero.
+    /// The minimum and maximum time to move an almost empty replica. Only plans that move region
+    /// groups use these times, so an engine that reports no regions may set both to zero.
     pub empty_move_duration: (Duration, Duration),
 
     /// The backup procedure. `None` if tsinfra cannot back up the engine.
     pub backups: Option<&'static dyn Backups>,
-    /// Support for asynchronous replication. `None` if every replicated write reaches a majority before it is acknowledged.
+    /// Support for asynchronous replication. `None` if every replicated write reaches a majority
+    /// before it is acknowledged.
     pub replication: Option<&'static dyn Replication>,
-    /// The database setting that the stack's `durability` key controls. Required if the engine has [`Self::replication`].
+    /// The database setting that the stack's `durability` key controls. Required if the engine has
+    /// [`Self::replication`].
     pub durability_setting: Option<&'static str>,
 }
 
 impl EngineInfo {
-    /// The stack key for the number of metadata voters, if tsinfra appoints them from the seed pool by SQL. With `None`, members
-    /// vote as soon as they join: all members of the control pool, or every member if the engine has no control role.
+    /// The stack key for the number of metadata voters, if tsinfra appoints them from the seed pool
+    /// by SQL. With `None`, members vote as soon as they join: all members of the control pool, or
+    /// every member if the engine has no control role.
     pub fn voters_count(&self) -> Option<&'static EngineCount> {
         self.engine_count(CountKind::Voters)
     }
@@ -138,8 +158,9 @@ impl EngineInfo {
     }
 }
 
-/// An engine's words for its shards and members, in the singular. An engine that reports no shards uses its users' word for a
-/// unit of data. `status` prints the `shard` field, a drain prints `replica`, and `load` prints `group`.
+/// An engine's words for its shards and members, in the singular. An engine that reports no shards
+/// uses its users' word for a unit of data. `status` prints the `shard` field, a drain prints
+/// `replica`, and `load` prints `group`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EngineTerms {
     /// The word for the unit of data that a member holds: `region`, `vnode`.

@@ -15,13 +15,14 @@ pub enum DiagnosisStep {
 }
 
 pub trait MembershipChanges {
-    /// The statement that adds a member to the cluster, for engines whose process tries to join only once. `None` if the process
-    /// retries until it has joined.
+    /// The statement that adds a member to the cluster, for engines whose process tries to join
+    /// only once. `None` if the process retries until it has joined.
     fn admit_member(&self, _address: &str) -> Option<Statement> {
         None
     }
 
-    /// The statement that drains and removes a member. Removal is complete only when the [`Topology`] no longer lists the member.
+    /// The statement that drains and removes a member. Removal is complete only when the
+    /// [`Topology`] no longer lists the member.
     ///
     /// # Errors
     /// The member cannot be removed, or must not be removed now.
@@ -32,17 +33,20 @@ pub trait MembershipChanges {
         address: &str,
     ) -> Result<Statement, Unsupported>;
 
-    /// The statement that cancels a member's removal, even after the drain has finished. `None` if the engine cannot cancel one.
+    /// The statement that cancels a member's removal, even after the drain has finished. `None` if
+    /// the engine cannot cancel one.
     fn cancel_removal(&self, _id: i64) -> Option<Statement> {
         None
     }
 
-    /// Returns the next query, or the final diagnosis, for a stuck drain, given the responses to the earlier queries.
+    /// Returns the next query, or the final diagnosis, for a stuck drain, given the responses to
+    /// the earlier queries.
     fn diagnose_drain(&self, _id: i64, _responses: &[Answer]) -> DiagnosisStep {
         DiagnosisStep::Done(None)
     }
 
-    /// The change, if any, that must be applied to a member before [`MembershipChanges::remove_member`] can remove it.
+    /// The change, if any, that must be applied to a member before
+    /// [`MembershipChanges::remove_member`] can remove it.
     fn before_removal(
         &self,
         _cluster: &ClusterSpec,
@@ -52,9 +56,9 @@ pub trait MembershipChanges {
         None
     }
 
-    /// The statement that force-removes a member whose data is permanently lost. The other members rebuild its replicas, and an
-    /// empty member can take its place. Data with no other replica ([`Topology::sole_replicas`]) is lost, so the caller must have
-    /// consent.
+    /// The statement that force-removes a member whose data is permanently lost. The other members
+    /// rebuild its replicas, and an empty member can take its place. Data with no other replica
+    /// ([`Topology::sole_replicas`]) is lost, so the caller must have consent.
     ///
     /// # Errors
     /// The removal is impossible or unsafe: the member is alive, or a last replica would be lost.

@@ -7,7 +7,8 @@ use crate::engine::{Setting, Unsupported};
 pub const MEMBERS: &str = "MEMBERS";
 
 pub struct Monitoring {
-    /// Returns the exporter of a member with this role and these settings, or the setting that prevents a scrape.
+    /// Returns the exporter of a member with this role and these settings, or the setting that
+    /// prevents a scrape.
     pub exporter: fn(Role, Setting<'_>) -> Result<Exporter, Unsupported>,
     /// A sentence on what the exporter does not report, if that is important.
     pub limitation: Option<&'static str>,

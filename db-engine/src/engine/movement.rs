@@ -7,12 +7,14 @@ use crate::database_change::DatabaseChange;
 use crate::engine::Unsupported;
 use crate::topology::Topology;
 
-/// A move of a region group's replicas to a different set of members. The number of replicas stays the same.
+/// A move of a region group's replicas to a different set of members. The number of replicas stays
+/// the same.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupMove<'a> {
     pub group: i64,
     pub database: &'a str,
-    /// The database version that the stack sets. Members already run this version, because upgrades come before moves.
+    /// The database version that the stack sets. Members already run this version, because upgrades
+    /// come before moves.
     pub version: &'a str,
     /// The addresses of the members that hold the group's replicas before the move.
     pub from: &'a BTreeSet<String>,
@@ -21,7 +23,8 @@ pub struct GroupMove<'a> {
 }
 
 pub trait Movement {
-    /// Checks that the cluster's settings and its topology, if known, support this `scale_out` mode.
+    /// Checks that the cluster's settings and its topology, if known, support this `scale_out`
+    /// mode.
     ///
     /// # Errors
     /// The reason, and the supported modes.
@@ -32,14 +35,15 @@ pub trait Movement {
         topology: Option<&Topology>,
     ) -> Result<(), Unsupported>;
 
-    /// The change that splits a region group into two groups with new IDs. `None` if [`Movement::check_scale_out`] rejects
-    /// splitting.
+    /// The change that splits a region group into two groups with new IDs. `None` if
+    /// [`Movement::check_scale_out`] rejects splitting.
     fn split_group(&self, _group: i64, _reason: String) -> Option<DatabaseChange> {
         None
     }
 
-    /// The change that raises a database's region group count from `_current` to `_wanted`, for future writes only. `None`
-    /// if the engine splits existing groups with [`Movement::split_group`] instead.
+    /// The change that raises a database's region group count from `_current` to `_wanted`, for
+    /// future writes only. `None` if the engine splits existing groups with
+    /// [`Movement::split_group`] instead.
     fn raise_group_count(
         &self,
         _database: &str,
@@ -49,18 +53,20 @@ pub trait Movement {
         None
     }
 
-    /// The changes, in order, that move a region group. Empty if [`Movement::check_scale_out`] rejects moves.
+    /// The changes, in order, that move a region group. Empty if [`Movement::check_scale_out`]
+    /// rejects moves.
     fn move_group(&self, _group: &GroupMove<'_>, _reason: &str) -> Vec<DatabaseChange> {
         Vec::new()
     }
 
-    /// The change that removes the constraints that keep data off compute-only members, once the stack has no such members.
+    /// The change that removes the constraints that keep data off compute-only members, once the
+    /// stack has no such members.
     fn remove_constraints(&self, _: &ClusterSpec, _: &Topology) -> Option<DatabaseChange> {
         None
     }
 
-    /// The change that limits migration to this many bytes per second and member. A `None` limit restores the configured value.
-    /// Returns `None` if the engine has no such limit.
+    /// The change that limits migration to this many bytes per second and member. A `None` limit
+    /// restores the configured value. Returns `None` if the engine has no such limit.
     fn limit_migration(
         &self,
         _settings: &BTreeMap<String, String>,
@@ -69,7 +75,8 @@ pub trait Movement {
         None
     }
 
-    /// True if the database's description of a running operation refers to a region group move and nothing else.
+    /// True if the database's description of a running operation refers to a region group move and
+    /// nothing else.
     fn is_group_move(&self, _change: &str) -> bool {
         false
     }

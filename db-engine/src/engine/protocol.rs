@@ -1,13 +1,16 @@
-//! How tsinfra sends statements to a database member, logs in, and interprets the database's errors.
+//! How tsinfra sends statements to a database member, logs in, and interprets the database's
+//! errors.
 
 use crate::engine::{HasEngineInfo, Unsupported};
 use crate::statement::{Answer, MalformedResponse, Statement};
 
 pub trait Protocol: HasEngineInfo {
-    /// Builds the request for a statement. The [`Request`] variant selects the transport, and the transport adds the credentials.
+    /// Builds the request for a statement. The [`Request`] variant selects the transport, and the
+    /// transport adds the credentials.
     fn request(&self, statement: &Statement) -> Request;
 
-    /// True if tsinfra must confirm that the receiving member's cluster has a quorum before it sends this statement
+    /// True if tsinfra must confirm that the receiving member's cluster has a quorum before it
+    /// sends this statement
     /// ([`EngineInfo::majority_probe`](crate::engine::EngineInfo::majority_probe)).
     fn needs_majority(&self, _statement: &Statement) -> bool {
         true
@@ -30,8 +33,8 @@ pub trait Protocol: HasEngineInfo {
         None
     }
 
-    /// Whether members receive the password, and set it when they bootstrap a cluster. Otherwise a new cluster starts with the
-    /// vendor's default password.
+    /// Whether members receive the password, and set it when they bootstrap a cluster. Otherwise a
+    /// new cluster starts with the vendor's default password.
     fn members_receive_password(&self) -> bool {
         false
     }
@@ -44,7 +47,8 @@ pub trait Protocol: HasEngineInfo {
     /// Checks that tsinfra, and any members that receive the password, can log in with it.
     ///
     /// # Errors
-    /// The problem, worded to follow "the password", such as "contains `:`". The text never includes the password.
+    /// The problem, worded to follow "the password", such as "contains `:`". The text never
+    /// includes the password.
     fn check_password(&self, password: &str) -> Result<(), Unsupported>;
 }
 
@@ -61,8 +65,8 @@ pub struct LoginCacheSetting {
 pub enum Request {
     /// An HTTP/1.1 POST, with the credentials in `Authorization: Basic`.
     Http(HttpRequest),
-    /// A simple query in PostgreSQL protocol 3 to the database `defaultdb`. Values are returned as text, and
-    /// [`sqlstate`](crate::statement::sqlstate) converts an error's SQLSTATE to its code.
+    /// A simple query in PostgreSQL protocol 3 to the database `defaultdb`. Values are returned as
+    /// text, and [`sqlstate`](crate::statement::sqlstate) converts an error's SQLSTATE to its code.
     Sql(String),
     /// A unary gRPC call over HTTP/2 with prior knowledge.
     Grpc(GrpcCall),
@@ -91,7 +95,8 @@ pub struct GrpcCall {
     pub path: &'static str,
     /// The encoded request message, without the gRPC frame header.
     pub message: Vec<u8>,
-    /// Parses the gRPC status code, status text and message. The message is empty unless the status is 0.
+    /// Parses the gRPC status code, status text and message. The message is empty unless the status
+    /// is 0.
     pub parse_response: fn(i64, &str, &[u8]) -> Result<Answer, MalformedOutput>,
 }
 
@@ -100,8 +105,8 @@ pub struct HttpRequest {
     pub path: &'static str,
     pub content_type: &'static str,
     pub body: String,
-    /// Parses the HTTP status and body. An error means that the response is not from the database, so the statement's outcome is
-    /// unknown.
+    /// Parses the HTTP status and body. An error means that the response is not from the database,
+    /// so the statement's outcome is unknown.
     pub parse_response: fn(u16, &[u8]) -> Result<Answer, MalformedResponse>,
 }
 
@@ -120,8 +125,9 @@ pub enum MalformedOutput {
     UnterminatedQuote,
 }
 
-/// Rejects a password with a colon, because the REST services split credentials at every colon (`AuthorizationFilter.java` of
-/// apache/iotdb at 325f5132, `tools/basic.go` of taosdata/taosadapter at 6397bf59).
+/// Rejects a password with a colon, because the REST services split credentials at every colon
+/// (`AuthorizationFilter.java` of apache/iotdb at 325f5132, `tools/basic.go` of
+/// taosdata/taosadapter at 6397bf59).
 pub(crate) fn check_no_colon(password: &str) -> Result<(), Unsupported> {
     if !password.contains(':') {
         return Ok(());

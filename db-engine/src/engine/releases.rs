@@ -10,7 +10,8 @@ pub enum UpgradeError {
 }
 
 pub trait Releases {
-    /// Checks that tsinfra can manage this database release. Plans refuse other releases; `status` and `destroy` still work.
+    /// Checks that tsinfra can manage this database release. Plans refuse other releases; `status`
+    /// and `destroy` still work.
     ///
     /// # Errors
     /// Why the release cannot work, and which release to use.
@@ -18,12 +19,14 @@ pub trait Releases {
         Ok(())
     }
 
-    /// Whether this release accepts the statement of [`Movement::raise_group_count`](crate::engine::Movement::raise_group_count).
+    /// Whether this release accepts the statement of
+    /// [`Movement::raise_group_count`](crate::engine::Movement::raise_group_count).
     fn can_raise_group_count(&self, _version: &str) -> bool {
         true
     }
 
-    /// A warning for a cluster whose members get this new value of an environment variable at their next restart.
+    /// A warning for a cluster whose members get this new value of an environment variable at their
+    /// next restart.
     fn variable_change_warning(&self, _variable: &str, _value: &str) -> Option<String> {
         None
     }
@@ -33,7 +36,8 @@ pub trait Releases {
         version
     }
 
-    /// Whether members of these two versions can run in one cluster. If not, all members restart at once.
+    /// Whether members of these two versions can run in one cluster. If not, all members restart at
+    /// once.
     fn versions_interoperate(&self, _one: &str, _other: &str) -> bool {
         true
     }

@@ -42,12 +42,14 @@ pub trait EngineSettings {
         setting.to_owned()
     }
 
-    /// Whether this setting has one value for the whole cluster in this release, although other settings can differ by pool.
+    /// Whether this setting has one value for the whole cluster in this release, although other
+    /// settings can differ by pool.
     fn is_global_setting(&self, _version: &str, _setting: &str) -> bool {
         false
     }
 
-    /// The start of the statement that changes this setting; the caller appends the value. `None` if set by environment variable.
+    /// The start of the statement that changes this setting; the caller appends the value. `None`
+    /// if set by environment variable.
     fn setting_statement(&self, _version: &str, _setting: &str) -> Option<String> {
         None
     }
@@ -57,12 +59,14 @@ pub trait EngineSettings {
         false
     }
 
-    /// True if a running member can take this value of an environment variable from [`Self::online_statement`].
+    /// True if a running member can take this value of an environment variable from
+    /// [`Self::online_statement`].
     fn is_online_setting(&self, _version: &str, _variable: &str, _value: &str) -> bool {
         false
     }
 
-    /// The statement that gives one running member these values, each of which passed [`Self::is_online_setting`].
+    /// The statement that gives one running member these values, each of which passed
+    /// [`Self::is_online_setting`].
     fn online_statement(
         &self,
         _values: &BTreeMap<String, String>,
@@ -71,12 +75,14 @@ pub trait EngineSettings {
         None
     }
 
-    /// Quotes a value as a string literal for the statement that changes a setting. `None` if no literal can hold the value.
+    /// Quotes a value as a string literal for the statement that changes a setting. `None` if no
+    /// literal can hold the value.
     fn setting_literal(&self, value: &str) -> Option<String> {
         Some(format!("'{}'", value.replace('\'', "''")))
     }
 
-    /// True if `seen`, a setting's value as the database reports it, is equivalent to the stack's `value`.
+    /// True if `seen`, a setting's value as the database reports it, is equivalent to the stack's
+    /// `value`.
     fn has_value(&self, seen: &str, value: &str) -> bool {
         seen == value
     }

@@ -16,7 +16,8 @@ pub enum CountKind {
 pub struct EngineCount {
     pub kind: CountKind,
     pub key: CountKey,
-    /// Computes the key's default value from the number of members in the pool that bootstraps the cluster.
+    /// Computes the key's default value from the number of members in the pool that bootstraps the
+    /// cluster.
     pub default: fn(u32) -> u32,
 }
 
@@ -28,7 +29,8 @@ pub struct CountKey {
     pub max: Option<u32>,
     /// A clause that explains the valid range, for error messages.
     pub range: &'static str,
-    /// Set if the value must be odd: the requirement and the advice that the error message shows for an even value.
+    /// Set if the value must be odd: the requirement and the advice that the error message shows
+    /// for an even value.
     pub odd: Option<(&'static str, &'static str)>,
 }
 
@@ -38,7 +40,8 @@ pub struct DatabaseKeys {
     pub replicas: Option<CountKey>,
     /// Whether `replicas` defaults to the cluster's replica count. Otherwise the key is required.
     pub inherits_replicas: bool,
-    /// The key for a new database's number of region groups, if the engine lets a stack set that number.
+    /// The key for a new database's number of region groups, if the engine lets a stack set that
+    /// number.
     pub groups: Option<CountKey>,
     /// The key for the retention in days. `None` if the retention is one of the `options`.
     pub retention_key: Option<&'static str>,
@@ -50,7 +53,8 @@ pub struct DatabaseKeys {
     pub max_name_length: usize,
     /// The names of the engine's system databases.
     pub reserved_names: &'static [&'static str],
-    /// Validates a name that is a path, if the engine has such names. Returns `None` for a plain name.
+    /// Validates a name that is a path, if the engine has such names. Returns `None` for a plain
+    /// name.
     pub check_path: Option<PathCheck>,
     pub options: &'static [DatabaseOption],
     /// The options that the engine has but a stack cannot set, each with the fix.

@@ -10,15 +10,17 @@ use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, Statement, format_code};
 use crate::topology::Topology;
 
-/// Reads a cluster's topology from any one member. Independent database instances that are unaware of each other must be declared
-/// as separate clusters.
+/// Reads a cluster's topology from any one member. Independent database instances that are unaware
+/// of each other must be declared as separate clusters.
 pub trait TopologyQueries {
-    /// Parses the responses to [`EngineInfo::topology_statements`](crate::engine::EngineInfo::topology_statements), in order.
-    /// An empty or failed response is a [`ResponseError`], never an empty cluster.
+    /// Parses the responses to
+    /// [`EngineInfo::topology_statements`](crate::engine::EngineInfo::topology_statements), in
+    /// order. An empty or failed response is a [`ResponseError`], never an empty cluster.
     fn read_topology(&self, responses: &[Answer]) -> Result<Topology, ResponseError>;
 
-    /// The follow-up queries for the member that returned the topology, split up if one response would be too large. Empty if the
-    /// topology is complete. Until these queries run, voters and sync status are missing, so members must not be restarted.
+    /// The follow-up queries for the member that returned the topology, split up if one response
+    /// would be too large. Empty if the topology is complete. Until these queries run, voters and
+    /// sync status are missing, so members must not be restarted.
     fn detail_statements(&self, _topology: &Topology) -> Vec<Statement> {
         Vec::new()
     }
@@ -26,7 +28,8 @@ pub trait TopologyQueries {
     /// Adds the responses to [`TopologyQueries::detail_statements`], in order, to the topology.
     ///
     /// # Errors
-    /// A query failed, or a response is malformed or mentions unlisted members. Repeat the topology and the detail queries.
+    /// A query failed, or a response is malformed or mentions unlisted members. Repeat the topology
+    /// and the detail queries.
     fn read_details(
         &self,
         _responses: &[Answer],
@@ -35,17 +38,20 @@ pub trait TopologyQueries {
         Ok(topology)
     }
 
-    /// True if a hung leader could have caused this failure. An election in progress causes the same failure.
+    /// True if a hung leader could have caused this failure. An election in progress causes the
+    /// same failure.
     fn may_lack_leader(&self, _cause: OutageCause) -> bool {
         false
     }
 
-    /// The queries that locate every replica. Any serving member can run them. Responses can be large, so tsinfra sends these
-    /// queries only for plans that may move replicas, and never while polling. If the members' replica counts show that a
-    /// response would exceed the engine's limit, the query is split.
+    /// The queries that locate every replica. Any serving member can run them. Responses can be
+    /// large, so tsinfra sends these queries only for plans that may move replicas, and never while
+    /// polling. If the members' replica counts show that a response would exceed the engine's
+    /// limit, the query is split.
     fn replica_map_statements(&self, topology: &Topology) -> Vec<Statement>;
 
-    /// Parses the responses to [`TopologyQueries::replica_map_statements`], in order, for the same topology.
+    /// Parses the responses to [`TopologyQueries::replica_map_statements`], in order, for the same
+    /// topology.
     ///
     /// # Errors
     /// A query failed, or a response is malformed or mentions unlisted members.

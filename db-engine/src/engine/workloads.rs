@@ -7,8 +7,8 @@ use crate::engine::Unsupported;
 use crate::workload::Workload;
 
 pub trait Workloads {
-    /// Checks that members of this role can keep `content` on a separate volume. `settings` are the cluster's, overridden by the
-    /// pool's.
+    /// Checks that members of this role can keep `content` on a separate volume. `settings` are the
+    /// cluster's, overridden by the pool's.
     ///
     /// # Errors
     /// Why a separate volume is not supported.
@@ -19,30 +19,34 @@ pub trait Workloads {
         settings: &BTreeMap<String, String>,
     ) -> Result<(), Unsupported>;
 
-    /// The workload of a pool's members. Cluster settings, overridden by pool settings, become environment variables named by
-    /// `setting_variable`, unless statements set them.
+    /// The workload of a pool's members. Cluster settings, overridden by pool settings, become
+    /// environment variables named by `setting_variable`, unless statements set them.
     fn workload(&self, cluster: &ClusterSpec, pool: &PoolSpec) -> Workload;
 
-    /// True if tsinfra itself has added, changed or removed this environment variable since revision 1 of its pod template. A
-    /// difference in such a variable does not restart an existing member.
+    /// True if tsinfra itself has added, changed or removed this environment variable since
+    /// revision 1 of its pod template. A difference in such a variable does not restart an existing
+    /// member.
     fn is_revised_variable(&self, _name: &str) -> bool {
         false
     }
 
     fn min_memory_bytes(&self, role: Role) -> u64;
 
-    /// A warning if a member of this role can start with this memory limit but can run out of memory under load.
+    /// A warning if a member of this role can start with this memory limit but can run out of
+    /// memory under load.
     fn low_memory_warning(&self, _role: Role, _bytes: u64) -> Option<&'static str> {
         None
     }
 
-    /// A lower bound on how many more data regions fit in the memory of a member that holds `_held` replicas of any kind. `None`
-    /// if only the disk, or a setting that the database reports, limits the number of regions.
+    /// A lower bound on how many more data regions fit in the memory of a member that holds `_held`
+    /// replicas of any kind. `None` if only the disk, or a setting that the database reports,
+    /// limits the number of regions.
     fn region_capacity(&self, _cluster: &ClusterSpec, _pool: &PoolSpec, _held: u64) -> Option<u64> {
         None
     }
 
-    /// Infers how long a pod outlives its database process from `_script`, an argument of the pod's command or `preStop` hook.
+    /// Infers how long a pod outlives its database process from `_script`, an argument of the pod's
+    /// command or `preStop` hook.
     fn stop_delay(&self, _script: &str) -> StopDelay {
         StopDelay::StableLeader
     }
@@ -53,7 +57,8 @@ pub trait Workloads {
 pub enum StopDelay {
     /// The pod stops with the process.
     None,
-    /// The pod keeps running until another member is elected leader, but not through a second election.
+    /// The pod keeps running until another member is elected leader, but not through a second
+    /// election.
     FirstElection,
     /// The pod keeps running for as long as a leader election may need the pod's DNS name.
     StableLeader,

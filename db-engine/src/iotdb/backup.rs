@@ -1,7 +1,7 @@
 //! Backs up IoTDB by hard-linking its sealed data files, and restores them with `LOAD`.
 //!
-//! `LOAD` restores rows and deletions, but no TTLs, templates, aliases, tags, attributes or users. Those are restored as
-//! statements. Every statement here was run on 2.0.12.
+//! `LOAD` restores rows and deletions, but no TTLs, templates, aliases, tags, attributes or users.
+//! Those are restored as statements. Every statement here was run on 2.0.12.
 
 mod access;
 mod aggregates;
@@ -36,10 +36,12 @@ impl Backups for Iotdb {
     fn omissions(&self) -> &'static [&'static str] {
         &[
             "passwords (restored users get random passwords)",
-            "triggers, user-defined functions, pipes, plug-ins, topics, subscriptions and AI models",
+            "triggers, user-defined functions, pipes, plug-ins, topics, subscriptions and AI \
+             models",
             "quotas, and settings that were changed with `SET CONFIGURATION`",
             "table and column comments, and table-model devices without rows",
-            "the replication factors, region counts, time partitions and last-value cache settings of each database (the target's settings apply)",
+            "the replication factors, region counts, time partitions and last-value cache \
+             settings of each database (the target's settings apply)",
             "IoTDB's own databases, such as the audit log",
         ]
     }
@@ -101,7 +103,8 @@ impl Backups for Iotdb {
             let holders =
                 map.layout.holders(index).iter().map(|member| &map.members[*member as usize]);
             let holders: BTreeSet<&String> = holders.collect();
-            // The region's ID selects the holder, which spreads the uploads and does not change with the leader.
+            // The region's ID selects the holder, which spreads the uploads and does not change
+            // with the leader.
             let chosen = usize::try_from(*id).unwrap_or_default() % holders.len().max(1);
             let holders = holders.into_iter().enumerate();
             units.extend(holders.filter(|(at, _)| every_replica || *at == chosen).map(

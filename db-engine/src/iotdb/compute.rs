@@ -1,14 +1,15 @@
 //! Compute nodes: ReadOnly DataNodes that hold no regions, but run queries and forward writes.
 //!
-//! IoTDB has no such role. In 2.0.1-beta and 2.0.7 (recorded), a ReadOnly DataNode is assigned no regions but still
-//! accepts reads and writes, which it forwards to the region's hosts. After a restart it is Running, and is assigned
-//! regions immediately.
+//! IoTDB has no such role. In 2.0.1-beta and 2.0.7 (recorded), a ReadOnly DataNode is assigned no
+//! regions but still accepts reads and writes, which it forwards to the region's hosts. After a
+//! restart it is Running, and is assigned regions immediately.
 //!
-//! The container therefore sets the status as soon as the internal port opens, before the ConfigNodes see the DataNode
-//! as Running. It makes the call that ConfigNodes make for `SET SYSTEM TO READONLY`: `setSystemStatus` of
-//! `IDataNodeRPCService` (apache/iotdb at 1398a39c, `iotdb-protocol/thrift-datanode/src/main/thrift/datanode.thrift`).
-//! In a test with 2.0.1-beta, the DataNode went from Unknown to ReadOnly and got no region, although databases were
-//! created during its startup.
+//! The container therefore sets the status as soon as the internal port opens, before the
+//! ConfigNodes see the DataNode as Running. It makes the call that ConfigNodes make for
+//! `SET SYSTEM TO READONLY`: `setSystemStatus` of `IDataNodeRPCService` (apache/iotdb at 1398a39c,
+//! `iotdb-protocol/thrift-datanode/src/main/thrift/datanode.thrift`). In a test with 2.0.1-beta,
+//! the DataNode went from Unknown to ReadOnly and got no region, although databases were created
+//! during its startup.
 
 use crate::cluster::ClusterSpec;
 use crate::database_change::{DatabaseChange, DatabaseCondition};
@@ -16,8 +17,8 @@ use crate::engine::{MemberState, Topology, TopologyMember, host};
 use crate::iotdb::queries::state;
 use crate::statement::{Recipient, Statement};
 
-/// The environment variable for the status that a DataNode sets at startup. The image treats only lower-case variables
-/// as settings, so it ignores this one.
+/// The environment variable for the status that a DataNode sets at startup. The image treats only
+/// lower-case variables as settings, so it ignores this one.
 pub const STATUS_VARIABLE: &str = "DATANODE_STATUS";
 
 /// The status of a compute DataNode.
@@ -26,9 +27,10 @@ pub const READ_ONLY: &str = "ReadOnly";
 /// The statement that stops IoTDB from assigning regions to the DataNode that runs it.
 pub const SET_READ_ONLY: &str = "SET SYSTEM TO READONLY ON LOCAL";
 
-/// A script that sets the status in the background while the DataNode starts. The call is one 43-byte Thrift frame with
-/// the method name and one eight-character argument. The argument has no field ID in the interface, so its ID is -1.
-/// The process may listen on all addresses or only on its own.
+/// A script that sets the status in the background while the DataNode starts. The call is one
+/// 43-byte Thrift frame with the method name and one eight-character argument. The argument has no
+/// field ID in the interface, so its ID is -1. The process may listen on all addresses or only on
+/// its own.
 pub(super) const SET_STATUS: &str = r#"tell() {
   exec 3<>"/dev/tcp/$1/10730" &&
   printf '\0\0\0\x2b\x80\x01\0\x01\0\0\0\x0fsetSystemStatus\0\0\0\x01\x0b\xff\xff\0\0\0\x08%s\0' "$DATANODE_STATUS" >&3 &&
@@ -40,16 +42,18 @@ pub(super) fn is_compute_node(member: &TopologyMember) -> bool {
     member.kind == "DataNode" && member.status == READ_ONLY
 }
 
-/// Returns the state of a member from its status and its number of region replicas. A ReadOnly member counts as running only if
-/// it holds no replicas, because replicas on a ReadOnly member accept no writes.
+/// Returns the state of a member from its status and its number of region replicas. A ReadOnly
+/// member counts as running only if it holds no replicas, because replicas on a ReadOnly member
+/// accept no writes.
 pub(super) fn member_state(status: &str, regions: u64) -> MemberState {
     if status == READ_ONLY && regions == 0 { MemberState::Running } else { state(status) }
 }
 
-/// Returns the changes that set compute nodes back to ReadOnly if their status was reset to Running.
+/// Returns the changes that set compute nodes back to ReadOnly if their status was reset to
+/// Running.
 ///
-/// New members set their own status. If a node may hold the only replica of a region, its regions must move first, or
-/// they would stop accepting writes.
+/// New members set their own status. If a node may hold the only replica of a region, its regions
+/// must move first, or they would stop accepting writes.
 pub(super) fn pending_changes(cluster: &ClusterSpec, topology: &Topology) -> Vec<DatabaseChange> {
     let is_pending = |address: &&String| {
         let member = topology.members.get(*address);
@@ -62,10 +66,12 @@ pub(super) fn pending_changes(cluster: &ClusterSpec, topology: &Topology) -> Vec
     pending.map(|address| set_read_only(address)).collect()
 }
 
-/// Returns the change that sets a compute node to Running before its removal, if a replication factor is 1.
+/// Returns the change that sets a compute node to Running before its removal, if a replication
+/// factor is 1.
 ///
-/// With a factor of 1, IoTDB removes only Running DataNodes (`RemoveDataNodeHandler.checkRegionReplication`). The removal drains
-/// any regions that the node is assigned in the meantime.
+/// With a factor of 1, IoTDB removes only Running DataNodes
+/// (`RemoveDataNodeHandler.checkRegionReplication`). The removal drains any regions that the node
+/// is assigned in the meantime.
 pub(super) fn before_removal(
     cluster: &ClusterSpec,
     topology: &Topology,

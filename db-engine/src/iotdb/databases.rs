@@ -1,6 +1,8 @@
-//! Declared databases and their TTL. A name that starts with `root.` uses the tree model, and any other name the table model.
+//! Declared databases and their TTL. A name that starts with `root.` uses the tree model, and any
+//! other name the table model.
 //!
-//! The statements and responses were recorded from 2.0.1-beta (`db-engine/tests/pure/recorded/databases.jsonl`).
+//! The statements and responses were recorded from 2.0.1-beta
+//! (`db-engine/tests/pure/recorded/databases.jsonl`).
 
 use std::collections::BTreeMap;
 
@@ -36,8 +38,9 @@ pub(super) const KEYS: DatabaseKeys = DatabaseKeys {
         is_alterable: true,
         example: "\"90d\"",
         default: "`INF`",
-        description: "The time to live of the database's rows, in days (`d`), hours (`h`) or minutes (`m`), or `INF` for no \
-                      limit. A first or shorter TTL on an existing database causes data loss, and requires `--consent`.",
+        description: "The time to live of the database's rows, in days (`d`), hours (`h`) or \
+                      minutes (`m`), or `INF` for no limit. A first or shorter TTL on an existing \
+                      database causes data loss, and requires `--consent`.",
     }],
     unsupported_options: &[],
     check: |_| Ok(()),
@@ -49,8 +52,8 @@ pub(super) fn is_tree_model(database: &str) -> bool {
 
 /// Validates the name of a tree-model database. Returns `None` for other names.
 fn check_path(name: &str) -> Option<Result<(), Unsupported>> {
-    let help = "quote a tree-model name, as in `database.\"root.plant\"`. Start each level with a letter, and use only \
-                letters, digits and `_`";
+    let help = "quote a tree-model name, as in `database.\"root.plant\"`. Start each level with a \
+                letter, and use only letters, digits and `_`";
     let invalid = |reason: String| Some(Err(Unsupported::new(reason, help)));
     if name == "root" {
         return invalid("`root` is the root of the tree model".to_owned());
@@ -79,7 +82,8 @@ fn check_path(name: &str) -> Option<Result<(), Unsupported>> {
     })
 }
 
-/// Returns the queries that must follow [`DATABASES_DETAILS`]: the tree model's TTL rules, and the table model's databases.
+/// Returns the queries that must follow [`DATABASES_DETAILS`]: the tree model's TTL rules, and the
+/// table model's databases.
 pub(super) fn statements(version: &str) -> Vec<Statement> {
     let release = releases::for_version(version);
     let rules = release.has_ttl_rules.then(|| Statement::read(ALL_TTL.text));
@@ -126,8 +130,9 @@ fn ttls<'a>(rows: &Rows<'a>, key: &'static str) -> Result<BTreeMap<&'a str, u64>
     Ok(rows.strings(key)?.into_iter().zip(ms).collect())
 }
 
-/// Returns the longest TTL that `SET TTL TO database` would replace. That statement sets two rules: one for the devices below the
-/// database, and one for a device at the database's own path. A path without a rule inherits the closest `**` rule above it.
+/// Returns the longest TTL that `SET TTL TO database` would replace. That statement sets two rules:
+/// one for the devices below the database, and one for a device at the database's own path. A path
+/// without a rule inherits the closest `**` rule above it.
 fn tree_ttl(rules: &BTreeMap<&str, u64>, database: &str) -> u64 {
     let below = |path: &str| rules.get(format!("{path}.**").as_str()).copied();
     let mut ancestors = database.rmatch_indices('.').filter_map(|(at, _)| database.get(..at));
@@ -135,7 +140,8 @@ fn tree_ttl(rules: &BTreeMap<&str, u64>, database: &str) -> u64 {
     below(database).unwrap_or(inherited).max(rules.get(database).copied().unwrap_or(inherited))
 }
 
-/// Returns the changes that create the declared databases and set their TTL. Returns none while the databases are unknown.
+/// Returns the changes that create the declared databases and set their TTL. Returns none while the
+/// databases are unknown.
 ///
 /// # Errors
 /// Every database that IoTDB cannot provide.
@@ -159,7 +165,8 @@ pub(super) fn pending_changes(
         let limit = ttl.filter(|ms| *ms != u64::MAX);
         match current {
             None if is_tree_model(name) => changes.push(create(name, limit)),
-            // In the table model, `CREATE DATABASE x WITH (TTL=...)` also expires the tree-model rows below `root.x`.
+            // In the table model, `CREATE DATABASE x WITH (TTL=...)` also expires the tree-model
+            // rows below `root.x`.
             None => {
                 changes.push(create(name, None));
                 changes.extend(limit.map(|ms| set_ttl(name, u64::MAX, ms)));
@@ -216,7 +223,8 @@ fn check(
         None => Ok(()),
         Some(other) => Err(Unsupported::new(
             format!(
-                "database `{name}` overlaps database `{other}`, and IoTDB does not allow nested databases"
+                "database `{name}` overlaps database `{other}`, and IoTDB does not allow nested \
+                 databases"
             ),
             format!("declare only `{other}`, or choose a path outside it"),
         )),
@@ -294,6 +302,12 @@ pub(super) fn warnings(cluster: &ClusterSpec, topology: &Topology) -> Vec<String
     error
         .filter(|_| !cluster.databases.is_empty())
         .into_iter()
-        .map(|why| format!("this plan does not check the declared databases, because {why}. During an upgrade from 2.0.10 or earlier, this is expected until the DataNodes have restarted."))
+        .map(|why| {
+            format!(
+                "this plan does not check the declared databases, because {why}. During an \
+                 upgrade from 2.0.10 or earlier, this is expected until the DataNodes have \
+                 restarted."
+            )
+        })
         .collect()
 }

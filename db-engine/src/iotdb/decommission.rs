@@ -1,16 +1,17 @@
 //! Graceful removal of a member: `REMOVE DATANODE` and `REMOVE CONFIGNODE`.
 //!
-//! Removing a ConfigNode takes 0.4 s, or 6 s for the leader, whose removal may be refused until leadership has moved. If quorum
-//! is lost meanwhile, the removal hangs until the former leader restarts, and blocks all later removals (recorded). So all
-//! members must be running, and they are removed one at a time.
+//! Removing a ConfigNode takes 0.4 s, or 6 s for the leader, whose removal may be refused until
+//! leadership has moved. If quorum is lost meanwhile, the removal hangs until the former leader
+//! restarts, and blocks all later removals (recorded). So all members must be running, and they are
+//! removed one at a time.
 //!
-//! `REMOVE DATANODE` only submits the removal. The ConfigNodes migrate the DataNode's region replicas, and then its row
-//! disappears from `SHOW DATANODES` (recorded: 25 s with two regions, 1 s with none). The process exits about 20 s later. If it
-//! restarts, it joins with a new NodeID.
+//! `REMOVE DATANODE` only submits the removal. The ConfigNodes migrate the DataNode's region
+//! replicas, and then its row disappears from `SHOW DATANODES` (recorded: 25 s with two regions, 1
+//! s with none). The process exits about 20 s later. If it restarts, it joins with a new NodeID.
 //!
-//! In 2.0.7 (recorded), a removal fails silently if no DataNode can take the regions: the status goes from `Removing` back to
-//! `Running`. A retry succeeded. IoTDB temporarily refuses a removal right after a region migration or during another removal
-//! ([`is_transient_error`]).
+//! In 2.0.7 (recorded), a removal fails silently if no DataNode can take the regions: the status
+//! goes from `Removing` back to `Running`. A retry succeeded. IoTDB temporarily refuses a removal
+//! right after a region migration or during another removal ([`is_transient_error`]).
 
 use crate::cluster::ClusterSpec;
 use crate::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
@@ -22,8 +23,8 @@ use crate::statement::Statement;
 /// Returns the statement that removes the member at `address`.
 ///
 /// # Errors
-/// [`Unsupported`] if the checks of IoTDB's `RemoveDataNodeHandler` would fail, or if any other member is not running,
-/// because a replica could then move while another is down.
+/// [`Unsupported`] if the checks of IoTDB's `RemoveDataNodeHandler` would fail, or if any other
+/// member is not running, because a replica could then move while another is down.
 pub fn drain_statement(
     cluster: &ClusterSpec,
     topology: &Topology,
@@ -51,13 +52,16 @@ pub fn drain_statement(
     Ok(Statement::change(format!("REMOVE DATANODE {}", member.id)))
 }
 
-/// Returns whether a refusal is transient, so that the statement should be retried a few times, seconds apart.
+/// Returns whether a refusal is transient, so that the statement should be retried a few times,
+/// seconds apart.
 ///
-/// The messages are recorded, except those about elections, which come from `NodeManager.checkConfigNodeBeforeRemove`.
+/// The messages are recorded, except those about elections, which come from
+/// `NodeManager.checkConfigNodeBeforeRemove`.
 pub fn is_transient_error(code: i64, message: &str) -> bool {
     let contains_text = |text: &str| message.contains(text);
     match code {
-        // Code 900 refuses a region migration for about 9 s after an earlier migration of that region was rolled back.
+        // Code 900 refuses a region migration for about 9 s after an earlier migration of that
+        // region was rolled back.
         900 | 1006 => contains_text("is already in processing"),
         305 | 1001 | 1003 => {
             // The ConfigNodes do not see the DataNode as Running yet.
@@ -98,8 +102,8 @@ pub(super) fn check_data_nodes_removable(
     }
 }
 
-/// Checks that a ConfigNode's state allows its removal. An unreachable ConfigNode can be removed if a quorum is
-/// running.
+/// Checks that a ConfigNode's state allows its removal. An unreachable ConfigNode can be removed if
+/// a quorum is running.
 fn check_config_node_state(
     topology: &Topology,
     address: &str,
@@ -115,7 +119,8 @@ fn check_config_node_state(
     }
 }
 
-/// Checks that a majority of the ConfigNodes, and at least two, are running, as a membership change requires.
+/// Checks that a majority of the ConfigNodes, and at least two, are running, as a membership change
+/// requires.
 pub(super) fn check_config_node_quorum(topology: &Topology) -> Result<(), Unsupported> {
     let all = topology.members.values().filter(|member| member.kind == "ConfigNode");
     let running = all.clone().filter(|member| member.state == MemberState::Running).count();
@@ -131,8 +136,8 @@ pub(super) fn check_config_node_quorum(topology: &Topology) -> Result<(), Unsupp
     ))
 }
 
-/// Checks that a DataNode's state allows its removal: Running, ReadOnly (recorded), or unreachable and without regions.
-/// If a replication factor is 1, IoTDB removes only Running DataNodes.
+/// Checks that a DataNode's state allows its removal: Running, ReadOnly (recorded), or unreachable
+/// and without regions. If a replication factor is 1, IoTDB removes only Running DataNodes.
 fn check_data_node_state(
     cluster: &ClusterSpec,
     address: &str,
@@ -150,7 +155,8 @@ fn check_data_node_state(
     }
 }
 
-/// Checks that removing a DataNode leaves at least as many storage DataNodes as a region has replicas.
+/// Checks that removing a DataNode leaves at least as many storage DataNodes as a region has
+/// replicas.
 pub(super) fn check_enough_remain(
     cluster: &ClusterSpec,
     topology: &Topology,
@@ -166,7 +172,8 @@ pub(super) fn check_enough_remain(
     if remaining < usize::try_from(replicas).unwrap_or(usize::MAX) {
         return Err(Unsupported::new(
             format!(
-                "regions have {replicas} replicas, but the number of DataNodes would drop to {remaining}"
+                "regions have {replicas} replicas, but the number of DataNodes would drop to \
+                 {remaining}"
             ),
             "keep or add more DataNodes. The replication factor cannot be reduced",
         ));

@@ -1,15 +1,17 @@
-//! Forced removal of a member that is permanently lost with its data: `REMOVE DATANODE` and `REMOVE CONFIGNODE`.
+//! Forced removal of a member that is permanently lost with its data: `REMOVE DATANODE` and
+//! `REMOVE CONFIGNODE`.
 //!
 //! Recorded behaviour:
-//! - A killed DataNode stays `Unknown` until its row disappears (19 to 107 s with two regions). Its regions are
-//!   re-replicated from the surviving replicas.
+//! - A killed DataNode stays `Unknown` until its row disappears (19 to 107 s with two regions). Its
+//!   regions are re-replicated from the surviving replicas.
 //! - Removing a ConfigNode takes 0.4 s if two of three are running.
-//! - On its old data, a removed DataNode is rejected, and a removed ConfigNode runs without rejoining. The data must be
-//!   wiped first.
-//! - On an empty volume, both crash-loop until the old member is removed, and then join with a new NodeID.
+//! - On its old data, a removed DataNode is rejected, and a removed ConfigNode runs without
+//!   rejoining. The data must be wiped first.
+//! - On an empty volume, both crash-loop until the old member is removed, and then join with a new
+//!   NodeID.
 //!
-//! The seed ConfigNode is also its own seed, so on an empty volume it bootstraps a second cluster. It needs a different
-//! seed until it has rejoined ([`ClusterSpec::with_seed`]).
+//! The seed ConfigNode is also its own seed, so on an empty volume it bootstraps a second cluster.
+//! It needs a different seed until it has rejoined ([`ClusterSpec::with_seed`]).
 
 use super::decommission::{
     check_config_node_quorum, check_data_nodes_removable, check_enough_remain,
@@ -24,9 +26,11 @@ use crate::statement::Statement;
 ///
 /// # Errors
 /// [`Unsupported`] if IoTDB would refuse, or if the last replica of a region could be lost:
-/// - A DataNode must pass the checks of IoTDB's `RemoveDataNodeHandler`. Both replication factors must be at least 2
-///   and all other DataNodes must be running, so that each region keeps a live replica.
-/// - For a ConfigNode, a majority must be running, and at least two: a lone ConfigNode cannot remove another.
+/// - A DataNode must pass the checks of IoTDB's `RemoveDataNodeHandler`. Both replication factors
+///   must be at least 2 and all other DataNodes must be running, so that each region keeps a live
+///   replica.
+/// - For a ConfigNode, a majority must be running, and at least two: a lone ConfigNode cannot
+///   remove another.
 pub fn force_remove_statement(
     cluster: &ClusterSpec,
     topology: &Topology,
@@ -53,8 +57,8 @@ pub fn force_remove_statement(
 
 /// Describes another DataNode that is not running, if there is one.
 ///
-/// A ConfigNode may be down, for example one on the same Kubernetes node. ConfigNodes hold no regions, and the
-/// database's response proves that they have a quorum.
+/// A ConfigNode may be down, for example one on the same Kubernetes node. ConfigNodes hold no
+/// regions, and the database's response proves that they have a quorum.
 fn other_data_node_down(topology: &Topology, lost: &str) -> Option<String> {
     let mut others = topology.members.iter().filter(|(address, other)| {
         *address != lost && other.kind == "DataNode" && other.state != MemberState::Running
@@ -77,7 +81,8 @@ fn check_replicated(cluster: &ClusterSpec) -> Result<(), Unsupported> {
     match cluster.schema_replication.min(cluster.data_replication) {
         0 | 1 => Err(Unsupported::new(
             "data loss: this DataNode holds the only replica of its data",
-            "recover its Kubernetes node or its disk. With a single replica, IoTDB can remove only a running DataNode",
+            "recover its Kubernetes node or its disk. With a single replica, IoTDB can remove \
+             only a running DataNode",
         )),
         _ => Ok(()),
     }

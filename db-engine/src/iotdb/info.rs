@@ -13,8 +13,8 @@ use crate::statement::Statement;
 
 const REPLICAS_HELP: &str = "set the number of replicas of each region, typically 1 to 3";
 
-/// The stack keys for the schema and data replication factors. The factors are fixed at bootstrap, so their defaults must not
-/// depend on the number of members, which a scale-out changes.
+/// The stack keys for the schema and data replication factors. The factors are fixed at bootstrap,
+/// so their defaults must not depend on the number of members, which a scale-out changes.
 const COUNTS: [EngineCount; 2] = [
     EngineCount {
         kind: CountKind::SchemaReplicas,
@@ -42,8 +42,9 @@ const COUNTS: [EngineCount; 2] = [
     },
 ];
 
-/// IoTDB's name for each member role. IoTDB has no role, tag or weight for DataNodes, so tsinfra emulates the compute and storage
-/// roles. A compute node is a ReadOnly DataNode, which is assigned no regions but still accepts reads and writes.
+/// IoTDB's name for each member role. IoTDB has no role, tag or weight for DataNodes, so tsinfra
+/// emulates the compute and storage roles. A compute node is a ReadOnly DataNode, which is assigned
+/// no regions but still accepts reads and writes.
 const ROLES: [RoleTitle; 4] = [
     RoleTitle::new(Role::Control, "ConfigNode", ""),
     RoleTitle::new(Role::Mixed, "DataNode", ""),
@@ -62,12 +63,14 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
         time_partition: Some("week"),
     },
     roles: &ROLES,
-    // The REST service returns at most this many rows of `SHOW CLUSTER` (`rest_query_default_row_size_limit`).
+    // The REST service returns at most this many rows of `SHOW CLUSTER`
+    // (`rest_query_default_row_size_limit`).
     max_members: Some(10_000),
     max_address_length: 253,
     member_ports: &[10710, 10720, 10730, 10740, 10750, 10760],
     monitoring: &monitoring::MONITORING,
-    memory_use: "increase `resources.memory`: it must cover the Java heap, direct memory and JVM overhead",
+    memory_use: "increase `resources.memory`: it must cover the Java heap, direct memory and JVM \
+                 overhead",
     engine_counts: &COUNTS,
     database_keys: &databases::KEYS,
     has_durability: true,
@@ -105,8 +108,9 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     // Recorded with 2.0.7: a DataNode removal migrated five regions concurrently, in 26 s.
     max_concurrent_moves: Some(4),
     move_description: "migrates the replica's data to the target member",
-    // `GreedyCopySetRegionGroupAllocator` (apache/iotdb at 539c8dc8) balances region counts over the DataNodes
-    // that hold no replica of the group. It ignores hosts, zones and the free disk space that is passed to it.
+    // `GreedyCopySetRegionGroupAllocator` (apache/iotdb at 539c8dc8) balances region counts over
+    // the DataNodes that hold no replica of the group. It ignores hosts, zones and the free disk
+    // space that is passed to it.
     replica_separation: Separation::Members,
     // Recorded with 2.0.1-beta: 4 to 9 s for a schema region, 20 to 31 s for a data region.
     empty_move_duration: (Duration::from_secs(4), Duration::from_secs(30)),

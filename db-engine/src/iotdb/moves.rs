@@ -1,14 +1,16 @@
 //! Region migration between DataNodes with `MIGRATE REGION`, one replica at a time.
 //!
-//! The statement returns immediately, and `SHOW REGIONS` shows the progress: the new replica is `Adding`, and then the
-//! old one is `Removing`, for 20 s even with almost no data. IoTDB may silently roll a migration back (recorded).
+//! The statement returns immediately, and `SHOW REGIONS` shows the progress: the new replica is
+//! `Adding`, and then the old one is `Removing`, for 20 s even with almost no data. IoTDB may
+//! silently roll a migration back (recorded).
 //!
-//! Migrations cannot place leaders permanently. IoTDB transfers leadership before it removes a leader replica
-//! (`RemoveRegionPeerProcedure` in apache/iotdb), and balances leaders automatically
+//! Migrations cannot place leaders permanently. IoTDB transfers leadership before it removes a
+//! leader replica (`RemoveRegionPeerProcedure` in apache/iotdb), and balances leaders automatically
 //! (`enable_auto_leader_balance_for_iot_consensus`).
 //!
-//! A replica is copied from a snapshot, and catches up from the log. The existing replicas retain both until the new
-//! one is running (`IoTConsensus.addRemotePeer`), so a migration temporarily uses extra disk space on their members.
+//! A replica is copied from a snapshot, and catches up from the log. The existing replicas retain
+//! both until the new one is running (`IoTConsensus.addRemotePeer`), so a migration temporarily
+//! uses extra disk space on their members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,8 +20,9 @@ use crate::engine::{GroupMove, Movement, Topology, Unsupported, host};
 use crate::iotdb::{Iotdb, releases};
 use crate::statement::Statement;
 
-/// Returns the reason if regions of one of `kinds` (`schema`, `data`) cannot be migrated. IoTDB does not migrate
-/// SimpleConsensus regions (`ProcedureManager.regionOperationCommonCheck` in apache/iotdb).
+/// Returns the reason if regions of one of `kinds` (`schema`, `data`) cannot be migrated. IoTDB
+/// does not migrate SimpleConsensus regions (`ProcedureManager.regionOperationCommonCheck` in
+/// apache/iotdb).
 pub(super) fn migration_blocker(
     settings: &BTreeMap<String, String>,
     kinds: &[&str],
@@ -72,7 +75,8 @@ impl Movement for Iotdb {
         Some(DatabaseChange {
             name: format!("groups/{database}"),
             title: format!(
-                "increase the data region groups of {database} from {current} to {wanted} (new series only): `{text}`"
+                "increase the data region groups of {database} from {current} to {wanted} (new \
+                 series only): `{text}`"
             ),
             reason: "IoTDB cannot split an existing region".to_owned(),
             member: None,
@@ -100,11 +104,13 @@ impl Movement for Iotdb {
 /// The setting that limits how fast a DataNode sends regions, in bytes per second.
 const SPEED_LIMIT: &str = "region_migration_speed_limit_bytes_per_second";
 
-/// IoTDB's default speed limit for region migration, 48 MiB/s (`iotdb-system.properties.template` of 2.0.1-beta).
+/// IoTDB's default speed limit for region migration, 48 MiB/s (`iotdb-system.properties.template`
+/// of 2.0.1-beta).
 const DEFAULT_SPEED_LIMIT: u64 = 48 << 20;
 
-/// Returns the change that limits the region migration speed, or restores the configured speed if `limit` is `None`. A member
-/// keeps the `SET CONFIGURATION` value only until it restarts with its container's settings (recorded with 2.0.7).
+/// Returns the change that limits the region migration speed, or restores the configured speed if
+/// `limit` is `None`. A member keeps the `SET CONFIGURATION` value only until it restarts with its
+/// container's settings (recorded with 2.0.7).
 fn limit_migration(settings: &BTreeMap<String, String>, limit: Option<u64>) -> DatabaseChange {
     let declared = settings.get(SPEED_LIMIT).and_then(|speed| speed.parse().ok());
     let configured = declared.unwrap_or(DEFAULT_SPEED_LIMIT);
@@ -128,7 +134,8 @@ fn limit_migration(settings: &BTreeMap<String, String>, limit: Option<u64>) -> D
     }
 }
 
-/// Returns one change per migrated replica, because IoTDB migrates only one replica of a group at a time.
+/// Returns one change per migrated replica, because IoTDB migrates only one replica of a group at a
+/// time.
 fn migrations(group: &GroupMove<'_>, reason: &str) -> Vec<DatabaseChange> {
     let GroupMove { group: id, from: sources, to: targets, .. } = *group;
     let mut members: BTreeSet<String> = sources.clone();
@@ -156,8 +163,9 @@ fn migrations(group: &GroupMove<'_>, reason: &str) -> Vec<DatabaseChange> {
     moves.map(migration).collect()
 }
 
-/// True if `MIGRATE REGION` for this group must be sent in IoTDB's table SQL dialect. For table-model databases, 2.0.1-beta
-/// accepts only the tree dialect, and later releases only the table dialect (recorded).
+/// True if `MIGRATE REGION` for this group must be sent in IoTDB's table SQL dialect. For
+/// table-model databases, 2.0.1-beta accepts only the tree dialect, and later releases only the
+/// table dialect (recorded).
 fn needs_table_dialect(group: &GroupMove<'_>) -> bool {
     let is_tree_model = group.database == "root" || group.database.starts_with("root.");
     !is_tree_model && releases::for_version(group.version).migrates_in_table_dialect

@@ -16,25 +16,27 @@ use crate::iotdb::compute;
 use crate::rows::Rows;
 use crate::statement::{Answer, QuerySpec, Statement};
 
-/// The topology queries. `SHOW CLUSTER` needs a ConfigNode quorum; `SHOW CLUSTERID` and `SHOW VERSION` work without one.
+/// The topology queries. `SHOW CLUSTER` needs a ConfigNode quorum; `SHOW CLUSTERID` and
+/// `SHOW VERSION` work without one.
 const TOPOLOGY_QUERIES: [QuerySpec; 4] = [CLUSTER, CLUSTER_ID, VERSION, DATA_NODES];
 
 /// Returns the topology queries, for any DataNode.
 ///
-/// Region counts come from `SHOW DATANODES`. `SHOW REGIONS` has no row for a DataNode without regions, so a truncated
-/// or empty response would look like an empty DataNode. It also fails above the REST limit of 10,000 rows (code 708).
+/// Region counts come from `SHOW DATANODES`. `SHOW REGIONS` has no row for a DataNode without
+/// regions, so a truncated or empty response would look like an empty DataNode. It also fails above
+/// the REST limit of 10,000 rows (code 708).
 pub fn topology_statements() -> Vec<Statement> {
     TOPOLOGY_QUERIES.iter().map(|show| Statement::read(show.text)).collect()
 }
 
 /// Parses the responses to [`topology_statements`], in order.
 ///
-/// Members are keyed by their registered internal address. If two share an address (a ConfigNode and a DataNode on one host),
-/// both are keyed by `address:port`. Pods never share an address.
+/// Members are keyed by their registered internal address. If two share an address (a ConfigNode
+/// and a DataNode on one host), both are keyed by `address:port`. Pods never share an address.
 ///
 /// # Errors
-/// [`ResponseError`] if a response is refused, missing, empty or malformed, or if only one of two responses lists a DataNode, which
-/// joined or left between the queries. The caller should retry.
+/// [`ResponseError`] if a response is refused, missing, empty or malformed, or if only one of two
+/// responses lists a DataNode, which joined or left between the queries. The caller should retry.
 pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
     let [nodes, cluster_id, version, counts] = TOPOLOGY_QUERIES;
     let cluster_id = Rows::non_empty(cluster_id, responses.get(1))?.first_string("ClusterId")?;
@@ -64,7 +66,8 @@ fn members(
     let statuses = rows.strings("Status")?;
     let addresses = rows.strings("InternalAddress")?;
     let ports = rows.ids("InternalPort")?;
-    // After an interrupted join, 2.0.12 lists a ConfigNode under a second ID too. Only its first ID is in the Raft group.
+    // After an interrupted join, 2.0.12 lists a ConfigNode under a second ID too. Only its first ID
+    // is in the Raft group.
     let mut first_ids: BTreeMap<(&str, i64), i64> = BTreeMap::new();
     for at in (0..ids.len()).filter(|&at| kinds[at] == "ConfigNode") {
         let first = first_ids.entry((addresses[at], ports[at])).or_insert(ids[at]);
@@ -106,8 +109,8 @@ fn members(
     Ok(members)
 }
 
-/// Maps an IoTDB status to a [`MemberState`], ignoring a reason such as in `ReadOnly(DiskFull)`. An unrecognized status
-/// is not assumed to be healthy.
+/// Maps an IoTDB status to a [`MemberState`], ignoring a reason such as in `ReadOnly(DiskFull)`. An
+/// unrecognized status is not assumed to be healthy.
 pub fn state(status: &str) -> MemberState {
     let word = status.split('(').next().unwrap_or_default().trim();
     match word {

@@ -1,7 +1,7 @@
 //! Reads the location of every region replica from `SHOW REGIONS`.
 //!
-//! Since 2.0, IoTDB has two data models, and the statement lists the regions of only one: `root.*` databases in the
-//! tree dialect, and all others in the table dialect (recorded).
+//! Since 2.0, IoTDB has two data models, and the statement lists the regions of only one: `root.*`
+//! databases in the tree dialect, and all others in the table dialect (recorded).
 
 use std::collections::BTreeSet;
 
@@ -18,15 +18,17 @@ use crate::statement::{Answer, ResultTable, Statement};
 /// (`rest_query_default_row_size_limit`), and replicas may have been added since they were counted.
 const ROWS_MAX: u64 = 9_000;
 
-/// Returns the queries that read all regions, the time partition interval and the retention. Any DataNode can run them.
+/// Returns the queries that read all regions, the time partition interval and the retention. Any
+/// DataNode can run them.
 pub fn replica_map_statements(topology: &Topology) -> Vec<Statement> {
     let more = [VARIABLES, ALL_TTL].map(|show| Statement::read(show.text));
     region_statements(topology).into_iter().chain(more).collect()
 }
 
-/// Returns the queries that list all regions. If they exceed one response, the queries cover batches of DataNodes
-/// (recorded: `SHOW REGIONS ON NODEID 2`, and with several IDs for one region type). The table dialect has no such
-/// filter (`showRegionsStatement` in `RelationalSql.g4` of apache/iotdb).
+/// Returns the queries that list all regions. If they exceed one response, the queries cover
+/// batches of DataNodes (recorded: `SHOW REGIONS ON NODEID 2`, and with several IDs for one region
+/// type). The table dialect has no such filter (`showRegionsStatement` in `RelationalSql.g4` of
+/// apache/iotdb).
 pub(super) fn region_statements(topology: &Topology) -> Vec<Statement> {
     let batches = node_id_batches(topology);
     let queries = batches.iter().map(|ids| match ids.as_slice() {
@@ -42,7 +44,8 @@ pub(super) fn has_tables(version: &str) -> bool {
     releases::for_version(version).has_tables
 }
 
-/// Groups DataNode IDs so that each batch's replicas fit in one response. Returns one empty batch if no split is needed.
+/// Groups DataNode IDs so that each batch's replicas fit in one response. Returns one empty batch
+/// if no split is needed.
 fn node_id_batches(topology: &Topology) -> Vec<Vec<String>> {
     let (mut batches, mut rows) = (vec![Vec::new()], 0_u64);
     let members = data_nodes(topology);
@@ -68,12 +71,13 @@ fn data_nodes(topology: &Topology) -> Vec<(&String, &TopologyMember)> {
     members
 }
 
-/// Parses the responses to [`replica_map_statements`], in order and for the same topology. An empty result means that no regions
-/// exist.
+/// Parses the responses to [`replica_map_statements`], in order and for the same topology. An empty
+/// result means that no regions exist.
 ///
 /// # Errors
-/// [`ResponseError`] if a response is refused, missing or malformed, or if a replica is on an unlisted DataNode, which joined or
-/// left between the queries. The caller should retry. A refused retention query only leaves the retention unknown.
+/// [`ResponseError`] if a response is refused, missing or malformed, or if a replica is on an
+/// unlisted DataNode, which joined or left between the queries. The caller should retry. A refused
+/// retention query only leaves the retention unknown.
 pub fn read(responses: &[Answer], topology: &Topology) -> Result<ReplicaMap, ResponseError> {
     let (region_responses, rest) =
         responses.split_at(region_statements(topology).len().min(responses.len()));
@@ -89,7 +93,8 @@ pub fn read(responses: &[Answer], topology: &Topology) -> Result<ReplicaMap, Res
     Ok(ReplicaMap { partitions, ..replica_map })
 }
 
-/// Parses the responses to [`region_statements`] for the same topology. Also returns the number of time partitions with data.
+/// Parses the responses to [`region_statements`] for the same topology. Also returns the number of
+/// time partitions with data.
 ///
 /// # Errors
 /// See [`read`].
@@ -116,14 +121,15 @@ pub(super) fn parse_regions(
     Ok((replica_map, written))
 }
 
-/// Returns a lower bound on a region group's time partitions. `TimeSlotNum` counts a partition once per series slot
-/// with data in it (recorded with 2.0.7: both counts were 6 with one partition).
+/// Returns a lower bound on a region group's time partitions. `TimeSlotNum` counts a partition once
+/// per series slot with data in it (recorded with 2.0.7: both counts were 6 with one partition).
 fn partitions(time_slots: u64, series_slots: u64) -> u64 {
     time_slots.div_ceil(series_slots.max(1))
 }
 
-/// Returns the longest retention of any data in seconds, or `None` if it is infinite or unknown. The TTL rules that
-/// apply to a database are the one with the longest matching path, and all rules below the database.
+/// Returns the longest retention of any data in seconds, or `None` if it is infinite or unknown.
+/// The TTL rules that apply to a database are the one with the longest matching path, and all rules
+/// below the database.
 fn retention(rows: &Rows<'_>, replica_map: &ReplicaMap) -> Option<u64> {
     let (paths, ttls) = (rows.strings("Device").ok()?, rows.strings("TTL(ms)").ok()?);
     let rules = || paths.iter().map(|path| path.trim_end_matches(".**")).zip(&ttls);
@@ -137,7 +143,8 @@ fn retention(rows: &Rows<'_>, replica_map: &ReplicaMap) -> Option<u64> {
     milliseconds?.into_iter().max().map(|millis| millis.div_ceil(1000))
 }
 
-/// Returns `TimePartitionInterval` in seconds. IoTDB reports it in the cluster's timestamp precision.
+/// Returns `TimePartitionInterval` in seconds. IoTDB reports it in the cluster's timestamp
+/// precision.
 fn interval(rows: &Rows<'_>) -> Result<Option<u64>, ResponseError> {
     let (names, values) = (rows.strings("Variable")?, rows.column("Value", |cell| cell.as_str())?);
     let value = |name: &str| Some(values[names.iter().position(|variable| *variable == name)?]);
@@ -163,8 +170,8 @@ fn parse_replicas(
     for (at, group) in groups.into_iter().enumerate() {
         let member = members.binary_search_by_key(&nodes[at], |(_, member)| member.id);
         let (address, member) = members[member.map_err(|_| invalid_column("DataNodeId"))?];
-        // An `Adding` replica does not count yet, and a `Removing` one has already been replaced. On a leaving member,
-        // however, all replicas are `Removing` and still have to move.
+        // An `Adding` replica does not count yet, and a `Removing` one has already been replaced.
+        // On a leaving member, however, all replicas are `Removing` and still have to move.
         let is_replaced = statuses[at] == "Removing" && member.state != MemberState::Leaving;
         if statuses[at] == "Adding" || is_replaced {
             continue;
@@ -181,7 +188,8 @@ fn parse_replicas(
     Ok(replicas)
 }
 
-/// Returns whether replicas may move to or from a DataNode, based on its status. A ReadOnly DataNode receives none (recorded).
+/// Returns whether replicas may move to or from a DataNode, based on its status. A ReadOnly
+/// DataNode receives none (recorded).
 fn move_role(member: &TopologyMember) -> MoveRole {
     match state(&member.status) {
         MemberState::Running => MoveRole::Balanced,
@@ -194,7 +202,8 @@ fn move_role(member: &TopologyMember) -> MoveRole {
 /// The size units that `SHOW REGIONS` prints. Each unit is 1,024 times the previous one.
 pub(super) const UNITS: [&str; 6] = ["B", "KB", "MB", "GB", "TB", "PB"];
 
-/// Parses a size such as `43.03 KB` (units of 1,024) into bytes. Returns `None` for `Unknown` or an empty string.
+/// Parses a size such as `43.03 KB` (units of 1,024) into bytes. Returns `None` for `Unknown` or an
+/// empty string.
 pub fn size(text: &str) -> Option<u64> {
     let (number, unit) = text.trim().split_once(' ')?;
     let power = UNITS.iter().position(|known| *known == unit)?;

@@ -1,14 +1,15 @@
 //! The differences between IoTDB releases, in one table. No other file compares version numbers.
 //!
-//! Pull requests and paths are those of apache/iotdb. A row applies from its release up to the next row.
+//! Pull requests and paths are those of apache/iotdb. A row applies from its release up to the next
+//! row.
 
 use crate::cluster::version_numbers;
 use crate::engine::{Releases, Unsupported, UpgradeError};
 use crate::iotdb::Iotdb;
 use crate::iotdb::settings::{ALL_INTERFACES, POD_DNS_NAME, RPC_ADDRESS};
 
-/// The newest IoTDB release that tsinfra knows, and the one that the real-pod tests run. `docker/ReadMe.md` documents the image
-/// tag of each release: `apache/iotdb:VERSION-standalone`.
+/// The newest IoTDB release that tsinfra knows, and the one that the real-pod tests run.
+/// `docker/ReadMe.md` documents the image tag of each release: `apache/iotdb:VERSION-standalone`.
 pub(super) const NEWEST: &str = "2.0.12";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +23,8 @@ pub struct IotdbRelease {
     /// Whether a TTL is a rule for a path, which `SHOW ALL TTL` lists by device.
     pub has_ttl_rules: bool,
     pub has_tables: bool,
-    /// Whether the list of settings that `SET CONFIGURATION` changes online was checked for the release series.
+    /// Whether the list of settings that `SET CONFIGURATION` changes online was checked for the
+    /// release series.
     pub reloads_settings: bool,
     /// Whether table-model regions must be migrated in the table dialect.
     pub migrates_in_table_dialect: bool,
@@ -36,22 +38,28 @@ pub struct IotdbRelease {
     pub caps_row_limit: bool,
     /// Whether the REST service accepts a cached login without checking the password again.
     pub caches_logins: bool,
-    /// Whether a ConfigNode's list of databases has their minimum group counts. A DataNode of such a release cannot read a list
-    /// without them, so its `SHOW DATABASES` fails after about 15 seconds.
+    /// Whether a ConfigNode's list of databases has their minimum group counts. A DataNode of such
+    /// a release cannot read a list without them, so its `SHOW DATABASES` fails after about 15
+    /// seconds.
     pub lists_min_group_counts: bool,
-    /// Whether `LOAD` accepts a path below `/iotdb/data`. tsinfra uses a path that every release accepts.
+    /// Whether `LOAD` accepts a path below `/iotdb/data`. tsinfra uses a path that every release
+    /// accepts.
     pub loads_from_data_dir: bool,
-    /// Whether `LOAD` skips the devices of a table with a dropped column, unless it converts the files to inserts.
+    /// Whether `LOAD` skips the devices of a table with a dropped column, unless it converts the
+    /// files to inserts.
     pub loses_devices_with_dropped_columns: bool,
-    /// Whether each replicated write has the field `memorySize`, which the receiver then requires. The sender treats a rejected
-    /// batch as delivered. In pods, a 2.0.12 DataNode received no rows from a 2.0.1-beta DataNode, and the lag was zero.
+    /// Whether each replicated write has the field `memorySize`, which the receiver then requires.
+    /// The sender treats a rejected batch as delivered. In pods, a 2.0.12 DataNode received no rows
+    /// from a 2.0.1-beta DataNode, and the lag was zero.
     ///
-    /// The first releases are inferred from pull requests 14965, 14969 and 15713. If in doubt, a row has `false`.
+    /// The first releases are inferred from pull requests 14965, 14969 and 15713. If in doubt, a
+    /// row has `false`.
     pub sends_memory_size: bool,
 }
 
-/// IoTDB 1.3.0, the oldest known release: earlier ones have no `dn_seed_config_node` (apache/iotdb-docs, pull request 106). 1.3.0
-/// lacks `SHOW CLUSTERID`, according to the grammar in `org.apache.iotdb:iotdb-antlr:1.3.0`.
+/// IoTDB 1.3.0, the oldest known release: earlier ones have no `dn_seed_config_node`
+/// (apache/iotdb-docs, pull request 106). 1.3.0 lacks `SHOW CLUSTERID`, according to the grammar in
+/// `org.apache.iotdb:iotdb-antlr:1.3.0`.
 pub(super) const V1_3_0: IotdbRelease = IotdbRelease {
     since: "1.3",
     has_cluster_id: false,
@@ -75,8 +83,8 @@ pub(super) const V1_3_0: IotdbRelease = IotdbRelease {
 /// IoTDB 1.3.1 adds `SHOW CLUSTERID` (pull request 11702).
 const V1_3_1: IotdbRelease = IotdbRelease { since: "1.3.1", has_cluster_id: true, ..V1_3_0 };
 
-/// IoTDB 1.3.3 merges the configuration files (pull request 12570), and is the first to document `MIGRATE REGION` and TTL
-/// rules for devices.
+/// IoTDB 1.3.3 merges the configuration files (pull request 12570), and is the first to document
+/// `MIGRATE REGION` and TTL rules for devices.
 const V1_3_3: IotdbRelease = IotdbRelease {
     since: "1.3.3",
     has_single_config_file: true,
@@ -85,19 +93,23 @@ const V1_3_3: IotdbRelease = IotdbRelease {
     ..V1_3_1
 };
 
-/// IoTDB 1.3.5 to 1.3.7 bind the client port to `dn_rpc_address` (pull request 16730, a backport of 16717).
+/// IoTDB 1.3.5 to 1.3.7 bind the client port to `dn_rpc_address` (pull request 16730, a backport of
+/// 16717).
 const V1_3_5: IotdbRelease =
     IotdbRelease { since: "1.3.5", binds_rpc_address: true, sends_memory_size: true, ..V1_3_3 };
 
-/// IoTDB 1.3.8 (inferred) drops `DATA_REGION_GROUP_NUM` and caps REST rows: backports 18391 and 18197, merged after 1.3.7.
+/// IoTDB 1.3.8 (inferred) drops `DATA_REGION_GROUP_NUM` and caps REST rows: backports 18391 and
+/// 18197, merged after 1.3.7.
 const V1_3_8: IotdbRelease =
     IotdbRelease { since: "1.3.8", sets_group_count: false, caps_row_limit: true, ..V1_3_5 };
 
-/// IoTDB 2.0 adds tables. As recorded, 2.0.1-beta listens on all interfaces and migrates all regions in the tree dialect.
+/// IoTDB 2.0 adds tables. As recorded, 2.0.1-beta listens on all interfaces and migrates all
+/// regions in the tree dialect.
 const V2_0_0: IotdbRelease =
     IotdbRelease { since: "2.0", has_tables: true, reloads_settings: true, ..V1_3_3 };
 
-/// IoTDB 2.0.2 removes members by SQL and migrates table regions in the table dialect (release notes; recorded with 2.0.7).
+/// IoTDB 2.0.2 removes members by SQL and migrates table regions in the table dialect (release
+/// notes; recorded with 2.0.7).
 const V2_0_2: IotdbRelease = IotdbRelease {
     since: "2.0.2",
     removes_members: true,
@@ -107,11 +119,12 @@ const V2_0_2: IotdbRelease = IotdbRelease {
 
 const V2_0_5: IotdbRelease = IotdbRelease { since: "2.0.5", sends_memory_size: true, ..V2_0_2 };
 
-/// IoTDB 2.0.7 binds the client port to `dn_rpc_address` (pull request 16717, listed in the 2.0.7 release notes).
+/// IoTDB 2.0.7 binds the client port to `dn_rpc_address` (pull request 16717, listed in the 2.0.7
+/// release notes).
 const V2_0_7: IotdbRelease = IotdbRelease { since: "2.0.7", binds_rpc_address: true, ..V2_0_5 };
 
-/// IoTDB 2.0.10 has no login cache in its REST service (pull request 17321). The lost devices were seen with 2.0.12, and
-/// `LoadTsFileTableSchemaCache` had the same code before 2.0.10.
+/// IoTDB 2.0.10 has no login cache in its REST service (pull request 17321). The lost devices were
+/// seen with 2.0.12, and `LoadTsFileTableSchemaCache` had the same code before 2.0.10.
 const V2_0_10: IotdbRelease = IotdbRelease {
     since: "2.0.10",
     caches_logins: false,
@@ -119,9 +132,10 @@ const V2_0_10: IotdbRelease = IotdbRelease {
     ..V2_0_7
 };
 
-/// IoTDB 2.0.11 and 2.0.12 lack `DATA_REGION_GROUP_NUM` (pull request 17988) and the minimum group counts (17738), cap REST
-/// row limits (18149) and restrict `LOAD` (18271). 2.0.10 has none of these changes. That 2.0.11 has them is inferred from their
-/// dates and from apache/iotdb-docs, pull request 1203.
+/// IoTDB 2.0.11 and 2.0.12 lack `DATA_REGION_GROUP_NUM` (pull request 17988) and the minimum group
+/// counts (17738), cap REST row limits (18149) and restrict `LOAD` (18271). 2.0.10 has none of
+/// these changes. That 2.0.11 has them is inferred from their dates and from apache/iotdb-docs,
+/// pull request 1203.
 const V2_0_11: IotdbRelease = IotdbRelease {
     since: "2.0.11",
     sets_group_count: false,
@@ -135,7 +149,8 @@ const V2_0_11: IotdbRelease = IotdbRelease {
 pub const TABLE: [IotdbRelease; 11] =
     [V1_3_0, V1_3_1, V1_3_3, V1_3_5, V1_3_8, V2_0_0, V2_0_2, V2_0_5, V2_0_7, V2_0_10, V2_0_11];
 
-/// Returns the features of an IoTDB version. A version that is too old or unparsable gets the features of 1.3.0.
+/// Returns the features of an IoTDB version. A version that is too old or unparsable gets the
+/// features of 1.3.0.
 pub fn for_version(version: &str) -> IotdbRelease {
     let version = version_numbers(version);
     TABLE.into_iter().rfind(|row| version_numbers(row.since) <= version).unwrap_or(V1_3_0)
@@ -157,7 +172,8 @@ impl Releases for Iotdb {
         }
         Err(Unsupported::new(
             format!(
-                "IoTDB {version} does not support `SHOW CLUSTERID`, so tsinfra cannot read the cluster state"
+                "IoTDB {version} does not support `SHOW CLUSTERID`, so tsinfra cannot read the \
+                 cluster state"
             ),
             format!("set `version` to {} or later", first_with(|row| row.has_cluster_id)),
         ))
@@ -165,13 +181,15 @@ impl Releases for Iotdb {
 
     fn check_upgrade(&self, from: &str, to: &str) -> Result<(), UpgradeError> {
         let old = for_version(from);
-        // Without a cluster ID, tsinfra cannot restart members one at a time, so the releases never run together.
+        // Without a cluster ID, tsinfra cannot restart members one at a time, so the releases never
+        // run together.
         if !old.has_cluster_id || old.sends_memory_size == for_version(to).sends_memory_size {
             return Ok(());
         }
         Err(UpgradeError::NeedsPreparation(Unsupported::new(
             format!(
-                "the upgrade risks data loss, because DataNodes of IoTDB {from} and {to} may drop the rows that they replicate to each other"
+                "the upgrade risks data loss, because DataNodes of IoTDB {from} and {to} may drop \
+                 the rows that they replicate to each other"
             ),
             "stop all writes to the cluster until the upgrade has finished",
         )))
@@ -184,11 +202,12 @@ impl Releases for Iotdb {
     fn variable_change_warning(&self, variable: &str, value: &str) -> Option<String> {
         (variable == RPC_ADDRESS && value == ALL_INTERFACES).then(|| {
             format!(
-                "`{RPC_ADDRESS}` changes to {ALL_INTERFACES} so that port forwarding can reach the client port. The \
-                 change risks data loss: until all DataNodes have restarted, a pipe into this cluster can be \
-                 redirected to its own sender. Stop such pipes first. After the change, subscription consumers \
-                 cannot discover the DataNodes. To keep the current address, add `{RPC_ADDRESS} = \
-                 \"{POD_DNS_NAME}\"` to `settings`."
+                "`{RPC_ADDRESS}` changes to {ALL_INTERFACES} so that port forwarding can reach \
+                 the client port. The change risks data loss: until all DataNodes have restarted, \
+                 a pipe into this cluster can be redirected to its own sender. Stop such pipes \
+                 first. After the change, subscription consumers cannot discover the DataNodes. \
+                 To keep the current address, add `{RPC_ADDRESS} = \"{POD_DNS_NAME}\"` to \
+                 `settings`."
             )
         })
     }

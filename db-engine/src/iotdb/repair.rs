@@ -1,7 +1,7 @@
 //! Repairs replicas that miss rows: flush, then load the files of every replica into the cluster.
 //!
-//! `LOAD` writes a file to all replicas of its regions, and loading a row twice keeps one row. The file operations run in the
-//! DataNodes' containers; see `repair.sh`.
+//! `LOAD` writes a file to all replicas of its regions, and loading a row twice keeps one row. The
+//! file operations run in the DataNodes' containers; see `repair.sh`.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +19,10 @@ pub const PROGRAM: &str = "repair-files";
 /// The repair script's exit code while its work is still in progress (`EX_TEMPFAIL`).
 pub const IN_PROGRESS: i64 = 75;
 
-/// The directory from which `LOAD` reads. IoTDB 2.0.12 rejects every path below `/iotdb/data` (pull request 18271 of
-/// apache/iotdb). Every DataNode already has a writable `/iotdb/ext`, so none has to restart. It is a different mount of the
-/// data volume, so moving files there copies them. One region at a time is therefore moved.
+/// The directory from which `LOAD` reads. IoTDB 2.0.12 rejects every path below `/iotdb/data` (pull
+/// request 18271 of apache/iotdb). Every DataNode already has a writable `/iotdb/ext`, so none has
+/// to restart. It is a different mount of the data volume, so moving files there copies them. One
+/// region at a time is therefore moved.
 const LOAD_DIR: &str = "/iotdb/ext/tsinfra";
 
 /// Returns the changes that repair the region groups of the members at the `damaged` addresses.
@@ -131,13 +132,14 @@ fn change(name: &str, title: String, member: Option<&str>, statement: Statement)
     }
 }
 
-/// Returns the shell script that performs a replica repair's file operations in a DataNode's container.
+/// Returns the shell script that performs a replica repair's file operations in a DataNode's
+/// container.
 pub fn script() -> String {
     compact(SCRIPT)
 }
 
-/// Prepends the functions of `files.sh`. Removes comments and indentation, because a script is sent in a URL and proxies limit
-/// the length of URLs.
+/// Prepends the functions of `files.sh`. Removes comments and indentation, because a script is sent
+/// in a URL and proxies limit the length of URLs.
 fn compact(script: &str) -> String {
     let code = include_str!("files.sh")
         .lines()
@@ -153,7 +155,8 @@ pub(super) fn command(statement: &Statement) -> Option<PodCommand> {
     Some(PodCommand { container: "datanode", argv, parse_response })
 }
 
-/// Returns the command line of `script` if the statement starts with `program`. Arguments are never interpreted as shell code.
+/// Returns the command line of `script` if the statement starts with `program`. Arguments are never
+/// interpreted as shell code.
 pub(super) fn script_argv(
     statement: &Statement,
     program: &str,

@@ -1,7 +1,8 @@
-//! IoTConsensus, IoTDB's default protocol for data regions: it acknowledges a write first and replicates it afterwards.
+//! IoTConsensus, IoTDB's default protocol for data regions: it acknowledges a write first and
+//! replicates it afterwards.
 //!
-//! The gauges are those of `IoTConsensusServerMetrics` and `LogDispatcherThreadMetrics` in apache/iotdb. They were recorded from
-//! 2.0.1-beta.
+//! The gauges are those of `IoTConsensusServerMetrics` and `LogDispatcherThreadMetrics` in
+//! apache/iotdb. They were recorded from 2.0.1-beta.
 
 pub mod counts;
 
@@ -20,7 +21,8 @@ use crate::topology::strip_port;
 pub const WAL_MODE: &str = "wal_mode";
 /// The setting that lists the metric reporters of a DataNode.
 pub const REPORTERS: &str = "dn_metric_reporter_list";
-/// The setting for the port of the Prometheus reporter. The server's default is 9091, and the shipped file sets 9092.
+/// The setting for the port of the Prometheus reporter. The server's default is 9091, and the
+/// shipped file sets 9092.
 pub const REPORTER_PORT: &str = "dn_metric_prometheus_reporter_port";
 /// The port for a DataNode's Prometheus metrics, unless the stack sets a different port.
 pub const METRICS_PORT: u16 = 9092;
@@ -39,7 +41,8 @@ pub(super) fn is_ratis(protocol: &str) -> bool {
 pub(super) fn defaults(durability: Option<Durability>) -> Vec<(&'static str, String)> {
     let mut settings =
         vec![(REPORTERS, "PROMETHEUS".to_owned()), (REPORTER_PORT, METRICS_PORT.to_string())];
-    // ASYNC is the server's default. It is not written, so that declaring it restarts no existing member.
+    // ASYNC is the server's default. It is not written, so that declaring it restarts no existing
+    // member.
     if durability != Some(Durability::Async) {
         settings.push((WAL_MODE, "SYNC".to_owned()));
     }
@@ -95,10 +98,12 @@ impl Replication for Iotdb {
         streams.collect()
     }
 
-    /// Clears a stall in which a sender waits for the open WAL file to close (https://github.com/apache/iotdb/pull/17628).
-    /// Continuous writes keep the file open, and `FLUSH` does not close it, so the size threshold is briefly set to one byte.
+    /// Clears a stall in which a sender waits for the open WAL file to close
+    /// (https://github.com/apache/iotdb/pull/17628). Continuous writes keep the file open, and
+    /// `FLUSH` does not close it, so the size threshold is briefly set to one byte.
     ///
-    /// With `member`, the statement names that DataNode's ID and runs locally, so it works while other members are down.
+    /// With `member`, the statement names that DataNode's ID and runs locally, so it works while
+    /// other members are down.
     fn clear_stall(
         &self,
         settings: &BTreeMap<String, String>,
@@ -166,15 +171,15 @@ impl Replication for Iotdb {
             return Vec::new();
         }
         let mut warnings = vec![
-            "RatisConsensus for data regions risks data loss. In tests of IoTDB 2.0.1-beta, the restarted replica was \
-             missing acknowledged rows after every graceful restart. tsinfra cannot detect this loss. Use \
-             IoTConsensus for new clusters."
+            "RatisConsensus for data regions risks data loss. In tests of IoTDB 2.0.1-beta, the \
+             restarted replica was missing acknowledged rows after every graceful restart. \
+             tsinfra cannot detect this loss. Use IoTConsensus for new clusters."
                 .to_owned(),
         ];
         if cluster.data_replication == 2 {
             warnings.push(
-                "every DataNode restart causes downtime for that DataNode's regions, because RatisConsensus needs a \
-                 quorum and `data_replication` is 2."
+                "every DataNode restart causes downtime for that DataNode's regions, because \
+                 RatisConsensus needs a quorum and `data_replication` is 2."
                     .to_owned(),
             );
         }

@@ -1,9 +1,11 @@
-//! Encodes and decodes the REST v2 API of a DataNode, for both the client and the mock server of the live tests.
+//! Encodes and decodes the REST v2 API of a DataNode, for both the client and the mock server of
+//! the live tests.
 //!
-//! The formats were recorded from 2.0.1-beta, 2.0.10 and 2.0.12. Responses are column-oriented: `values` has one list per entry of
-//! `column_names`, or is `[]` if there are no rows. The table-dialect endpoint requires a database name, and returns
-//! one list per row. Errors use HTTP 200 with `code` and `message`, except codes 800 (no credentials) and 801 (wrong
-//! credentials), which use 401. A non-JSON body (an HTML page with status 404, 405, 415 or 500) is not a valid
+//! The formats were recorded from 2.0.1-beta, 2.0.10 and 2.0.12. Responses are column-oriented:
+//! `values` has one list per entry of `column_names`, or is `[]` if there are no rows. The
+//! table-dialect endpoint requires a database name, and returns one list per row. Errors use HTTP
+//! 200 with `code` and `message`, except codes 800 (no credentials) and 801 (wrong credentials),
+//! which use 401. A non-JSON body (an HTML page with status 404, 405, 415 or 500) is not a valid
 //! response.
 
 pub(super) mod password;
@@ -22,14 +24,16 @@ pub const TABLE_QUERY: &str = "/rest/table/v1/query";
 /// The path for table-dialect statements that make changes.
 pub const TABLE_NON_QUERY: &str = "/rest/table/v1/nonQuery";
 
-/// The database name to send in table-dialect requests, which require one. This database exists in every cluster.
+/// The database name to send in table-dialect requests, which require one. This database exists in
+/// every cluster.
 const ANY_DATABASE: &str = "information_schema";
 
-/// The row limit that tsinfra sends with table-dialect queries. The REST service's default is too low, because that dialect
-/// cannot split `SHOW REGIONS` into pages.
+/// The row limit that tsinfra sends with table-dialect queries. The REST service's default is too
+/// low, because that dialect cannot split `SHOW REGIONS` into pages.
 pub(super) const TABLE_ROWS_MAX: u32 = 1_000_000;
 
-/// The tree-dialect queries that get the same row limit. Their rows have no stable order, so `OFFSET` cannot split them into pages.
+/// The tree-dialect queries that get the same row limit. Their rows have no stable order, so
+/// `OFFSET` cannot split them into pages.
 const LONG_LISTS: [&str; 2] = ["SHOW DEVICES", "SHOW TIMESERIES"];
 
 /// The error for a query sent to the non-query endpoint, or vice versa (both recorded).
@@ -63,7 +67,8 @@ pub fn request(statement: &Statement) -> (&'static str, Value) {
 /// Parses the response to any statement in `dialect`.
 ///
 /// # Errors
-/// [`MalformedResponse`] if the body is not JSON in a known format. The statement's outcome is then unknown.
+/// [`MalformedResponse`] if the body is not JSON in a known format. The statement's outcome is then
+/// unknown.
 pub fn parse(dialect: SqlDialect, status: u16, body: &[u8]) -> Result<Answer, MalformedResponse> {
     let invalid = |reason| MalformedResponse::new(status, reason, body);
     let Ok(Value::Object(fields)) = serde_json::from_slice(body) else {
@@ -92,8 +97,8 @@ pub fn parse(dialect: SqlDialect, status: u16, body: &[u8]) -> Result<Answer, Ma
     Ok(Answer::Refused { code, message: message.to_owned() })
 }
 
-/// Returns the HTTP status and JSON body of a response. The status is 401 for missing or wrong credentials (codes 800
-/// and 801), and otherwise 200.
+/// Returns the HTTP status and JSON body of a response. The status is 401 for missing or wrong
+/// credentials (codes 800 and 801), and otherwise 200.
 pub fn render(dialect: SqlDialect, response: &Answer) -> (u16, Value) {
     match response {
         Answer::Accepted => (200, json!({ "code": SUCCESS, "message": "SUCCESS_STATUS" })),
@@ -130,8 +135,8 @@ pub fn render(dialect: SqlDialect, response: &Answer) -> (u16, Value) {
 /// Parses a POST request into its statement.
 ///
 /// # Errors
-/// The HTTP status and body that reject the request: an HTML page for an unknown path (404) or a non-JSON body (500),
-/// or code 305 for a body without `sql`.
+/// The HTTP status and body that reject the request: an HTML page for an unknown path (404) or a
+/// non-JSON body (500), or code 305 for a body without `sql`.
 pub fn parse_request(path: &str, body: &[u8]) -> Result<Statement, (u16, String)> {
     let (dialect, mode) = match path {
         QUERY => (SqlDialect::Standard, Mode::Read),
@@ -174,7 +179,8 @@ fn parse_columns(fields: &Map<String, Value>) -> Option<ResultTable> {
     if columns.is_empty() {
         // A SELECT names its columns in `expressions` and returns the timestamps separately.
         columns = names(fields.get("expressions"))?;
-        // An aggregate has no timestamps. That field is null up to 2.0.10, and an empty list in 2.0.12.
+        // An aggregate has no timestamps. That field is null up to 2.0.10, and an empty list in
+        // 2.0.12.
         let times = fields.get("timestamps").and_then(Value::as_array);
         if let Some(times) =
             times.filter(|times| !times.is_empty() || lists.iter().all(|list| list.is_empty()))

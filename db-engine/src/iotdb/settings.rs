@@ -9,8 +9,9 @@ use crate::iotdb::Iotdb;
 use crate::iotdb::workload::tls;
 use crate::statement::Statement;
 
-/// The names of the settings that 2.0.1-beta reads (`IoTDBDescriptor`, `ConfigNodeDescriptor`, `CommonDescriptor` and
-/// `TSFileDescriptor` in the jars on Maven Central), and those in `iotdb-system.properties.template` of 2.0.12.
+/// The names of the settings that 2.0.1-beta reads (`IoTDBDescriptor`, `ConfigNodeDescriptor`,
+/// `CommonDescriptor` and `TSFileDescriptor` in the jars on Maven Central), and those in
+/// `iotdb-system.properties.template` of 2.0.12.
 pub const KNOWN: &str = include_str!("settings.txt");
 
 impl EngineSettings for Iotdb {
@@ -44,20 +45,24 @@ impl EngineSettings for Iotdb {
     }
 }
 
-/// The address that a DataNode advertises to clients. Newer releases also bind the client port to it.
+/// The address that a DataNode advertises to clients. Newer releases also bind the client port to
+/// it.
 pub const RPC_ADDRESS: &str = "dn_rpc_address";
-/// The value of [`RPC_ADDRESS`] that binds all interfaces, including the loopback interface that port forwarding uses.
+/// The value of [`RPC_ADDRESS`] that binds all interfaces, including the loopback interface that
+/// port forwarding uses.
 pub const ALL_INTERFACES: &str = "0.0.0.0";
 /// The value of [`RPC_ADDRESS`] that tsinfra replaces with each pod's own DNS name.
 pub const POD_DNS_NAME: &str = "pod-dns-name";
 
-/// Rejects a fixed host in `dn_rpc_address`, because all DataNodes of a pool would advertise the same address.
+/// Rejects a fixed host in `dn_rpc_address`, because all DataNodes of a pool would advertise the
+/// same address.
 fn check_rpc_address(setting: &str, value: &str) -> Result<(), InvalidSetting> {
     if setting != RPC_ADDRESS || [ALL_INTERFACES, POD_DNS_NAME].contains(&value) {
         return Ok(());
     }
     Err(InvalidSetting::new(format!(
-        "use \"{ALL_INTERFACES}\" for port forwarding, or \"{POD_DNS_NAME}\" for client redirection and subscriptions"
+        "use \"{ALL_INTERFACES}\" for port forwarding, or \"{POD_DNS_NAME}\" for client \
+         redirection and subscriptions"
     )))
 }
 
@@ -72,8 +77,8 @@ const PERSISTENT_DIRS: [&str; 8] = [
     "dn_pipe_receiver_file_dirs",
 ];
 
-/// Checks that a directory setting points into the data volume at `/iotdb/data`. Files elsewhere are lost with the
-/// container. Relative paths resolve against `/iotdb`.
+/// Checks that a directory setting points into the data volume at `/iotdb/data`. Files elsewhere
+/// are lost with the container. Relative paths resolve against `/iotdb`.
 ///
 /// # Errors
 /// A message with the fix.
@@ -89,14 +94,15 @@ pub fn check_persistent_dir(setting: &str, value: &str) -> Result<(), InvalidSet
         return Ok(());
     }
     Err(InvalidSetting::new(
-        "remove this setting. A directory outside the volume at /iotdb/data causes data loss at the next restart",
+        "remove this setting. A directory outside the volume at /iotdb/data causes data loss at \
+         the next restart",
     ))
 }
 
 /// The settings that cannot change after bootstrap, each with the reason.
 ///
-/// Sources: the System-Config-Manual of apache/iotdb-docs at ec936229 ("effective mode: only allowed to be modified in
-/// the first start up"), and runs of 2.0.1-beta.
+/// Sources: the System-Config-Manual of apache/iotdb-docs at ec936229 ("effective mode: only
+/// allowed to be modified in the first start up"), and runs of 2.0.1-beta.
 pub const FIXED: &[(&str, &str)] = &[
     (
         "cluster_name",
@@ -104,11 +110,13 @@ pub const FIXED: &[(&str, &str)] = &[
     ),
     (
         "schema_replication_factor",
-        "existing databases keep their replication factor, so a change would apply only to new databases",
+        "existing databases keep their replication factor, so a change would apply only to new \
+         databases",
     ),
     (
         "data_replication_factor",
-        "existing databases keep their replication factor, so a change would apply only to new databases",
+        "existing databases keep their replication factor, so a change would apply only to new \
+         databases",
     ),
     (
         "config_node_consensus_protocol_class",
@@ -194,11 +202,13 @@ pub const RESERVED: &[(&str, &str)] = &[
 const ADDRESS_HINT: &str = "addresses are derived from the stack, cluster and pool names";
 const PORT_HINT: &str = "each pod has its own IP address, so the default port is always available";
 const SEED_HINT: &str = "the seed node is the first member of the control pool";
-const REST_HINT: &str = "tsinfra queries the cluster state through the REST service of each DataNode (HTTP, port 18080)";
+const REST_HINT: &str = "tsinfra queries the cluster state through the REST service of each \
+                         DataNode (HTTP, port 18080)";
 const MEMORY_HINT: &str =
     "the heap and direct memory sizes are derived from the pool's `resources.memory`";
 
-/// Checks that a setting's name has the lower-case form by which the IoTDB image recognizes settings in its environment.
+/// Checks that a setting's name has the lower-case form by which the IoTDB image recognizes
+/// settings in its environment.
 ///
 /// # Errors
 /// The naming rule, with a suggestion if there is one.

@@ -1,8 +1,10 @@
-//! A simulated IoTDB cluster: its membership and its responses. It is plain data and reads no clock.
+//! A simulated IoTDB cluster: its membership and its responses. It is plain data and reads no
+//! clock.
 //!
-//! The sandbox uses it directly, and the live tests use it behind a mock REST endpoint. Unless noted, the behaviour was
-//! recorded from 2.0.1-beta, and member removal from 2.0.7. Each node has the version of its process, which selects a few
-//! release differences. The cluster has no regions until it is loaded. `rows` tracks the rows that a replica lacks.
+//! The sandbox uses it directly, and the live tests use it behind a mock REST endpoint. Unless
+//! noted, the behaviour was recorded from 2.0.1-beta, and member removal from 2.0.7. Each node has
+//! the version of its process, which selects a few release differences. The cluster has no regions
+//! until it is loaded. `rows` tracks the rows that a replica lacks.
 
 mod databases;
 mod joining;
@@ -50,7 +52,8 @@ pub struct IotdbBootstrap {
     pub version: String,
     /// The build that every node reports.
     pub build_info: String,
-    /// The address that new nodes contact to join. Only the ConfigNode at this address bootstraps the cluster.
+    /// The address that new nodes contact to join. Only the ConfigNode at this address bootstraps
+    /// the cluster.
     pub seed: String,
     pub schema_replication: u32,
     pub data_replication: u32,
@@ -64,7 +67,8 @@ pub struct IotdbSim {
     /// The next node ID, shared by both node types. IDs are never reused.
     next_id: i64,
     nodes: nodes::IotdbNodes,
-    /// The running processes that have not joined the cluster yet, in order of arrival. Node IDs are assigned in the same order.
+    /// The running processes that have not joined the cluster yet, in order of arrival. Node IDs
+    /// are assigned in the same order.
     #[serde(rename = "newcomers")]
     pending_joins: Vec<StartParameters>,
     databases: Vec<String>,
@@ -86,7 +90,8 @@ pub struct IotdbSim {
     /// The exit time of each removed member whose process is still running, by address.
     #[serde(rename = "ending", default)]
     exiting: BTreeMap<String, u64>,
-    /// The data directories of members that were removed while down. A process with one of these directories can never rejoin.
+    /// The data directories of members that were removed while down. A process with one of these
+    /// directories can never rejoin.
     #[serde(rename = "stale", default, skip_serializing_if = "BTreeSet::is_empty")]
     removed_data_dirs: BTreeSet<String>,
     /// The removal statements that are waiting for a ConfigNode quorum.
@@ -119,7 +124,8 @@ impl IotdbSim {
         }
     }
 
-    /// Copies the cluster ID and member IDs of an observed cluster into the simulation. Running removals start over at `now_ms`.
+    /// Copies the cluster ID and member IDs of an observed cluster into the simulation. Running
+    /// removals start over at `now_ms`.
     pub fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {
         self.bootstrap.cluster_id.clone_from(&observed.cluster_id);
         self.adopt_databases(observed);
@@ -150,14 +156,15 @@ impl IotdbSim {
     pub fn lists_host(&self, host: &str, now_ms: u64) -> bool {
         let is_on = |node: &IotdbNode| engine::host(&node.address) == host;
         self.nodes.values().any(|node| is_on(node) && !node.is_removed(now_ms))
-            // Ignore an empty second cluster, which a removed ConfigNode bootstraps when it restarts.
+            // Ignore an empty second cluster, which a removed ConfigNode bootstraps when it
+            // restarts.
             || self.second_cluster.as_ref().is_some_and(|second| {
                 second.regions != Regions::default() && second.lists_host(host, now_ms)
             })
     }
 
-    /// True if the process at `address` must exit now because its member was removed. If restarted, the process joins as a new
-    /// member.
+    /// True if the process at `address` must exit now because its member was removed. If restarted,
+    /// the process joins as a new member.
     pub fn should_exit(&self, address: &str, now_ms: u64) -> bool {
         let is_due = self.exiting.get(address).is_some_and(|at| now_ms >= *at);
         let departing = self.nodes.values().find(|node| node.address == address && node.up);
@@ -188,7 +195,8 @@ impl IotdbSim {
         addresses.map(|address| engine::host(address))
     }
 
-    /// Completes the operations that are due by `now_ms`, and admits the nodes that were waiting for a removal.
+    /// Completes the operations that are due by `now_ms`, and admits the nodes that were waiting
+    /// for a removal.
     pub fn finish_due(&mut self, now_ms: u64) {
         self.second_cluster.iter_mut().for_each(|second| second.finish_due(now_ms));
         self.finish_migrations(now_ms);
@@ -222,8 +230,9 @@ impl IotdbSim {
         self.nodes.departing().filter(|(_, node)| predicate(node)).map(|(id, _)| id).collect()
     }
 
-    /// Returns whether the process at `address` has opened its readiness port. A DataNode uses the client port. A
-    /// ConfigNode uses its internal port, which opens once it has joined and the ConfigNodes have a leader.
+    /// Returns whether the process at `address` has opened its readiness port. A DataNode uses the
+    /// client port. A ConfigNode uses its internal port, which opens once it has joined and the
+    /// ConfigNodes have a leader.
     pub fn is_port_open(&self, address: &str, now_ms: u64) -> bool {
         self.nodes.find_by_address(address).is_some_and(|(id, node)| match node.kind {
             MemberKind::ConfigNode => node.is_running() && !node.is_removed(now_ms),
@@ -231,7 +240,8 @@ impl IotdbSim {
         })
     }
 
-    /// Returns whether the DataNode at `address` serves REST requests. REST starts some time after the client port.
+    /// Returns whether the DataNode at `address` serves REST requests. REST starts some time after
+    /// the client port.
     pub fn is_serving(&self, address: &str, now_ms: u64) -> bool {
         let before = now_ms.saturating_sub(REST_DELAY_MS);
         self.nodes.find_by_address(address).is_some_and(|(id, node)| {
@@ -317,8 +327,8 @@ impl IotdbSim {
         Answer::Accepted
     }
 
-    /// Runs `ALTER DATABASE root.x WITH DATA_REGION_GROUP_NUM=n`. Later writes would create the new groups, which is
-    /// not simulated.
+    /// Runs `ALTER DATABASE root.x WITH DATA_REGION_GROUP_NUM=n`. Later writes would create the new
+    /// groups, which is not simulated.
     fn alter(&mut self, version: &str, words: &[&str]) -> Answer {
         if !releases::for_version(version).sets_group_count {
             return refused(700, "mismatched input 'DATA_REGION_GROUP_NUM'".to_owned());
@@ -340,8 +350,8 @@ impl IotdbSim {
             return refused(
                 525,
                 format!(
-                    "Failed to alter database. The DataRegionGroupNum could only be increased. Current \
-                     DataRegionGroupNum: {current}, Alter DataRegionGroupNum: {number}"
+                    "Failed to alter database. The DataRegionGroupNum could only be increased. \
+                     Current DataRegionGroupNum: {current}, Alter DataRegionGroupNum: {number}"
                 ),
             );
         }
@@ -356,7 +366,8 @@ impl IotdbSim {
         configured.copied().unwrap_or(2).max(data)
     }
 
-    /// Runs `SET SYSTEM TO READONLY` or `RUNNING` on all DataNodes, or with `ON LOCAL` only on `recipient`.
+    /// Runs `SET SYSTEM TO READONLY` or `RUNNING` on all DataNodes, or with `ON LOCAL` only on
+    /// `recipient`.
     fn set_status(&mut self, recipient: &str, upper: &str) -> Answer {
         let (is_read_only, is_local) = (upper.contains("READONLY"), upper.ends_with(" ON LOCAL"));
         let targets = self.nodes.iter().filter(|(_, node)| {
@@ -367,8 +378,8 @@ impl IotdbSim {
         Answer::Accepted
     }
 
-    /// Runs `SET CONFIGURATION "name"="value"` on all members, or with `ON id` on one. If a member is down, the
-    /// statement fails but still applies to the others.
+    /// Runs `SET CONFIGURATION "name"="value"` on all members, or with `ON id` on one. If a member
+    /// is down, the statement fails but still applies to the others.
     fn configure(&mut self, text: &str, now_ms: u64) -> Answer {
         let mut quoted = text.split('"').skip(1).step_by(2);
         let (Some(name), Some(value)) = (quoted.next(), quoted.next()) else {
@@ -394,15 +405,16 @@ impl IotdbSim {
                 refused(
                     301,
                     format!(
-                        "[TSStatus(code:301, message:Failed to SET_CONFIGURATION on {kind}: {{id={id}}}, \
-                         exception: Connection refused)]"
+                        "[TSStatus(code:301, message:Failed to SET_CONFIGURATION on {kind}: \
+                         {{id={id}}}, exception: Connection refused)]"
                     ),
                 )
             }
         }
     }
 
-    /// Returns the values that `SET CONFIGURATION` has set since the members started, by setting name.
+    /// Returns the values that `SET CONFIGURATION` has set since the members started, by setting
+    /// name.
     pub fn configured(&self) -> &BTreeMap<String, String> {
         &self.configured
     }

@@ -1,6 +1,8 @@
-//! Reads whether a cluster is stable: the ConfigNode leader, replicas that are not running, and leaderless groups.
+//! Reads whether a cluster is stable: the ConfigNode leader, replicas that are not running, and
+//! leaderless groups.
 //!
-//! In 2.0.7 (recorded), the regions of a restarted DataNode are running about one second after the DataNode is.
+//! In 2.0.7 (recorded), the regions of a restarted DataNode are running about one second after the
+//! DataNode is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +13,8 @@ use crate::rows::Rows;
 use crate::statement::{Answer, Statement};
 use crate::topology::{DataGroup, TopologyPart};
 
-/// Returns the queries for the ConfigNodes' roles, the regions and the databases' group counts. Any DataNode can run them.
+/// Returns the queries for the ConfigNodes' roles, the regions and the databases' group counts. Any
+/// DataNode can run them.
 pub fn detail_statements(topology: &Topology) -> Vec<Statement> {
     let voters = Statement::read(CONFIG_NODES.text);
     let databases = Statement::read(DATABASES_DETAILS.text);
@@ -21,8 +24,8 @@ pub fn detail_statements(topology: &Topology) -> Vec<Statement> {
 /// Adds the responses to [`detail_statements`], in order, to `topology`.
 ///
 /// # Errors
-/// [`ResponseError`] if the ConfigNodes are unknown, or if a response is malformed or names an unlisted member, which joined or left
-/// between the queries. The caller should retry.
+/// [`ResponseError`] if the ConfigNodes are unknown, or if a response is malformed or names an
+/// unlisted member, which joined or left between the queries. The caller should retry.
 pub fn read(responses: &[Answer], mut topology: Topology) -> Result<Topology, ResponseError> {
     let end = 1 + regions::region_statements(&topology).len();
     let lists = (1..end).map(|at| Rows::new(REGIONS, responses.get(at)));
@@ -89,7 +92,8 @@ pub fn read(responses: &[Answer], mut topology: Topology) -> Result<Topology, Re
     Ok(Topology { voters, out_of_sync, moving, leaderless, replicas, groups, ..topology })
 }
 
-/// Returns each database's target number of data region groups. IoTDB creates groups until it reaches the target.
+/// Returns each database's target number of data region groups. IoTDB creates groups until it
+/// reaches the target.
 fn group_counts(response: Option<&Answer>) -> Result<BTreeMap<String, u64>, ResponseError> {
     let rows = Rows::new(DATABASES_DETAILS, response)?;
     let (names, max_counts) = (rows.strings("Database")?, rows.counts("MaxDataRegionGroupNum")?);
@@ -124,8 +128,9 @@ fn voters(
     Ok(voters)
 }
 
-/// Describes each DataNode that holds more replicas than `SHOW REGIONS` lists. The state of the missing replicas is
-/// unknown. This occurred in 1 of 2,080 recorded response pairs, during a DataNode removal.
+/// Describes each DataNode that holds more replicas than `SHOW REGIONS` lists. The state of the
+/// missing replicas is unknown. This occurred in 1 of 2,080 recorded response pairs, during a
+/// DataNode removal.
 fn unlisted_replicas(
     members: &BTreeMap<i64, (&String, &TopologyMember)>,
     listed: &BTreeMap<i64, u64>,

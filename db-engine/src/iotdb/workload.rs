@@ -1,23 +1,26 @@
 //! The ConfigNode and DataNode workloads, which run the vendor's image.
 //!
 //! They rely on this behaviour of the image (paths and commits in apache/iotdb):
-//! - `docker/src/main/DockerCompose/entrypoint.sh` at 00149575 takes `confignode` or `datanode`. It edits the
-//!   configuration and `exec`s the start script, so the JVM receives the stop signal directly, not the script's trap.
-//! - Every setting is a lower-case environment variable. The container command (`start.rs`) writes them into
-//!   `conf/iotdb-system.properties`, so `conf` is a writable copy of the image's directory.
-//! - `scripts/conf/datanode-env.sh` at 0e9ab549 and `confignode-env.sh` at 01180dcf take the heap and direct memory
-//!   sizes, in whole `M` or `G`, from `IOTDB_JMX_OPTS` (DataNode) or `CONFIGNODE_JMX_OPTS` (ConfigNode) if it contains
-//!   `-Xmx`. Pull request 15413 (2025-04) added this, and issue 16873 recommends it for 2.0.5. Older scripts append
-//!   their own sizes, which win. So `prepare` also sets the env script's `MEMORY_SIZE=` line, from which all versions
+//! - `docker/src/main/DockerCompose/entrypoint.sh` at 00149575 takes `confignode` or `datanode`. It
+//!   edits the configuration and `exec`s the start script, so the JVM receives the stop signal
+//!   directly, not the script's trap.
+//! - Every setting is a lower-case environment variable. The container command (`start.rs`) writes
+//!   them into `conf/iotdb-system.properties`, so `conf` is a writable copy of the image's
+//!   directory.
+//! - `scripts/conf/datanode-env.sh` at 0e9ab549 and `confignode-env.sh` at 01180dcf take the heap
+//!   and direct memory sizes, in whole `M` or `G`, from `IOTDB_JMX_OPTS` (DataNode) or
+//!   `CONFIGNODE_JMX_OPTS` (ConfigNode) if it contains `-Xmx`. Pull request 15413 (2025-04) added
+//!   this, and issue 16873 recommends it for 2.0.5. Older scripts append their own sizes, which
+//!   win. So `prepare` also sets the env script's `MEMORY_SIZE=` line, from which all versions
 //!   derive the same sizes.
 //! - These scripts create `/iotdb/logs`, and the JVM and bash need `/tmp`.
-//! - `docker/src/main/Dockerfile-1.0.0-datanode` at 1313d10b and `...-standalone` at 0b2c81bf start with
-//!   `/usr/bin/dumb-init`, set `IOTDB_HOME` to `/iotdb` and set no `USER`. Only the directories above must be writable,
-//!   so any user ID works. The tags are `<version>-standalone`, `-confignode` and `-datanode` (`docker/ReadMe.md`). The
-//!   standalone image contains both node types, so an air-gapped site needs only one image.
-//! - User-installed functions, triggers and pipe plug-ins are stored in `ext` (the default of `udf_lib_dir` and similar
-//!   settings), also on ConfigNodes, so `ext` is on the PVC. The vendor's chart (apache/iotdb-extras `helm` at de991c4)
-//!   mounts `/iotdb/ext` in the same way.
+//! - `docker/src/main/Dockerfile-1.0.0-datanode` at 1313d10b and `...-standalone` at 0b2c81bf start with `/usr/bin/dumb-init`, set `IOTDB_HOME` to `/iotdb` and set no `USER`.
+//!   Only the directories above must be writable, so any user ID works. The tags are
+//!   `<version>-standalone`, `-confignode` and `-datanode` (`docker/ReadMe.md`). The standalone
+//!   image contains both node types, so an air-gapped site needs only one image.
+//! - User-installed functions, triggers and pipe plug-ins are stored in `ext` (the default of
+//!   `udf_lib_dir` and similar settings), also on ConfigNodes, so `ext` is on the PVC. The vendor's
+//!   chart (apache/iotdb-extras `helm` at de991c4) mounts `/iotdb/ext` in the same way.
 
 mod access;
 mod import;
@@ -66,13 +69,14 @@ pub(super) const WAL_BUFFER_SIZE: &str = "wal_buffer_size_in_byte";
 pub(super) const CONFIG_NODE_OPTIONS: &str = "CONFIGNODE_JMX_OPTS";
 pub(super) const DATA_NODE_OPTIONS: &str = "IOTDB_JMX_OPTS";
 
-/// A restarted pod has a new address. With the JVM's default DNS cache, the other members keep using the old address for 30 s,
-/// and each of those connection attempts can take a minute to fail.
+/// A restarted pod has a new address. With the JVM's default DNS cache, the other members keep
+/// using the old address for 30 s, and each of those connection attempts can take a minute to fail.
 const SHORT_DNS_CACHE: &str = "-Dsun.net.inetaddr.ttl=2";
 
-/// Whether the ConfigNodes move the leadership of Ratis regions between DataNodes. A move to a DataNode that has just restarted
-/// can fail, and the region then rejects writes until its leader restarts. `TransferLeadership.start` of Ratis 3.1.3 and 3.3.0
-/// keeps a request pending if it fails at once.
+/// Whether the ConfigNodes move the leadership of Ratis regions between DataNodes. A move to a
+/// DataNode that has just restarted can fail, and the region then rejects writes until its leader
+/// restarts. `TransferLeadership.start` of Ratis 3.1.3 and 3.3.0 keeps a request pending if it
+/// fails at once.
 pub(super) const BALANCES_RATIS_LEADERS: &str = "enable_auto_leader_balance_for_ratis_consensus";
 
 const DATA_DIR: PersistentDir =
@@ -83,10 +87,12 @@ const LOG_DIR: &str = "/iotdb/logs";
 /// The setting that limits the rows of a REST response.
 pub(super) const ROW_LIMIT: &str = "rest_query_default_row_size_limit";
 
-/// The unprivileged user ID that IoTDB runs as. The user owns nothing in the image; Kubernetes grants it access to the volumes.
+/// The unprivileged user ID that IoTDB runs as. The user owns nothing in the image; Kubernetes
+/// grants it access to the volumes.
 const USER_ID: i64 = 1000;
 
-/// The termination grace period. A recorded shutdown took up to 45 s with only a few kilobytes of data.
+/// The termination grace period. A recorded shutdown took up to 45 s with only a few kilobytes of
+/// data.
 const GRACE_SECONDS: i64 = 180;
 
 pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
@@ -119,12 +125,12 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         ),
         env: env(&kind, memory, cluster, pool),
         ports: kind.ports.to_vec(),
-        // 30 minutes: a DataNode replays its write-ahead log and recovers interrupted compactions before it accepts
-        // clients. Killing it only restarts that work.
+        // 30 minutes: a DataNode replays its write-ahead log and recovers interrupted compactions
+        // before it accepts clients. Killing it only restarts that work.
         startup: ready(360),
         // Do not probe HTTP /ping. By 2.0.10, the REST service is a plug-in in a separate zip
-        // (`distribution/src/assembly/external-service-impl.xml` at 22d73425). An image built from the all-in-one zip
-        // may lack it and still serve clients.
+        // (`distribution/src/assembly/external-service-impl.xml` at 22d73425). An image built from
+        // the all-in-one zip may lack it and still serve clients.
         readiness: ready(3),
         liveness: tcp(kind.liveness_port, 10, 6),
         persistent_dirs: persistent_dirs(pool),
@@ -191,13 +197,13 @@ fn tcp(port: u16, period_seconds: u32, failure_threshold: u32) -> Probe {
     Probe { check: ProbeCheck::Tcp(port), period_seconds, timeout_seconds: 3, failure_threshold }
 }
 
-/// Returns the init container that copies the image's `conf` directory to a writable volume and sets the memory size there. No
-/// user input reaches the shell, only the computed size.
+/// Returns the init container that copies the image's `conf` directory to a writable volume and
+/// sets the memory size there. No user input reaches the shell, only the computed size.
 fn prepare(kind: &NodeType, memory: JvmMemory, records_stops: bool) -> InitContainer {
     let (script, size) = (kind.env_script, memory.size_mib());
     let line = format!(
-        "set -e; cp -R /iotdb/conf/. /prepared/; \
-         sed -i 's/^MEMORY_SIZE=.*/MEMORY_SIZE={size}M/' /prepared/{script}"
+        "set -e; cp -R /iotdb/conf/. /prepared/; sed -i 's/^MEMORY_SIZE=.*/MEMORY_SIZE={size}M/' \
+         /prepared/{script}"
     );
     let line =
         if records_stops { format!("{line}; {}", unclean_stop::report_command()) } else { line };
@@ -209,8 +215,9 @@ fn prepare(kind: &NodeType, memory: JvmMemory, records_stops: bool) -> InitConta
     }
 }
 
-/// Returns the container's environment variables: `POD_NAME` first, because addresses refer to it, and the rest sorted by name.
-/// User values for settings that tsinfra manages are skipped; validation has already rejected them.
+/// Returns the container's environment variables: `POD_NAME` first, because addresses refer to it,
+/// and the rest sorted by name. User values for settings that tsinfra manages are skipped;
+/// validation has already rejected them.
 fn env(
     kind: &NodeType,
     memory: JvmMemory,
@@ -257,8 +264,9 @@ fn env(
     std::iter::once(pod_name).chain(rest).collect()
 }
 
-/// Returns how many more data regions fit in the direct memory of a DataNode that holds `replicas` region replicas. The buffer
-/// sizes come from the settings, and each existing replica counts as the larger region type.
+/// Returns how many more data regions fit in the direct memory of a DataNode that holds `replicas`
+/// region replicas. The buffer sizes come from the settings, and each existing replica counts as
+/// the larger region type.
 pub fn region_capacity(cluster: &ClusterSpec, pool: &PoolSpec, replicas: u64) -> Option<u64> {
     if pool.role == Role::Control {
         return None;
@@ -282,8 +290,9 @@ fn has_ratis_data_regions(cluster: &ClusterSpec, pool: &PoolSpec) -> bool {
     pool.setting(cluster, replication::PROTOCOL).is_some_and(replication::is_ratis)
 }
 
-/// Returns the default consensus protocol settings, which a user may override at bootstrap. tsinfra sets them even if they equal
-/// the vendor's defaults, so that a changed default in a later release has no effect.
+/// Returns the default consensus protocol settings, which a user may override at bootstrap. tsinfra
+/// sets them even if they equal the vendor's defaults, so that a changed default in a later release
+/// has no effect.
 fn defaults() -> BTreeMap<String, String> {
     const RATIS: &str = "org.apache.iotdb.consensus.ratis.RatisConsensus";
     const IOT: &str = "org.apache.iotdb.consensus.iot.IoTConsensus";
@@ -302,8 +311,9 @@ fn release_defaults(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, Stri
         return Vec::new();
     }
     let release = releases::for_version(&cluster.version);
-    // Container runtimes forward ports to `localhost` in the pod. Releases that listen there anyway advertise the pod's
-    // name, which lets clients follow redirections. With TLS, 2.0.1-beta also listens only on this address.
+    // Container runtimes forward ports to `localhost` in the pod. Releases that listen there anyway
+    // advertise the pod's name, which lets clients follow redirections. With TLS, 2.0.1-beta also
+    // listens only on this address.
     let address =
         if release.binds_rpc_address || cluster.serves_tls { ALL_INTERFACES } else { POD_DNS_NAME };
     // `SHOW REGIONS` of the table model cannot be read in pages.
@@ -316,8 +326,9 @@ fn pod_address(pool: &PoolSpec) -> String {
     format!("$(POD_NAME).{}", pool.domain)
 }
 
-/// Returns the settings that identify a member and its cluster. Only ConfigNodes use the replication factors, but
-/// DataNodes get them too, so that `SHOW VARIABLES` is the same on every node.
+/// Returns the settings that identify a member and its cluster. Only ConfigNodes use the
+/// replication factors, but DataNodes get them too, so that `SHOW VARIABLES` is the same on every
+/// node.
 fn identity(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(&'static str, String)> {
     let address = pod_address(pool);
     let seed = format!("{}:{CONFIG_NODE_PORT}", cluster.seed_host);

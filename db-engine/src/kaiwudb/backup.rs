@@ -1,7 +1,8 @@
 //! Backups of KWDB 3: definitions from the catalog, and rows as CSV files.
 //!
-//! These modules are based on the source and the manual, and have not run on a real server. Go files are under `kwbase/pkg`,
-//! and SQL tests are under `qa/Integration/basic_v3`, of KWDB/KWDB at a5c90efc. Manual pages are from KWDB/docs at d0f4f362.
+//! These modules are based on the source and the manual, and have not run on a real server. Go
+//! files are under `kwbase/pkg`, and SQL tests are under `qa/Integration/basic_v3`, of KWDB/KWDB at
+//! a5c90efc. Manual pages are from KWDB/docs at d0f4f362.
 
 mod sql;
 mod catalog;
@@ -31,7 +32,8 @@ impl Backups for KwdbBackups {
     fn omissions(&self) -> &'static [&'static str] {
         &[
             "passwords",
-            "cluster settings, zone configurations, audit policies, schedules and database comments",
+            "cluster settings, zone configurations, audit policies, schedules and database \
+             comments",
             "streams, triggers, stored procedures and user-defined functions",
             "table partitions, interleaving and the hash ring size of time-series tables",
             "the tags of devices that have no rows",
@@ -98,7 +100,8 @@ impl Backups for KwdbBackups {
         transfer::import(member_id, unit, target)
     }
 
-    /// A time-series `DELETE` accepts comparisons of the timestamp column with literals (`ts-delete.md`).
+    /// A time-series `DELETE` accepts comparisons of the timestamp column with literals
+    /// (`ts-delete.md`).
     fn delete_rows(&self, database: &DatabaseDefinition, range: TimeRange) -> Vec<Statement> {
         let statements = database.tables.iter().filter_map(|table| {
             let filter = sql::time_filter(table.time_column.as_ref()?, range)?;
@@ -112,7 +115,8 @@ impl Backups for KwdbBackups {
         sql::quote(name)
     }
 
-    /// The new name is also inserted into string literals, such as the argument of `nextval`, so it cannot contain quotes.
+    /// The new name is also inserted into string literals, such as the argument of `nextval`, so it
+    /// cannot contain quotes.
     fn check_rename(&self, _from: &str, to: &str) -> Result<(), UnsupportedName> {
         let is_allowed = |character: char| {
             character.is_ascii_alphanumeric() || character == '_' || character == '-'

@@ -1,8 +1,9 @@
 //! Manages a node through its own CLI inside its pod, for dialects whose network API is unknown.
 //!
-//! The behavior follows `pkg/cli/node.go`, `init.go` and `debug.go` of Yangjxxxxx/ZNBase at dcf993b7. Only `node decommission`,
-//! which scans the range index, reports a node's remaining replicas; the gossiped count drops to 0 for a killed node. Each
-//! observation therefore repeats that command for draining nodes. A recommission in the same second may have to be repeated.
+//! The behavior follows `pkg/cli/node.go`, `init.go` and `debug.go` of Yangjxxxxx/ZNBase at
+//! dcf993b7. Only `node decommission`, which scans the range index, reports a node's remaining
+//! replicas; the gossiped count drops to 0 for a killed node. Each observation therefore repeats
+//! that command for draining nodes. A recommission in the same second may have to be repeated.
 
 use std::iter;
 
@@ -25,7 +26,8 @@ use crate::rows::Rows;
 use crate::statement::{Answer, QuerySpec, Statement};
 use crate::topology::strip_port;
 
-/// A CLI command that checks if a node is up. It responds at once, whereas SQL blocks until the cluster is initialized.
+/// A CLI command that checks if a node is up. It responds at once, whereas SQL blocks until the
+/// cluster is initialized.
 pub(super) const LIVENESS_PROBE: QuerySpec =
     QuerySpec { text: "debug gossip-values", columns: &[] };
 
@@ -56,7 +58,8 @@ pub(super) const STATUS: QuerySpec = QuerySpec {
     ],
 };
 
-/// The query for a cluster ID: the hash of the secret generated at bootstrap. Responds only while ranges have a quorum.
+/// The query for a cluster ID: the hash of the secret generated at bootstrap. Responds only while
+/// ranges have a quorum.
 pub(super) const CLUSTER_ID: QuerySpec = QuerySpec {
     text: "SELECT sha256(value) AS cluster_id FROM system.settings WHERE name = 'cluster.secret'",
     columns: &["cluster_id"],
@@ -68,9 +71,9 @@ pub(super) const ZONES: QuerySpec = QuerySpec {
 };
 
 pub(super) const SETTINGS: QuerySpec = QuerySpec {
-    text: "SELECT variable, value FROM [SHOW ALL CLUSTER SETTINGS] WHERE variable != 'cluster.secret' \
-           AND variable NOT LIKE '%.key' AND variable NOT LIKE '%.token' AND variable NOT LIKE '%.password' \
-           ORDER BY variable",
+    text: "SELECT variable, value FROM [SHOW ALL CLUSTER SETTINGS] WHERE variable != \
+           'cluster.secret' AND variable NOT LIKE '%.key' AND variable NOT LIKE '%.token' AND \
+           variable NOT LIKE '%.password' ORDER BY variable",
     columns: &["variable", "value"],
 };
 
@@ -83,15 +86,16 @@ pub(super) const NO_WAIT: &str = "--wait=none";
 
 const CSV: &str = "--format=csv";
 
-/// The connection options for [`STATUS`]. Without a quorum, the command would wait forever in the pod and use 60 MB, so the
-/// options set a timeout that no client outwaits. The CLI's `--timeout` is unusable, because it treats nanoseconds as
-/// milliseconds (`runStatusNodeInner`).
+/// The connection options for [`STATUS`]. Without a quorum, the command would wait forever in the
+/// pod and use 60 MB, so the options set a timeout that no client outwaits. The CLI's `--timeout`
+/// is unusable, because it treats nanoseconds as milliseconds (`runStatusNodeInner`).
 const STATUS_URL_OPTIONS: &str = "sslmode=disable&statement_timeout=10s";
 
 /// The status of a draining member, whether or not it is live.
 const DECOMMISSIONING: &str = "decommissioning";
 
-/// How long after a node starts the range metrics may be stale: two 10 s reporting intervals, as nodes are not synchronized.
+/// How long after a node starts the range metrics may be stale: two 10 s reporting intervals, as
+/// nodes are not synchronized.
 const METRICS_WARMUP: SignedDuration = SignedDuration::from_secs(20);
 
 type OutputParser = fn(&CommandOutput) -> Result<Answer, MalformedOutput>;
@@ -172,7 +176,8 @@ pub(super) fn read(responses: &[Answer]) -> Result<KaiwudbStatus<'_>, ResponseEr
     })
 }
 
-/// Parses the possible members from `node status --all`. The output does not show whether a draining node still has replicas.
+/// Parses the possible members from `node status --all`. The output does not show whether a
+/// draining node still has replicas.
 fn listed_nodes<'a>(status: &Rows<'a>) -> Result<Vec<ListedNode<'a>>, ResponseError> {
     let (ids, held) =
         (status.column("id", count)?, status.column("gossiped_replicas", nullable_count)?);
@@ -268,7 +273,8 @@ fn is_decommissioning(member: &&TopologyMember) -> bool {
 /// The response format of [`details`].
 const DECOMMISSION_STATUS: QuerySpec = QuerySpec { text: "node decommission", columns: &COLUMNS };
 
-/// Updates the topology from the response to [`details`], and drops each draining node that has no replicas left.
+/// Updates the topology from the response to [`details`], and drops each draining node that has no
+/// replicas left.
 pub(super) fn read_details(
     responses: &[Answer],
     mut topology: Topology,

@@ -1,9 +1,9 @@
 //! Compute-only nodes, which serve queries but store no data.
 //!
-//! KaiwuDB has no such role. On 3.2.1, ranges avoid a locality if every zone configuration excludes it in YAML, which is
-//! undocumented. Two system tables have their own zones. System ranges default to five replicas and would wait forever for a
-//! fifth node that accepts none, so they get three if the cluster uses three. Both changes are reverted after the last compute
-//! node is removed.
+//! KaiwuDB has no such role. On 3.2.1, ranges avoid a locality if every zone configuration excludes
+//! it in YAML, which is undocumented. Two system tables have their own zones. System ranges default
+//! to five replicas and would wait forever for a fifth node that accepts none, so they get three if
+//! the cluster uses three. Both changes are reverted after the last compute node is removed.
 
 use std::collections::BTreeSet;
 
@@ -22,8 +22,9 @@ pub const UNCONSTRAINED: &str = "[]";
 
 const DEFAULT_SYSTEM_REPLICAS: u32 = 5;
 
-/// The built-in replication zones that still allow data on compute nodes. User zones are not listed: they inherit from the
-/// default zone unless they override it, and a zone on a time-series table was observed to disable the zones of its partitions.
+/// The built-in replication zones that still allow data on compute nodes. User zones are not
+/// listed: they inherit from the default zone unless they override it, and a zone on a time-series
+/// table was observed to disable the zones of its partitions.
 pub fn unconstrained_zones(
     dialect: &KaiwudbDialect,
     release: &str,
@@ -68,8 +69,8 @@ pub fn exclude_compute_nodes(
     })
 }
 
-/// Reverts [`exclude_compute_nodes`] once the stack has no compute nodes. If only some zones exclude compute nodes, tsinfra did
-/// not set that constraint and leaves it in place.
+/// Reverts [`exclude_compute_nodes`] once the stack has no compute nodes. If only some zones
+/// exclude compute nodes, tsinfra did not set that constraint and leaves it in place.
 pub fn revert_constraints(
     dialect: &KaiwudbDialect,
     cluster: &ClusterSpec,
@@ -80,7 +81,8 @@ pub fn revert_constraints(
     if !cluster.compute_members.is_empty() || !topology.open_zones.is_empty() {
         return None;
     }
-    // Replicas come first: the first open zone ends this change for later plans, and a constraint that stays does no harm.
+    // Replicas come first: the first open zone ends this change for later plans, and a constraint
+    // that stays does no harm.
     let anywhere =
         dialect.built_in_zones(&topology.version).map(|zone| format!("ALTER {zone} {clause}"));
     let text = set_system_replicas(config, DEFAULT_SYSTEM_REPLICAS)
@@ -90,8 +92,8 @@ pub fn revert_constraints(
     Some(DatabaseChange {
         name: "constraints".to_owned(),
         title: format!(
-            "revert the zone configuration: `CONFIGURE ZONE` without `-{LOCALITY}`, and {DEFAULT_SYSTEM_REPLICAS} \
-             replicas for system ranges"
+            "revert the zone configuration: `CONFIGURE ZONE` without `-{LOCALITY}`, and \
+             {DEFAULT_SYSTEM_REPLICAS} replicas for system ranges"
         ),
         reason: "the stack no longer has a compute pool".to_owned(),
         member: None,

@@ -1,7 +1,8 @@
-//! Creates the KaiwuDB databases that a stack declares, and manages their replica count and retention.
+//! Creates the KaiwuDB databases that a stack declares, and manages their replica count and
+//! retention.
 //!
-//! A table copies its database's retention when it is created (`create_table.go` of KWDB/KWDB at a5c90efc), so a changed
-//! retention applies only to new tables.
+//! A table copies its database's retention when it is created (`create_table.go` of KWDB/KWDB at
+//! a5c90efc), so a changed retention applies only to new tables.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ use crate::statement::{QuerySpec, Statement};
 
 /// The query that lists databases in the dialects that have only relational databases.
 pub(super) const SHOW: QuerySpec = QuerySpec {
-    text: "SELECT datname AS object_name, 'CREATE DATABASE' AS statement FROM pg_catalog.pg_database ORDER BY 1",
+    text: "SELECT datname AS object_name, 'CREATE DATABASE' AS statement FROM \
+           pg_catalog.pg_database ORDER BY 1",
     columns: &["object_name", "statement"],
 };
 
@@ -67,7 +69,8 @@ pub(super) fn read(
     Ok(user_databases.map(seen).collect())
 }
 
-/// Parses the retention in days from a `CREATE` statement's `LIFETIME 129600 MINUTE`. `None` means that data never expires.
+/// Parses the retention in days from a `CREATE` statement's `LIFETIME 129600 MINUTE`. `None` means
+/// that data never expires.
 fn retention_days(statement: &str) -> Option<u32> {
     let (_, lifetime) = statement.split_once(" LIFETIME ")?;
     let minutes: u32 = lifetime.split(' ').next()?.parse().ok()?;
@@ -79,8 +82,8 @@ pub(super) fn zone_database(target: &str) -> Option<&str> {
     Some(target.strip_prefix("DATABASE ")?.trim_matches('"'))
 }
 
-/// The changes that make the declared databases match the stack. A database without its own zone is assumed to have the cluster's
-/// desired replica count.
+/// The changes that make the declared databases match the stack. A database without its own zone is
+/// assumed to have the cluster's desired replica count.
 ///
 /// # Errors
 /// [`Unsupported`] for each database that cannot be changed as declared.
@@ -96,8 +99,8 @@ pub(super) fn pending_changes(
             let title = dialect.variant.title();
             refused.push(Unsupported::new(
                 format!(
-                    "database `{name}` is declared as a time-series database, but the cluster's `dialect` selects \
-                     {title}, which supports only relational databases"
+                    "database `{name}` is declared as a time-series database, but the cluster's \
+                     `dialect` selects {title}, which supports only relational databases"
                 ),
                 "set `relational = true`",
             ));
@@ -140,12 +143,14 @@ fn alter_changes(
     {
         let (is, key) = if observed.is_relational {
             (
-                "already exists as a relational database, but the stack declares a time-series database",
+                "already exists as a relational database, but the stack declares a time-series \
+                 database",
                 "true",
             )
         } else {
             (
-                "already exists as a time-series database, but the stack declares a relational database",
+                "already exists as a time-series database, but the stack declares a relational \
+                 database",
                 "false",
             )
         };
@@ -159,11 +164,12 @@ fn alter_changes(
     if wanted.replicas < current_replicas && observed.is_some() {
         return Err(Unsupported::new(
             format!(
-                "database `{name}` has {current_replicas} replicas, and tsinfra does not reduce the number of replicas"
+                "database `{name}` has {current_replicas} replicas, and tsinfra does not reduce \
+                 the number of replicas"
             ),
             format!(
-                "set `replicas = {current_replicas}`, or first run `ALTER DATABASE \"{name}\" CONFIGURE ZONE USING num_replicas = \
-                 {}`",
+                "set `replicas = {current_replicas}`, or first run `ALTER DATABASE \"{name}\" \
+                 CONFIGURE ZONE USING num_replicas = {}`",
                 wanted.replicas
             ),
         ));

@@ -1,8 +1,9 @@
 //! Removes a node with `node decommission`, which moves its replicas to the other nodes.
 //!
-//! Observed on 3.2.1: 40 replicas moved within 99 s, with pauses of up to 28 s. If fewer nodes would remain than a range has
-//! replicas, the decommission stalls silently, so tsinfra refuses it. An empty node keeps responding until its process exits.
-//! `db-operation/cluster-scale.md` of KWDB/docs at 04845d91 has the same requirements.
+//! Observed on 3.2.1: 40 replicas moved within 99 s, with pauses of up to 28 s. If fewer nodes
+//! would remain than a range has replicas, the decommission stalls silently, so tsinfra refuses it.
+//! An empty node keeps responding until its process exits. `db-operation/cluster-scale.md` of
+//! KWDB/docs at 04845d91 has the same requirements.
 
 use crate::cluster::ClusterSpec;
 use crate::engine::{DiagnosisStep, MemberState, Topology, TopologyMember, Unsupported, host};
@@ -13,16 +14,19 @@ use crate::removal::{
 };
 use crate::statement::{Answer, Statement};
 
-/// The minimum replica count of system ranges, whatever other zones set. A decommission must leave at least this many nodes.
+/// The minimum replica count of system ranges, whatever other zones set. A decommission must leave
+/// at least this many nodes.
 const MIN_SYSTEM_REPLICAS: u32 = 3;
 
-/// The start of the command that runs KaiwuDB's replica allocator on one range. The caller appends the range ID.
+/// The start of the command that runs KaiwuDB's replica allocator on one range. The caller appends
+/// the range ID.
 pub(super) const ALLOCATE: &str = "allocate range ";
 
 /// The statement that decommissions the node at `address`.
 ///
 /// # Errors
-/// [`Unsupported`] if any node is down, another node is being removed, or too few nodes would remain.
+/// [`Unsupported`] if any node is down, another node is being removed, or too few nodes would
+/// remain.
 pub fn drain_statement(
     cluster: &ClusterSpec,
     topology: &Topology,
@@ -42,11 +46,12 @@ pub fn drain_statement(
     Ok(decommission(member))
 }
 
-/// The statement that force-removes a permanently lost node. The other nodes re-replicate its ranges.
+/// The statement that force-removes a permanently lost node. The other nodes re-replicate its
+/// ranges.
 ///
 /// # Errors
-/// [`Unsupported`] if the node is live, if another node is down (it may hold the only other replica), or if too few nodes would
-/// remain.
+/// [`Unsupported`] if the node is live, if another node is down (it may hold the only other
+/// replica), or if too few nodes would remain.
 pub fn force_remove_statement(
     cluster: &ClusterSpec,
     topology: &Topology,
@@ -65,7 +70,8 @@ pub fn force_remove_statement(
     Ok(decommission(member))
 }
 
-/// Diagnoses a stalled decommission: finds a range that is still on the node, then queries the allocator about that range.
+/// Diagnoses a stalled decommission: finds a range that is still on the node, then queries the
+/// allocator about that range.
 pub fn diagnose_stall(tables: &StatusQueries, id: i64, answers: &[Answer]) -> DiagnosisStep {
     let first = |answer: &Answer| match answer {
         Answer::ResultTable(table) => table.rows.first().and_then(|row| row.first()).cloned(),
@@ -107,7 +113,8 @@ fn check_enough_remain(
     if remaining < usize::try_from(replicas).unwrap_or(usize::MAX) {
         return Err(Unsupported::new(
             format!(
-                "ranges have {replicas} replicas, but the number of storage members would drop to {remaining}"
+                "ranges have {replicas} replicas, but the number of storage members would drop to \
+                 {remaining}"
             ),
             "keep or add more storage members",
         ));

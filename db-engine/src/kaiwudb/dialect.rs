@@ -1,4 +1,5 @@
-//! The differences between KaiwuDB and related databases, as data. All of them derive from CockroachDB.
+//! The differences between KaiwuDB and related databases, as data. All of them derive from
+//! CockroachDB.
 //!
 //! Dialect-specific binaries, tables and gRPC paths are named only here.
 
@@ -16,13 +17,15 @@ macro_rules! about {
     };
 }
 
-/// Builds a dialect's status queries from the name of its internal schema. `$but` is an extra filter on the settings query.
+/// Builds a dialect's status queries from the name of its internal schema. `$but` is an extra
+/// filter on the settings query.
 macro_rules! tables {
     ($schema:literal, $but:literal) => {
         $crate::kaiwudb::dialect::StatusQueries {
             nodes: QuerySpec {
                 text: about!(
-                    $schema: "SELECT node_id, advertise_address, build_tag, started_at, locality FROM "
+                    $schema: "SELECT node_id, advertise_address, build_tag, started_at, locality \
+                         FROM "
                     ~ ".gossip_nodes ORDER BY node_id"
                 ),
                 columns: &["node_id", "advertise_address", "build_tag", "started_at", "locality"],
@@ -33,9 +36,9 @@ macro_rules! tables {
             },
             health: QuerySpec {
                 text: about!(
-                    $schema: "SELECT sum((metrics->>'ranges.unavailable')::DECIMAL)::INT AS unavailable, \
-                    sum((metrics->>'ranges.underreplicated')::DECIMAL)::INT AS underreplicated, \
-                    (SELECT count(*) FROM " ~ ".kv_node_status AS s JOIN "
+                    $schema: "SELECT sum((metrics->>'ranges.unavailable')::DECIMAL)::INT AS \
+                         unavailable, sum((metrics->>'ranges.underreplicated')::DECIMAL)::INT AS \
+                         underreplicated, (SELECT count(*) FROM " ~ ".kv_node_status AS s JOIN "
                     ~ ".gossip_nodes AS n ON s.node_id = n.node_id \
                     WHERE n.is_live AND s.updated_at < (SELECT max(started_at) FROM "
                     ~ ".gossip_nodes WHERE is_live) + INTERVAL '10 seconds') AS outdated, \
@@ -56,31 +59,35 @@ macro_rules! tables {
             settings: QuerySpec {
                 text: concat!(
                     "SELECT variable, value FROM ", $schema,
-                    ".cluster_settings WHERE variable != 'cluster.secret' AND variable NOT LIKE '%.key' \
-                    AND variable NOT LIKE '%.token'", $but, " ORDER BY variable"
+                    ".cluster_settings WHERE variable != 'cluster.secret' AND variable NOT LIKE \
+                     '%.key' AND variable NOT LIKE '%.token'", $but, " ORDER BY variable"
                 ),
                 columns: &["variable", "value"],
             },
             databases: $crate::kaiwudb::databases::SHOW,
             replicas: QuerySpec {
                 text: about!(
-                    $schema: "SELECT array_length(replicas, 1) AS replicas, count(*) AS ranges FROM "
+                    $schema: "SELECT array_length(replicas, 1) AS replicas, count(*) AS ranges \
+                         FROM "
                     ~ ".ranges_no_leases GROUP BY 1 ORDER BY 1"
                 ),
                 columns: &["replicas", "ranges"],
             },
             placement: [
                 QuerySpec {
-                    text: about!($schema: "SELECT node_id, store_id FROM " ~ ".kv_store_status ORDER BY store_id"),
+                    text: about!($schema: "SELECT node_id, store_id FROM " ~ ".kv_store_status \
+                         ORDER BY store_id"),
                     columns: &["node_id", "store_id"],
                 },
                 QuerySpec {
-                    text: about!($schema: "SELECT range_id, replicas FROM " ~ ".ranges_no_leases ORDER BY range_id"),
+                    text: about!($schema: "SELECT range_id, replicas FROM " ~ ".ranges_no_leases \
+                         ORDER BY range_id"),
                     columns: &["range_id", "replicas"],
                 },
             ],
             ranges_on_node: about!(
-                $schema: "SELECT range_id FROM " ~ ".ranges_no_leases WHERE array_position(replicas,"
+                $schema: "SELECT range_id FROM " ~ ".ranges_no_leases WHERE \
+                     array_position(replicas,"
             ),
         }
     };
@@ -103,12 +110,14 @@ pub mod znbase;
 pub mod cockroach;
 pub mod bini;
 
-/// The description of one product of the KaiwuDB family: its binary, queries, zones and default settings.
+/// The description of one product of the KaiwuDB family: its binary, queries, zones and default
+/// settings.
 #[derive(Debug)]
 pub struct KaiwudbDialect {
     pub variant: KaiwudbVariant,
     pub program: ServerBinary,
-    /// Direct access by SQL and gRPC. `None` if some operations require the dialect's own CLI inside a pod.
+    /// Direct access by SQL and gRPC. `None` if some operations require the dialect's own CLI
+    /// inside a pod.
     pub direct: Option<DirectAccess>,
     pub zones: BuiltInZones,
     pub settings: DefaultSettings,
@@ -135,7 +144,8 @@ pub struct ServerBinary {
     pub store: &'static str,
     /// The certificate directory.
     pub certificates: &'static str,
-    /// The environment variable for a node's locality. The binary does not read the variable; its arguments refer to it.
+    /// The environment variable for a node's locality. The binary does not read the variable; its
+    /// arguments refer to it.
     pub locality_variable: &'static str,
     /// The environment variable that makes the binary accept group-readable key files.
     pub skip_key_check_variable: &'static str,
@@ -143,17 +153,20 @@ pub struct ServerBinary {
     pub brpc_port: Option<u16>,
 }
 
-/// The SQL queries that read a cluster's status. Result columns have the same names in every dialect.
+/// The SQL queries that read a cluster's status. Result columns have the same names in every
+/// dialect.
 #[derive(Debug)]
 pub struct StatusQueries {
     /// The query for each node's address and version.
     pub nodes: QuerySpec,
     /// The query for the cluster ID.
     pub cluster: QuerySpec,
-    /// The query that counts unavailable and under-replicated ranges. The vendor recommends this check before a decommission.
+    /// The query that counts unavailable and under-replicated ranges. The vendor recommends this
+    /// check before a decommission.
     ///
-    /// Each node records its metrics every 10 s, and a dead node's last values remain. `outdated` counts the records from before
-    /// the latest node start. `stored` is the total size of all replicas.
+    /// Each node records its metrics every 10 s, and a dead node's last values remain. `outdated`
+    /// counts the records from before the latest node start. `stored` is the total size of all
+    /// replicas.
     pub health: QuerySpec,
     /// How to find the nodes that are flagged as upgrading, if the dialect has such a flag.
     pub marks: Option<UpgradeMarks>,
@@ -163,16 +176,19 @@ pub struct StatusQueries {
     pub settings: QuerySpec,
     /// The query for all databases, each with its `CREATE` statement.
     pub databases: QuerySpec,
-    /// The query that counts ranges by their number of replicas, live or not. The `health` query is not enough: just after
-    /// bootstrap it reports 0 under-replicated ranges, although some ranges have a single replica for a minute.
+    /// The query that counts ranges by their number of replicas, live or not. The `health` query is
+    /// not enough: just after bootstrap it reports 0 under-replicated ranges, although some ranges
+    /// have a single replica for a minute.
     pub replicas: QuerySpec,
-    /// The queries for the node of each store, and for the stores of each range. Only `status` sends them.
+    /// The queries for the node of each store, and for the stores of each range. Only `status`
+    /// sends them.
     pub placement: [QuerySpec; 2],
     /// The start of a query for the ranges on a node. The caller appends the node ID.
     pub ranges_on_node: &'static str,
 }
 
-/// The query and commands for the flag that marks a node as upgrading. The flag blocks every decommission and survives a restart.
+/// The query and commands for the flag that marks a node as upgrading. The flag blocks every
+/// decommission and survives a restart.
 #[derive(Clone, Copy, Debug)]
 pub struct UpgradeMarks {
     /// The query that shows which nodes are flagged as upgrading.
@@ -201,7 +217,8 @@ pub struct DefaultSettings {
 }
 
 impl StatusQueries {
-    /// All SQL status queries, in the order in which tsinfra sends them after the gRPC call that lists the nodes.
+    /// All SQL status queries, in the order in which tsinfra sends them after the gRPC call that
+    /// lists the nodes.
     pub fn all(&self) -> impl Iterator<Item = QuerySpec> {
         let marks = self.marks.map(|marks| marks.show);
         let first = [self.nodes, self.cluster, self.health].into_iter().chain(marks);

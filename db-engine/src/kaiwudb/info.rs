@@ -46,7 +46,8 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         max_address_length: 253,
         member_ports: &[26257, 27257],
         monitoring: &monitoring::MONITORING,
-        memory_use: "increase `resources.memory`: a node reserves 25% for its cache and another 25% for queries",
+        memory_use: "increase `resources.memory`: a node reserves 25% for its cache and another \
+                     25% for queries",
         engine_counts: &COUNTS,
         database_keys: &databases::KEYS,
         has_durability: false,
@@ -93,7 +94,8 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         max_concurrent_moves: None,
         move_description: "migrates the replica's data to the target member",
         replica_separation: Separation::Members,
-        // Measured on 3.2.1: 40 almost empty replicas left a node within 99 s, the last ones 28 s apart.
+        // Measured on 3.2.1: 40 almost empty replicas left a node within 99 s, the last ones 28 s
+        // apart.
         empty_move_duration: (Duration::from_secs(1), Duration::from_secs(28)),
         backups: (dialect.variant == KaiwudbVariant::Kwdb).then_some(&KwdbBackups),
         replication: None,

@@ -48,7 +48,8 @@ impl ListedNode<'_> {
     }
 }
 
-/// Joins the `node status` and gossip lists by node ID. Skips nodes missing from gossip: they are long removed and empty.
+/// Joins the `node status` and gossip lists by node ID. Skips nodes missing from gossip: they are
+/// long removed and empty.
 pub(super) fn parse_nodes<'a>(
     status: &Rows<'a>,
     nodes: &Rows<'a>,
@@ -76,8 +77,9 @@ pub(super) fn parse_nodes<'a>(
     Ok(ids.iter().enumerate().filter_map(node).collect())
 }
 
-/// Returns the members by address, and the oldest version that a live node runs. If several nodes share an address, the newest is
-/// the member, and any replicas left on an older node are reported in `problems`.
+/// Returns the members by address, and the oldest version that a live node runs. If several nodes
+/// share an address, the newest is the member, and any replicas left on an older node are reported
+/// in `problems`.
 pub(super) fn members(
     nodes: &[ListedNode<'_>],
     problems: &mut Vec<String>,
@@ -110,7 +112,8 @@ pub(super) fn decommissioned_but_live(nodes: &[ListedNode<'_>]) -> BTreeMap<Stri
     live.map(|node| (strip_port(node.endpoint).to_owned(), node.id)).collect()
 }
 
-/// Prefixes an all-digit commit hash with `g`, as `git describe` does, so that it is not parsed as a version number.
+/// Prefixes an all-digit commit hash with `g`, as `git describe` does, so that it is not parsed as
+/// a version number.
 fn version_label(build: &str) -> String {
     let is_commit = !build.is_empty() && build.chars().all(|character| character.is_ascii_digit());
     if is_commit { format!("g{build}") } else { build.to_owned() }

@@ -3,7 +3,8 @@
 //! Observed on 3.2.1:
 //! - Before bootstrap, SQL hangs but gRPC responds immediately, so the gRPC call goes first.
 //! - Every node reports the liveness and address of all nodes.
-//! - Replica counts must come from the range index. Gossip reported 0 for a killed node that still had 26.
+//! - Replica counts must come from the range index. Gossip reported 0 for a killed node that still
+//!   had 26.
 //! - A node that starts on an empty store is a new node at the same address.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -169,7 +170,8 @@ fn read_direct<'a>(
             unavailable: first("unavailable")?,
             underreplicated: first("underreplicated")?,
             is_outdated: first("outdated")? > 0,
-            // The sum is NULL if a release lacks the metric. Only `split` needs it, so this is not an error.
+            // The sum is NULL if a release lacks the metric. Only `split` needs it, so this is not
+            // an error.
             stored: first("stored").unwrap_or(0),
         },
         replica_histogram: replica_histogram

@@ -14,8 +14,9 @@ use crate::statement::Answer;
 
 /// Parses the responses to [`StatusQueries::placement`], in order.
 ///
-/// A range lists stores, whose IDs are allocated separately from node IDs. A store that belongs to no member still counts toward
-/// its ranges' quorum, so the map lists that store as an unreachable member named `store N`.
+/// A range lists stores, whose IDs are allocated separately from node IDs. A store that belongs to
+/// no member still counts toward its ranges' quorum, so the map lists that store as an unreachable
+/// member named `store N`.
 ///
 /// # Errors
 /// [`ResponseError`] if a response is refused, missing, empty or malformed.

@@ -9,9 +9,11 @@ use crate::kaiwudb::Kaiwudb;
 #[derive(Debug)]
 pub struct KaiwudbReleaseTable {
     pub newest: &'static str,
-    /// The releases that changed a relevant behaviour, oldest first. The first entry is the oldest supported release.
+    /// The releases that changed a relevant behaviour, oldest first. The first entry is the oldest
+    /// supported release.
     pub rows: &'static [KaiwudbRelease],
-    /// The rule for which upgrades are possible. The rule also applies to releases that tsinfra does not know.
+    /// The rule for which upgrades are possible. The rule also applies to releases that tsinfra
+    /// does not know.
     upgrades: UpgradePolicy,
 }
 
@@ -20,7 +22,8 @@ pub struct KaiwudbRelease {
     pub since: &'static str,
     /// Zones that every cluster has from this release on.
     new_zones: &'static [&'static str],
-    /// The manual step that an upgrade from an earlier release requires: why the step is needed, and what to do.
+    /// The manual step that an upgrade from an earlier release requires: why the step is needed,
+    /// and what to do.
     preparation: Option<(&'static str, &'static str)>,
 }
 
@@ -30,8 +33,9 @@ enum UpgradePolicy {
     WithinMajor,
     /// It is unknown whether a new major version reads the data.
     UnknownAcrossMajor,
-    /// An upgrade cannot skip a release series (two a year: 20.1, 20.2, 21.1). From the series `needs_all_nodes_after` on,
-    /// removed nodes must be fully decommissioned before an upgrade to the next series.
+    /// An upgrade cannot skip a release series (two a year: 20.1, 20.2, 21.1). From the series
+    /// `needs_all_nodes_after` on, removed nodes must be fully decommissioned before an upgrade to
+    /// the next series.
     SeriesBySeries { needs_all_nodes_after: &'static str },
 }
 
@@ -39,7 +43,8 @@ const fn release(since: &'static str) -> KaiwudbRelease {
     KaiwudbRelease { since, new_zones: &[], preparation: None }
 }
 
-/// KWDB's releases and image tags, from the 3.2.1 manual (`db-operation/db-upgrade.md` of KWDB/docs at d0f4f362).
+/// KWDB's releases and image tags, from the 3.2.1 manual (`db-operation/db-upgrade.md` of KWDB/docs
+/// at d0f4f362).
 const KWDB: KaiwudbReleaseTable = KaiwudbReleaseTable {
     newest: "3.2.1",
     rows: &[
@@ -55,15 +60,17 @@ const KWDB: KaiwudbReleaseTable = KaiwudbReleaseTable {
     upgrades: UpgradePolicy::WithinMajor,
 };
 
-/// ZNBase's releases. The tag is from `cloud/kubernetes/inspurclouddb-statefulset-secure.yaml` of Yangjxxxxx/ZNBase at dcf993b7.
+/// ZNBase's releases. The tag is from `cloud/kubernetes/inspurclouddb-statefulset-secure.yaml` of
+/// Yangjxxxxx/ZNBase at dcf993b7.
 const ZNBASE: KaiwudbReleaseTable = KaiwudbReleaseTable {
     newest: "2.1.6",
     rows: &[release("2.0")],
     upgrades: UpgradePolicy::UnknownAcrossMajor,
 };
 
-/// CockroachDB's releases. In cockroachdb/cockroach, `pkg/sql/catalog/bootstrap/metadata.go` at 008a5f49 has the zones. Upgrades
-/// query every node that is not fully decommissioned (`pkg/migration/migrationcluster/nodes.go` at a5174c42).
+/// CockroachDB's releases. In cockroachdb/cockroach, `pkg/sql/catalog/bootstrap/metadata.go` at
+/// 008a5f49 has the zones. Upgrades query every node that is not fully decommissioned
+/// (`pkg/migration/migrationcluster/nodes.go` at a5174c42).
 const COCKROACH: KaiwudbReleaseTable = KaiwudbReleaseTable {
     newest: "21.2.6",
     rows: &[
@@ -73,7 +80,8 @@ const COCKROACH: KaiwudbReleaseTable = KaiwudbReleaseTable {
     upgrades: UpgradePolicy::SeriesBySeries { needs_all_nodes_after: "20.2" },
 };
 
-/// The releases of KaiwuDB 1. Its source is not public, and `bini:release2.0` is the only known image.
+/// The releases of KaiwuDB 1. Its source is not public, and `bini:release2.0` is the only known
+/// image.
 const BINI: KaiwudbReleaseTable = KaiwudbReleaseTable {
     newest: "2.0",
     rows: &[release("1.0")],
@@ -119,7 +127,8 @@ impl UpgradePolicy {
         match self {
             Self::WithinMajor if changes_major => Err(UpgradeError::Impossible(Unsupported::new(
                 format!("KaiwuDB {to} cannot read data written by {from}"),
-                "declare a new cluster, then export the data from this cluster and import it into the new one",
+                "declare a new cluster, then export the data from this cluster and import it into \
+                 the new one",
             ))),
             Self::UnknownAcrossMajor if changes_major && !old.is_empty() => {
                 Err(UpgradeError::NeedsPreparation(Unsupported::new(
@@ -146,7 +155,8 @@ fn check_series(from: &str, to: &str, needs_all_nodes: bool) -> Result<(), Upgra
     if new.saturating_sub(old) > 1 {
         return Err(UpgradeError::Impossible(Unsupported::new(
             format!(
-                "CockroachDB cannot upgrade directly from {from} to {to}, because that skips a release series"
+                "CockroachDB cannot upgrade directly from {from} to {to}, because that skips a \
+                 release series"
             ),
             "upgrade one release series at a time, for example from 20.1 to 20.2 to 21.1",
         )));
@@ -156,8 +166,8 @@ fn check_series(from: &str, to: &str, needs_all_nodes: bool) -> Result<(), Upgra
     }
     Err(UpgradeError::NeedsPreparation(Unsupported::new(
         format!("the upgrade to {to} requires all removed nodes to be fully decommissioned"),
-        "run `cockroach node decommission ID` again for each node that `cockroach node status --decommission` lists as \
-         decommissioning and not live",
+        "run `cockroach node decommission ID` again for each node that `cockroach node status \
+         --decommission` lists as decommissioning and not live",
     )))
 }
 

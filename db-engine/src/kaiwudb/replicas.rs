@@ -36,7 +36,8 @@ pub(super) struct ZoneReplicas {
     pub(super) databases: BTreeMap<String, u32>,
 }
 
-/// Collects the replica counts that the zones configure. A zone without `num_replicas` inherits its count and is skipped.
+/// Collects the replica counts that the zones configure. A zone without `num_replicas` inherits its
+/// count and is skipped.
 pub(super) fn from_zones(zones: &[Zone<'_>]) -> ZoneReplicas {
     let all = || zones.iter().filter_map(|zone| Some((zone.target, zone.replicas()?)));
     let is_system =
@@ -55,8 +56,9 @@ pub(super) fn from_zones(zones: &[Zone<'_>]) -> ZoneReplicas {
     }
 }
 
-/// Counts the ranges with fewer than `min` replicas. `histogram` has the number of ranges for each replica count. `min` is capped
-/// at the number of storage nodes, which KaiwuDB rounds down to an odd number.
+/// Counts the ranges with fewer than `min` replicas. `histogram` has the number of ranges for each
+/// replica count. `min` is capped at the number of storage nodes, which KaiwuDB rounds down to an
+/// odd number.
 pub(super) fn count_under_replicated(
     histogram: &[(u64, u64)],
     min: u32,
@@ -82,11 +84,12 @@ pub fn replicate(
     if replicas < current {
         return Err(Unsupported::new(
             format!(
-                "ranges have {current} replicas, and tsinfra does not reduce the number of replicas"
+                "ranges have {current} replicas, and tsinfra does not reduce the number of \
+                 replicas"
             ),
             format!(
-                "set `replicas = {current}`, or first run `ALTER {DEFAULT_ZONE} CONFIGURE ZONE USING num_replicas = \
-                 {replicas}`"
+                "set `replicas = {current}`, or first run `ALTER {DEFAULT_ZONE} CONFIGURE ZONE \
+                 USING num_replicas = {replicas}`"
             ),
         ));
     }

@@ -1,6 +1,7 @@
 //! The gRPC calls that bootstrap a cluster, list nodes, and decommission or recommission a node.
 //!
-//! SQL has no statements for these operations. Each call is identified by its CLI command, which is the same in every dialect.
+//! SQL has no statements for these operations. Each call is identified by its CLI command, which is
+//! the same in every dialect.
 
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -21,14 +22,16 @@ const LIST_NODES: &str = "node status";
 /// The columns of the node list, named as `node decommission` prints them.
 pub(super) const COLUMNS: [&str; 5] =
     ["id", "is_live", "replicas", "is_decommissioning", "is_draining"];
-/// The errors that 3.2.1 returns for a repeated `init`: from the seed node, and from any other node.
+/// The errors that 3.2.1 returns for a repeated `init`: from the seed node, and from any other
+/// node.
 pub(super) const ALREADY_INITIALIZED: [&str; 2] =
     ["cluster has already been initialized", "already connected to cluster"];
 const NOT_LEASEHOLDER: &str = "does not have the range lease";
 /// The gRPC status code for an internal server error.
 const INTERNAL: i64 = 13;
 
-/// A request to decommission or recommission nodes. With empty `node_ids`, the request would apply to the node that receives it.
+/// A request to decommission or recommission nodes. With empty `node_ids`, the request would apply
+/// to the node that receives it.
 #[derive(Clone, PartialEq, prost::Message)]
 struct DecommissionRequest {
     #[prost(int32, repeated, tag = "1")]
@@ -106,8 +109,8 @@ impl DecommissionStatus {
 }
 
 impl GrpcPaths {
-    /// The gRPC call for `init`, `node status`, `node decommission ID`, `node recommission ID` or `allocate range ID`. `None` for
-    /// any other text, which may be SQL.
+    /// The gRPC call for `init`, `node status`, `node decommission ID`, `node recommission ID` or
+    /// `allocate range ID`. `None` for any other text, which may be SQL.
     pub fn call(&self, text: &str) -> Option<GrpcCall> {
         if text == LIST_NODES {
             return Some(GrpcCall {
@@ -179,7 +182,8 @@ fn read_nodes(status: i64, text: &str, message: &[u8]) -> Result<Answer, Malform
     }))
 }
 
-/// Parses the allocator's result for a range from the range's leaseholder. Other nodes report only that they lack the lease.
+/// Parses the allocator's result for a range from the range's leaseholder. Other nodes report only
+/// that they lack the lease.
 fn read_enqueued(status: i64, text: &str, message: &[u8]) -> Result<Answer, MalformedOutput> {
     if status != 0 {
         return read_status(status, text, message);
@@ -212,8 +216,8 @@ fn read_bootstrap(status: i64, text: &str, message: &[u8]) -> Result<Answer, Mal
     }
 }
 
-/// Encodes a response as a server does: the status code, the status message and the body. A table must have the columns that
-/// [`GrpcPaths::call`] produces.
+/// Encodes a response as a server does: the status code, the status message and the body. A table
+/// must have the columns that [`GrpcPaths::call`] produces.
 pub fn encode_reply(text: &str, answer: &Answer) -> (i64, String, Vec<u8>) {
     if let (Some(_), Answer::ResultTable(table)) = (text.strip_prefix(ALLOCATE), answer) {
         let error = |row: &Vec<Value>| row.first().and_then(Value::as_str).unwrap_or("").to_owned();

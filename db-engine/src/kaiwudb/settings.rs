@@ -1,7 +1,7 @@
 //! KaiwuDB cluster settings (`SET CLUSTER SETTING`), which apply to all nodes without a restart.
 //!
-//! KaiwuDB normalizes values for display: `30m` becomes `30m0s`, and `1536MB` becomes `1.4 GiB`. The stack's values are
-//! normalized in the same way before they are compared.
+//! KaiwuDB normalizes values for display: `30m` becomes `30m0s`, and `1536MB` becomes `1.4 GiB`.
+//! The stack's values are normalized in the same way before they are compared.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ impl EngineSettings for Kaiwudb {
             Ok(())
         } else {
             Err(InvalidSetting::new(
-                "use a name that `SHOW ALL CLUSTER SETTINGS` lists, such as `server.time_until_store_dead`",
+                "use a name that `SHOW ALL CLUSTER SETTINGS` lists, such as \
+                 `server.time_until_store_dead`",
             ))
         }
     }
@@ -73,7 +74,10 @@ pub fn pending_changes(
                 format!("use {}", describe_type(current)),
             )),
             None => refused.push(Unsupported::new(
-                format!("invalid value `{value}` for setting `{name}`: wrong type (the current value is `{current}`)"),
+                format!(
+                    "invalid value `{value}` for setting `{name}`: wrong type (the current value \
+                     is `{current}`)"
+                ),
                 format!("use {}", describe_type(current)),
             )),
         }
@@ -110,7 +114,8 @@ fn describe_type(current: &str) -> &'static str {
     }
 }
 
-/// The change that sets a setting from `current` to `value`. The value is quoted unless `sample` is a number or a boolean.
+/// The change that sets a setting from `current` to `value`. The value is quoted unless `sample` is
+/// a number or a boolean.
 fn set_change(
     name: &str,
     value: &str,
@@ -142,7 +147,8 @@ fn set_change(
     }
 }
 
-/// Formats a setting's `value` as KaiwuDB displays it, inferring the type from `current`. `None` if `value` has another type.
+/// Formats a setting's `value` as KaiwuDB displays it, inferring the type from `current`. `None` if
+/// `value` has another type.
 pub fn normalize(value: &str, current: &str) -> Option<String> {
     let value = value.trim();
     if current.parse::<bool>().is_ok() {
@@ -163,7 +169,8 @@ pub fn normalize(value: &str, current: &str) -> Option<String> {
     Some(value.to_owned())
 }
 
-/// [`normalize`] for a setting whose type is unknown before bootstrap. The type is inferred from the value.
+/// [`normalize`] for a setting whose type is unknown before bootstrap. The type is inferred from
+/// the value.
 pub(super) fn normalize_untyped(value: &str) -> String {
     match value.parse::<f64>() {
         Ok(number) => number.to_string(),

@@ -1,7 +1,8 @@
-//! A simulated KaiwuDB cluster for the sandbox and the live tests' mock server. The simulator is plain data and has no clock.
+//! A simulated KaiwuDB cluster for the sandbox and the live tests' mock server. The simulator is
+//! plain data and has no clock.
 //!
-//! The behavior was observed on 3.2.1 unless a comment says otherwise. Replicas are only counted, and no node has more replicas
-//! than there are ranges.
+//! The behavior was observed on 3.2.1 unless a comment says otherwise. Replicas are only counted,
+//! and no node has more replicas than there are ranges.
 
 mod databases;
 mod cli_output;
@@ -151,7 +152,8 @@ impl KaiwudbSim {
         }
     }
 
-    /// Lets waiting processes join, if the cluster is bootstrapped and is empty or has a quorum. IDs follow address order.
+    /// Lets waiting processes join, if the cluster is bootstrapped and is empty or has a quorum.
+    /// IDs follow address order.
     fn admit_waiting(&mut self, now_ms: u64) {
         if !self.is_bootstrapped || !self.has_quorum() && !self.nodes.is_empty() {
             return;
@@ -193,7 +195,8 @@ impl KaiwudbSim {
         Kaiwudb::for_variant(self.variant).dialect
     }
 
-    /// The default cluster settings of the simulated product. KaiwuDB 1's defaults are unknown, so ZNBase's are used instead.
+    /// The default cluster settings of the simulated product. KaiwuDB 1's defaults are unknown, so
+    /// ZNBase's are used instead.
     fn default_settings(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let dialect = if self.variant == KaiwudbVariant::Bini { &ZNBASE } else { self.dialect() };
         dialect.settings.defaults()
@@ -233,7 +236,8 @@ impl KaiwudbSim {
         if self.excludes_compute_nodes() {
             self.system_replicas = self.system_replicas.min(self.replicas);
         }
-        // With fewer ranges, the remaining nodes could not take the replicas of a decommissioned node.
+        // With fewer ranges, the remaining nodes could not take the replicas of a decommissioned
+        // node.
         let held = || self.nodes.values().map(|node| node.replicas);
         let least = held().sum::<u64>().div_ceil(self.replicas);
         self.ranges = held().fold(self.ranges.max(least), u64::max);

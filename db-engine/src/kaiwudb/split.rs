@@ -1,9 +1,10 @@
-//! Lowers the maximum range size for pools with `scale_out = "split"`. KaiwuDB moves only whole ranges, so large ranges prevent a
-//! balance.
+//! Lowers the maximum range size for pools with `scale_out = "split"`. KaiwuDB moves only whole
+//! ranges, so large ranges prevent a balance.
 //!
-//! A range that exceeds its zone's `range_max_bytes` is split in the middle: by key in relational tables, and by hash point in
-//! time-series tables (`split_queue.go` of KWDB/KWDB at a5c90efc). Observed on 3.2.1: after lowering the value, all ranges split
-//! within seconds, and they merge again only when it is restored. `SPLIT AT` needs keys that a plan cannot know, and is rejected
+//! A range that exceeds its zone's `range_max_bytes` is split in the middle: by key in relational
+//! tables, and by hash point in time-series tables (`split_queue.go` of KWDB/KWDB at a5c90efc).
+//! Observed on 3.2.1: after lowering the value, all ranges split within seconds, and they merge
+//! again only when it is restored. `SPLIT AT` needs keys that a plan cannot know, and is rejected
 //! for time series.
 
 use crate::cluster::ClusterSpec;
@@ -15,15 +16,16 @@ use crate::statement::Statement;
 use crate::topology::GroupSizes;
 use crate::wording::format_thousands;
 
-/// The minimum number of ranges per node after a split, so that one range is at most 10% of a node's data.
+/// The minimum number of ranges per node after a split, so that one range is at most 10% of a
+/// node's data.
 const MIN_RANGES_PER_NODE: u64 = 10;
 
-/// The smallest `range_max_bytes` that tsinfra sets, because each range adds overhead on every node that holds it. The value was
-/// CockroachDB's default before 20.1.
+/// The smallest `range_max_bytes` that tsinfra sets, because each range adds overhead on every node
+/// that holds it. The value was CockroachDB's default before 20.1.
 const MIN_RANGE_BYTES: u64 = 64 << 20;
 
-/// The ratio of `range_max_bytes` to `range_min_bytes` (below which adjacent ranges merge), as in the default zone. The two
-/// settings must be changed together.
+/// The ratio of `range_max_bytes` to `range_min_bytes` (below which adjacent ranges merge), as in
+/// the default zone. The two settings must be changed together.
 const MAX_TO_MIN_RATIO: u64 = 4;
 
 /// The default zone's maximum range size, and the total size of all replicas.
@@ -33,10 +35,12 @@ pub(super) fn sizes(zones: &[Zone<'_>], stored: u64) -> Option<GroupSizes> {
     Some(GroupSizes { largest, stored })
 }
 
-/// True if a node with `scale_out = "split"` is about to join a healthy cluster. Only then does tsinfra split ranges.
+/// True if a node with `scale_out = "split"` is about to join a healthy cluster. Only then does
+/// tsinfra split ranges.
 ///
-/// Splitting on data size alone would give an unchanged stack new plans as its data changes. While a node is down, the reported
-/// total size is too low, and the new node may be the fix, so it must not wait for a split.
+/// Splitting on data size alone would give an unchanged stack new plans as its data changes. While
+/// a node is down, the reported total size is too low, and the new node may be the fix, so it must
+/// not wait for a split.
 fn is_scaling_out(cluster: &ClusterSpec, topology: &Topology) -> bool {
     let is_joining = |address| topology.members.get(address).is_some_and(|member| member.id < 0);
     let mut listed = topology.members.values().filter(|member| member.id >= 0);
@@ -45,7 +49,8 @@ fn is_scaling_out(cluster: &ClusterSpec, topology: &Topology) -> bool {
         && topology.busy_reason_ignoring_moves().is_none()
 }
 
-/// The change that splits ranges before a scale-out, if they are too large to balance across the storage nodes.
+/// The change that splits ranges before a scale-out, if they are too large to balance across the
+/// storage nodes.
 pub(super) fn pending_change(cluster: &ClusterSpec, topology: &Topology) -> Option<DatabaseChange> {
     let GroupSizes { largest, stored } =
         topology.group_sizes.filter(|_| is_scaling_out(cluster, topology))?;
@@ -60,14 +65,16 @@ pub(super) fn pending_change(cluster: &ClusterSpec, topology: &Topology) -> Opti
         return None;
     }
     let text = format!(
-        "ALTER {DEFAULT_ZONE} CONFIGURE ZONE USING range_min_bytes = {}, range_max_bytes = {wanted}",
+        "ALTER {DEFAULT_ZONE} CONFIGURE ZONE USING range_min_bytes = {}, range_max_bytes = \
+         {wanted}",
         wanted / MAX_TO_MIN_RATIO
     );
     Some(DatabaseChange {
         name: SPLIT.to_owned(),
         title: format!("split ranges larger than {}: `{text}`", format_mib(wanted)),
         reason: format!(
-            "the pool's `scale_out` is `split`, and ranges of up to {} are too large to balance the data at {} per node",
+            "the pool's `scale_out` is `split`, and ranges of up to {} are too large to balance \
+             the data at {} per node",
             format_mib(largest),
             format_mib(share)
         ),

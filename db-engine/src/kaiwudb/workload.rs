@@ -1,8 +1,9 @@
 //! The command, environment, ports and probes of a KaiwuDB node in the vendor's image.
 //!
-//! Arguments and ports are from `en/deployment/cluster-deployment/docker-deployment.md` of KWDB/docs at 0a39416a. That page also
-//! uses `--privileged` and unlimited locked memory. These pods have neither, and it is untested whether time series need them.
-//! The layout of the certificate directory is from `pkg/security/certificate_loader.go` of KWDB/KWDB at a5c90efc.
+//! Arguments and ports are from `en/deployment/cluster-deployment/docker-deployment.md` of
+//! KWDB/docs at 0a39416a. That page also uses `--privileged` and unlimited locked memory. These
+//! pods have neither, and it is untested whether time series need them. The layout of the
+//! certificate directory is from `pkg/security/certificate_loader.go` of KWDB/KWDB at a5c90efc.
 
 mod import;
 
@@ -19,13 +20,15 @@ use crate::workload::{EnvValue, PersistentDir, Port, Probe, ProbeCheck, VendorIm
 pub const PORT: u16 = 26257;
 /// The port for health checks and the Admin UI.
 pub const HTTP_PORT: u16 = 8080;
-/// The termination grace period, as in cockroachdb/helm-charts at a26cc90. A stopping node needs time to transfer its leases.
+/// The termination grace period, as in cockroachdb/helm-charts at a26cc90. A stopping node needs
+/// time to transfer its leases.
 const GRACE_SECONDS: i64 = 300;
 
 /// The mount path of the log volume. Without that volume, the logs are in the store.
 const LOG_DIR: &str = "/var/log/database";
 
-/// The number of `--join` addresses. With three, a node can still join while two of those nodes are down.
+/// The number of `--join` addresses. With three, a node can still join while two of those nodes are
+/// down.
 const SEED_COUNT: u32 = 3;
 
 pub fn workload(
@@ -90,7 +93,8 @@ fn environment(
         variables.push((program.locality_variable.to_owned(), EnvValue::Text(LOCALITY.to_owned())));
     }
     if !cluster.is_insecure {
-        // The binary rejects group-readable keys, but Kubernetes makes them readable by the pod's group.
+        // The binary rejects group-readable keys, but Kubernetes makes them readable by the pod's
+        // group.
         let is_skipped = EnvValue::Text("true".to_owned());
         variables.push((program.skip_key_check_variable.to_owned(), is_skipped));
     }
@@ -124,18 +128,20 @@ fn command(
         // Percentages of the container's memory limit.
         "--cache=25%".to_owned(),
         "--max-sql-memory=25%".to_owned(),
-        // The seed node needs `--join` too. Without it, a node that lost its data would bootstrap a new cluster.
+        // The seed node needs `--join` too. Without it, a node that lost its data would bootstrap a
+        // new cluster.
         format!("--join={}", join.collect::<Vec<String>>().join(",")),
     ];
-    // Other KWDB nodes keep the default locality `region=NODE<id>`, which users rely on to place table partitions.
+    // Other KWDB nodes keep the default locality `region=NODE<id>`, which users rely on to place
+    // table partitions.
     let locality = pool.role == Role::Compute;
     let locality = locality.then(|| format!("--locality=$({})", program.locality_variable));
     let start = [program.path, "start"].map(str::to_owned).into_iter();
     start.chain(begin).chain(brpc).chain(logs).chain(end).chain(locality).collect()
 }
 
-/// The `--join` addresses: the first three pods of the seed pool, derived from pod 0's address. Listing a pod that does not exist
-/// is harmless.
+/// The `--join` addresses: the first three pods of the seed pool, derived from pod 0's address.
+/// Listing a pod that does not exist is harmless.
 fn seeds(first: &str) -> impl Iterator<Item = String> {
     let (name, domain) = first.split_once('.').unwrap_or((first, ""));
     let pool = name.trim_end_matches(|character: char| character.is_ascii_digit()).to_owned();
@@ -159,7 +165,8 @@ impl ClientAccess for Kaiwudb {
             || "sslmode=disable".to_owned(),
             |dir| {
                 format!(
-                    "sslmode={mode} sslrootcert={dir}/ca.crt sslcert={dir}/client.root.crt sslkey={dir}/client.root.key"
+                    "sslmode={mode} sslrootcert={dir}/ca.crt sslcert={dir}/client.root.crt \
+                     sslkey={dir}/client.root.key"
                 )
             },
         );

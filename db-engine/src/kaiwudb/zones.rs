@@ -1,4 +1,5 @@
-//! Parses zone configurations, which a dialect returns either as a target with YAML or as an `ALTER` statement.
+//! Parses zone configurations, which a dialect returns either as a target with YAML or as an
+//! `ALTER` statement.
 
 use crate::engine::ResponseError;
 use crate::rows::Rows;
@@ -7,7 +8,8 @@ use crate::rows::Rows;
 pub struct Zone<'a> {
     /// The object that the zone applies to, such as `RANGE default` or `DATABASE sensors`.
     pub target: &'a str,
-    /// The zone's settings as text, one per line, in the form `num_replicas: 3` or `num_replicas = 3,`.
+    /// The zone's settings as text, one per line, in the form `num_replicas: 3` or
+    /// `num_replicas = 3,`.
     pub config: &'a str,
 }
 

@@ -1,4 +1,5 @@
-//! Rates a rebalancing plan by the bytes moved, the lower bound on those bytes, and the remaining imbalance.
+//! Rates a rebalancing plan by the bytes moved, the lower bound on those bytes, and the remaining
+//! imbalance.
 
 use super::obstacle::BalanceObstacle;
 use super::packing::draft::PlacementDraft;
@@ -8,8 +9,8 @@ use crate::placement::to_u32;
 /// How close a set of replica moves comes to balancing the members with the fewest bytes moved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// A lower bound on the bytes that must move to bring every member's load within its allowed range: the total excess or the
-    /// total deficit of all members, whichever is larger.
+    /// A lower bound on the bytes that must move to bring every member's load within its allowed
+    /// range: the total excess or the total deficit of all members, whichever is larger.
     pub bound: u64,
     pub moved: u64,
     /// The load of the fullest member after the moves, in thousandths of that member's fair share.
@@ -18,7 +19,8 @@ pub struct Certificate {
     pub emptiest: u64,
     /// The indices of the members whose load is still outside its allowed range after the moves.
     pub outside: Vec<u32>,
-    /// What prevented a perfect result. Set if members remain unbalanced or if more than `bound` bytes move.
+    /// What prevented a perfect result. Set if members remain unbalanced or if more than `bound`
+    /// bytes move.
     pub obstacle: Option<BalanceObstacle>,
 }
 

@@ -1,8 +1,9 @@
 //! Finds targets for the replicas of draining members.
 //!
-//! The largest replica goes first, to the valid target with the lowest load for its share (Graham 1969). If all targets are full
-//! or in conflict, or the result is unbalanced, replicas that were already placed are displaced along a shortest augmenting path
-//! (`chain`). Balancing uses the cost-reducing paths of Harvey, Ladner, Lovász and Tamir 2006.
+//! The largest replica goes first, to the valid target with the lowest load for its share (Graham
+//! 1969). If all targets are full or in conflict, or the result is unbalanced, replicas that were
+//! already placed are displaced along a shortest augmenting path (`chain`). Balancing uses the
+//! cost-reducing paths of Harvey, Ladner, Lovász and Tamir 2006.
 
 use std::cmp::Reverse;
 
@@ -17,27 +18,32 @@ use super::separation::{Separation, SeparationRule, TargetConflict};
 use super::separation_loss::{FailureDomain, loses_separation};
 use super::shares::{InsufficientCapacity, Shares};
 
-/// The maximum number of failed searches per separation rule for a chain of moves that makes room for a replica. Each search
-/// visits all members and placed replicas, so a full zone would otherwise take quadratic time.
+/// The maximum number of failed searches per separation rule for a chain of moves that makes room
+/// for a replica. Each search visits all members and placed replicas, so a full zone would
+/// otherwise take quadratic time.
 const FAILED_SEARCHES_MAX: usize = 64;
 
-/// Computes the moves that empty the members with [`MoveRole::Draining`]. The other members only receive, and those with zero weight
-/// are used last.
+/// Computes the moves that empty the members with [`MoveRole::Draining`]. The other members only
+/// receive, and those with zero weight are used last.
 ///
-/// Only the draining members' replicas move, which is exactly [`Certificate::bound`]. The resulting balance is as follows:
-/// - If all moving replicas have one size, and members times moving replicas is at most 200,000, the weighted sum of squared
-///   loads is minimal.
-/// - If sizes differ, and the m targets have equal weights and enough room, the highest load is at most 3/2 − 1/(2m) times the
-///   optimum (Lee 1991, scheduling with non-simultaneous machine availability). If up to b targets are invalid for a replica, the
-///   factor is (2m − b − 1) / (m − b), because the fullest member got its last replica when m − b members held at least as much.
-/// - With different weights or capacities there is no guarantee. Each replica goes to the member with the largest deficit.
+/// Only the draining members' replicas move, which is exactly [`Certificate::bound`]. The resulting
+/// balance is as follows:
+/// - If all moving replicas have one size, and members times moving replicas is at most 200,000,
+///   the weighted sum of squared loads is minimal.
+/// - If sizes differ, and the m targets have equal weights and enough room, the highest load is at
+///   most 3/2 − 1/(2m) times the optimum (Lee 1991, scheduling with non-simultaneous machine
+///   availability). If up to b targets are invalid for a replica, the factor is (2m − b − 1) / (m −
+///   b), because the fullest member got its last replica when m − b members held at least as much.
+/// - With different weights or capacities there is no guarantee. Each replica goes to the member
+///   with the largest deficit.
 ///
-/// Time: `replicas × log members` if there is room. Each replica without room, and each balancing step, adds a search over
-/// `members × moving replicas`.
+/// Time: `replicas × log members` if there is room. Each replica without room, and each balancing
+/// step, adds a search over `members × moving replicas`.
 ///
 /// # Errors
-/// [`EvacuationError`] names the replica that has no target, and the reason. It proves that no solution exists if all moving
-/// replicas have one size, or if it is [`EvacuationError::NoValidTarget`]. Otherwise a solution may exist. If a host is listed in
+/// [`EvacuationError`] names the replica that has no target, and the reason. It proves that no
+/// solution exists if all moving replicas have one size, or if it is
+/// [`EvacuationError::NoValidTarget`]. Otherwise a solution may exist. If a host is listed in
 /// several zones, a solution may be missed in any case.
 pub fn evacuate(layout: &Layout, goal: PlacementGoal) -> Result<PlacementOutcome, EvacuationError> {
     let rule = SeparationRule::for_moves(layout, goal.separation);
@@ -53,8 +59,9 @@ pub fn evacuate(layout: &Layout, goal: PlacementGoal) -> Result<PlacementOutcome
     Ok(PlacementOutcome { moves: draft.moves(), certificate })
 }
 
-/// [`evacuate`] with the widest separation that each replica can have. A replica without a target in another zone goes to another
-/// host, or else to any member; the other replicas stay separated. Also returns the separation that all moves keep.
+/// [`evacuate`] with the widest separation that each replica can have. A replica without a target
+/// in another zone goes to another host, or else to any member; the other replicas stay separated.
+/// Also returns the separation that all moves keep.
 ///
 /// # Errors
 /// [`EvacuationError`] if the members cannot be emptied with any separation.
@@ -99,8 +106,9 @@ pub fn evacuate_with_widest_separation(
     Ok((PlacementOutcome { moves: draft.moves(), certificate }, kept))
 }
 
-/// A better target for a replica whose planned move reduces the group's separation. A [`SeparationRule`] only limits the replicas
-/// per domain, so it allows four replicas in three zones to end up in two.
+/// A better target for a replica whose planned move reduces the group's separation. A
+/// [`SeparationRule`] only limits the replicas per domain, so it allows four replicas in three
+/// zones to end up in two.
 fn better_separated_target(
     draft: &PlacementDraft<'_>,
     shares: &Shares,
@@ -151,7 +159,8 @@ impl DrainLimits {
     }
 }
 
-/// Assigns target members to replicas. Returns the unplaced replicas, and stops at the first one unless `keep_going` is set.
+/// Assigns target members to replicas. Returns the unplaced replicas, and stops at the first one
+/// unless `keep_going` is set.
 fn place_replicas(
     draft: &mut PlacementDraft<'_>,
     rule: &SeparationRule,
@@ -208,8 +217,9 @@ fn departing_replicas(layout: &Layout) -> Vec<usize> {
     all
 }
 
-/// The bytes that each member lacks to reach its fill level, or a negative number above that level. `has_weight` selects the
-/// members with positive or with zero weight; unselected members get `None`.
+/// The bytes that each member lacks to reach its fill level, or a negative number above that level.
+/// `has_weight` selects the members with positive or with zero weight; unselected members get
+/// `None`.
 fn deficits(
     draft: &PlacementDraft<'_>,
     quotas: &TransferQuotas,
@@ -221,7 +231,8 @@ fn deficits(
     deficits.zip(is_selected).map(|(deficit, is_selected)| is_selected.then_some(deficit)).collect()
 }
 
-/// Builds the error for a replica that no member can take. `full` lists the members that are eligible but lack disk space.
+/// Builds the error for a replica that no member can take. `full` lists the members that are
+/// eligible but lack disk space.
 fn placement_error(
     draft: &PlacementDraft<'_>,
     rule: &SeparationRule,
@@ -260,11 +271,14 @@ fn placement_error(
 pub struct ConflictCounts {
     /// The number of members that accept no replicas.
     pub closed: usize,
-    /// The number of members that hold a replica of the same region group, before or after the moves.
+    /// The number of members that hold a replica of the same region group, before or after the
+    /// moves.
     pub holders: usize,
-    /// The number of members whose host already has the maximum number of replicas of the region group.
+    /// The number of members whose host already has the maximum number of replicas of the region
+    /// group.
     pub hosts: usize,
-    /// The number of members whose zone already has the maximum number of replicas of the region group.
+    /// The number of members whose zone already has the maximum number of replicas of the region
+    /// group.
     pub zones: usize,
 }
 
@@ -283,9 +297,11 @@ impl ConflictCounts {
 pub enum EvacuationError {
     /// The replicas exceed the total capacity of the remaining members, in bytes.
     Capacity { needed: u128, available: u128 },
-    /// No member may receive one of the replicas, regardless of where the other replicas of its region group move.
+    /// No member may receive one of the replicas, regardless of where the other replicas of its
+    /// region group move.
     NoValidTarget { group: u32, from: u32, conflicts: ConflictCounts },
-    /// All valid targets for a replica are full, even after displacing the replicas that were assigned to them.
+    /// All valid targets for a replica are full, even after displacing the replicas that were
+    /// assigned to them.
     TargetsFull {
         group: u32,
         from: u32,

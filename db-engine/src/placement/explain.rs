@@ -1,4 +1,5 @@
-//! Explains why each replica move was chosen, in one line per move. Each line can be read without the other lines.
+//! Explains why each replica move was chosen, in one line per move. Each line can be read without
+//! the other lines.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +31,8 @@ pub struct MoveExplainer<'a> {
     fill_levels: FillLevels,
 }
 
-/// Members' fill levels in thousandths of their share, sorted so that emptier members can be counted quickly.
+/// Members' fill levels in thousandths of their share, sorted so that emptier members can be
+/// counted quickly.
 #[derive(Clone, Debug, Default)]
 struct FillLevels {
     /// The fill levels of the members that receive at least one replica in the plan.
@@ -46,33 +48,39 @@ struct FillLevels {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveReason {
     pub subject: ReplicaMove,
-    /// The opposite move, if two members swap replicas. The remaining fields then describe the larger of the two moves.
+    /// The opposite move, if two members swap replicas. The remaining fields then describe the
+    /// larger of the two moves.
     pub opposite: Option<ReplicaMove>,
     pub source: SourceReason,
     pub target: TargetReason,
-    /// Counts the members that were not chosen although they were emptier than the move's target, relative to their fair share.
+    /// Counts the members that were not chosen although they were emptier than the move's target,
+    /// relative to their fair share.
     pub skipped: SkippedMembers,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SourceReason {
     Draining,
-    /// The source member holds this many thousandths of its fair share. The plan reduces its data, unless the member only swaps
-    /// replicas of equal size.
+    /// The source member holds this many thousandths of its fair share. The plan reduces its data,
+    /// unless the member only swaps replicas of equal size.
     Surplus(u64),
-    /// The source member does not lose data overall, because it receives another replica through the given move.
+    /// The source member does not lose data overall, because it receives another replica through
+    /// the given move.
     Exchange(ReplicaMove),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetReason {
-    /// The target member holds this many thousandths of its fair share. It gains data unless it only swaps equal-sized replicas.
+    /// The target member holds this many thousandths of its fair share. It gains data unless it
+    /// only swaps equal-sized replicas.
     Deficit(u64),
-    /// The target member does not gain data overall, because it sends another replica through the given move.
+    /// The target member does not gain data overall, because it sends another replica through the
+    /// given move.
     Exchange(ReplicaMove),
 }
 
-/// The number of members that were emptier than a move's target but were not chosen, counted by cause.
+/// The number of members that were emptier than a move's target but were not chosen, counted by
+/// cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SkippedMembers {
     /// The number of members that a placement rule excludes as targets, counted by rule.
@@ -86,9 +94,10 @@ pub struct SkippedMembers {
 }
 
 impl<'a> MoveExplainer<'a> {
-    /// Prepares to explain `moves`, which must be complete because one move can be the reason for another. `layout` is the state
-    /// before the moves; for a rebalance, pass the result of [`Layout::with_uniform_sizes`], if any. Time: sorting the members
-    /// and moves, plus one pass over the replicas.
+    /// Prepares to explain `moves`, which must be complete because one move can be the reason for
+    /// another. `layout` is the state before the moves; for a rebalance, pass the result of
+    /// [`Layout::with_uniform_sizes`], if any. Time: sorting the members and moves, plus one pass
+    /// over the replicas.
     pub fn new(layout: &'a Layout, goal: PlacementGoal, moves: &[ReplicaMove]) -> Self {
         let held = layout.bytes_per_member();
         let shares = Shares::new(layout, &held, goal.separation, goal.tolerance).ok();
@@ -112,8 +121,9 @@ impl<'a> MoveExplainer<'a> {
         explainer
     }
 
-    /// Explains one move. Time: logarithmic in members and moves, plus a pass over the members without space for the largest
-    /// moving replica, or over all members if hosts or zones are separated.
+    /// Explains one move. Time: logarithmic in members and moves, plus a pass over the members
+    /// without space for the largest moving replica, or over all members if hosts or zones are
+    /// separated.
     pub fn explain(&self, one: ReplicaMove) -> MoveReason {
         let [opposite, to_source, from_target] = self.exchanges.for_move(one);
         if let Some(larger) = opposite.filter(|opposite| outweighs(*opposite, one)) {
@@ -134,7 +144,8 @@ impl<'a> MoveExplainer<'a> {
         MoveReason { subject: one, opposite, source, target, skipped }
     }
 
-    /// The bytes on a read-only or unreachable member, in thousandths of the fair share of a normal member of equal weight.
+    /// The bytes on a read-only or unreachable member, in thousandths of the fair share of a normal
+    /// member of equal weight.
     fn fill_by_weight(&self, index: u32, total: u128, weights: u128) -> u64 {
         let due = total * u128::from(self.layout.member(index).weight);
         let thousandths = u128::from(self.held[index as usize]) * weights * 1000 / due.max(1);
@@ -247,20 +258,23 @@ impl<'a> MoveExplainer<'a> {
 }
 
 impl MoveReason {
-    /// Returns the move to explain. If two members swap replicas, the move of the larger replica explains both moves.
+    /// Returns the move to explain. If two members swap replicas, the move of the larger replica
+    /// explains both moves.
     pub fn explained_move(&self) -> ReplicaMove {
         self.opposite.filter(|opposite| outweighs(*opposite, self.subject)).unwrap_or(self.subject)
     }
 }
 
-/// True if `one` moves more bytes than `other`. For equal sizes, true if `one` has the lower group index.
+/// True if `one` moves more bytes than `other`. For equal sizes, true if `one` has the lower group
+/// index.
 fn outweighs(one: ReplicaMove, other: ReplicaMove) -> bool {
     (one.bytes, other.group) > (other.bytes, one.group)
 }
 
 impl MoveReason {
-    /// Formats the reason, using the given functions to name members and groups. Example: `d3 is being drained; d9 has 45.0% of
-    /// its fair share (emptier members skipped: 2 already holding region 7)`.
+    /// Formats the reason, using the given functions to name members and groups. Example: `d3 is
+    /// being drained; d9 has 45.0% of its fair share (emptier members skipped: 2 already holding
+    /// region 7)`.
     pub fn line(&self, member: impl Fn(u32) -> String, group: impl Fn(u32) -> String) -> String {
         let described = self.explained_move();
         let (from, to) = (member(described.from), member(described.to));

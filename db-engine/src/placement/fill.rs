@@ -1,7 +1,9 @@
-//! Rebalances members while moving as little data as possible. This implements `scale_out = "migrate"`.
+//! Rebalances members while moving as little data as possible. This implements
+//! `scale_out = "migrate"`.
 //!
-//! The shares are found by bisection. Replicas are shed largest first, and packed largest first onto the member with the largest
-//! deficit (Graham 1969). A lower bound is computed first, so each result states its maximum distance from the optimum.
+//! The shares are found by bisection. Replicas are shed largest first, and packed largest first
+//! onto the member with the largest deficit (Graham 1969). A lower bound is computed first, so each
+//! result states its maximum distance from the optimum.
 
 use super::ReplicaMove;
 use super::certificate::Certificate;
@@ -18,13 +20,15 @@ use super::separation::{Separation, SeparationRule};
 pub use super::shares::InsufficientCapacity;
 use super::shares::Shares;
 
-/// The maximum number of extra rebalancing passes while some members still hold too much or too little data.
+/// The maximum number of extra rebalancing passes while some members still hold too much or too
+/// little data.
 const MAX_PASSES: usize = 16;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PlacementGoal {
     pub separation: Separation,
-    /// The allowed deviation from a member's share, in thousandths. A deviation of less than one replica is always allowed.
+    /// The allowed deviation from a member's share, in thousandths. A deviation of less than one
+    /// replica is always allowed.
     pub tolerance: u32,
 }
 
@@ -35,18 +39,20 @@ pub struct PlacementOutcome {
     pub certificate: Certificate,
 }
 
-/// Computes moves that bring each member within the tolerance of its share, if possible. Every result reduces the imbalance or is
-/// empty, and planning again after the moves yields no moves.
+/// Computes moves that bring each member within the tolerance of its share, if possible. Every
+/// result reduces the imbalance or is empty, and planning again after the moves yields no moves.
 ///
-/// Time: sorting the source members' replicas, plus `moves × log members`, once per zone. Up to about 20,000 replicas, a local
-/// search improves the result. [`Certificate::bound`] is a lower bound on the bytes to move.
+/// Time: sorting the source members' replicas, plus `moves × log members`, once per zone. Up to
+/// about 20,000 replicas, a local search improves the result. [`Certificate::bound`] is a lower
+/// bound on the bytes to move.
 ///
-/// All replicas of a group count as its largest replica, also in the certificate. They hold the same data, and size differences
-/// vanish with the next compaction or copy. Plans therefore ignore such differences, and a target has room whichever replica is
-/// copied.
+/// All replicas of a group count as its largest replica, also in the certificate. They hold the
+/// same data, and size differences vanish with the next compaction or copy. Plans therefore ignore
+/// such differences, and a target has room whichever replica is copied.
 ///
 /// # Errors
-/// [`InsufficientCapacity`] if the remaining members have no room for the replicas of draining members.
+/// [`InsufficientCapacity`] if the remaining members have no room for the replicas of draining
+/// members.
 pub fn fill(
     layout: &Layout,
     goal: PlacementGoal,
@@ -79,7 +85,8 @@ impl FillLimits {
         Ok(Self { rule: SeparationRule::for_moves(layout, goal.separation), shares, quotas })
     }
 
-    /// True if moves cannot change any member's size limits. A read-only member's limits change: its share shrinks as it sends.
+    /// True if moves cannot change any member's size limits. A read-only member's limits change:
+    /// its share shrinks as it sends.
     fn are_stable(layout: &Layout) -> bool {
         layout.members().iter().all(|member| member.move_role != MoveRole::SourceOnly)
     }
@@ -103,7 +110,8 @@ fn fill_once<'a>(layout: &'a Layout, limits: &FillLimits) -> PlacementDraft<'a> 
     if is_improved { draft } else { PlacementDraft::new(layout) }
 }
 
-/// Repeats passes on the result until nothing moves, so that planning again after an apply yields no moves.
+/// Repeats passes on the result until nothing moves, so that planning again after an apply yields
+/// no moves.
 fn fill_until_stable<'a>(
     layout: &'a Layout,
     mut draft: PlacementDraft<'a>,
@@ -128,7 +136,8 @@ fn fill_until_stable<'a>(
     draft
 }
 
-/// Combines two rebalancing passes into one set of moves. `None` if the combined moves violate the separation rule.
+/// Combines two rebalancing passes into one set of moves. `None` if the combined moves violate the
+/// separation rule.
 fn merge_drafts<'a>(
     layout: &'a Layout,
     second: &PlacementDraft<'_>,

@@ -1,13 +1,15 @@
-//! Forecasts how new members fill up without moves, as old partitions expire and new ones are spread over all members.
+//! Forecasts how new members fill up without moves, as old partitions expire and new ones are
+//! spread over all members.
 //!
 //! The model assumes that:
 //! - partitions have equal sizes, and each is written at once at its interval;
 //! - new partitions are spread by weight over all members that accept them;
 //! - existing data was written evenly over the retention period, so it expires evenly.
 //!
-//! Every member's relative deviation from its share then shrinks by the same factor. Only the members furthest above and below
-//! matter, and bisection finds the first partition after which both are within the tolerance. Comparisons use exact integers,
-//! with 256-bit products if needed. Fractions of a byte are rounded only in the reported bytes.
+//! Every member's relative deviation from its share then shrinks by the same factor. Only the
+//! members furthest above and below matter, and bisection finds the first partition after which
+//! both are within the tolerance. Comparisons use exact integers, with 256-bit products if needed.
+//! Fractions of a byte are rounded only in the reported bytes.
 //!
 //! Time: `O(members + log partitions)`, plus `O(members)` per row.
 
@@ -41,7 +43,8 @@ pub struct WriteLoad {
     pub tolerance: u32,
 }
 
-/// The forecast data distribution after some time partitions. Fair shares ignore members that accept no new partitions.
+/// The forecast data distribution after some time partitions. Fair shares ignore members that
+/// accept no new partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForecastRow {
     /// The number of partitions written so far.
@@ -50,8 +53,8 @@ pub struct ForecastRow {
     pub bytes: u128,
     /// The fraction of all stored bytes that is on the new members, in thousandths, rounded down.
     pub share_of_new: u32,
-    /// The highest load in thousandths of the member's share, rounded up. With equal weights, this is the maximum divided by the
-    /// mean.
+    /// The highest load in thousandths of the member's share, rounded up. With equal weights, this
+    /// is the maximum divided by the mean.
     pub max_load: u64,
     /// The lowest load in thousandths of the member's share, rounded down.
     pub min_load: u64,
@@ -59,13 +62,14 @@ pub struct ForecastRow {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BalanceForecast {
-    /// Up to [`ROWS_MAX`] evenly spaced rows, from now until the members are balanced. If they never are, the rows end when the
-    /// existing data has expired, or cover the first partitions if nothing expires. Empty for [`NeverBalanced::TooMuchData`] and
-    /// [`NeverBalanced::NoTargets`].
+    /// Up to [`ROWS_MAX`] evenly spaced rows, from now until the members are balanced. If they
+    /// never are, the rows end when the existing data has expired, or cover the first partitions if
+    /// nothing expires. Empty for [`NeverBalanced::TooMuchData`] and [`NeverBalanced::NoTargets`].
     pub rows: Vec<ForecastRow>,
     /// The number of partitions after which the members are balanced and stay balanced.
     pub balanced_after: Result<u64, NeverBalanced>,
-    /// The seconds until the members are balanced. `None` if they never are, or if the value overflows.
+    /// The seconds until the members are balanced. `None` if they never are, or if the value
+    /// overflows.
     pub balanced_seconds: Option<u64>,
 }
 
@@ -109,7 +113,8 @@ pub fn forecast(members: &[ForecastMember], load: &WriteLoad) -> BalanceForecast
     BalanceForecast { rows, balanced_after, balanced_seconds }
 }
 
-/// A member's initial deviation from its share, as bytes multiplied by the total weight, and the member's own weight.
+/// A member's initial deviation from its share, as bytes multiplied by the total weight, and the
+/// member's own weight.
 #[derive(Clone, Copy)]
 struct ShareDeviation {
     bytes: u128,
@@ -160,7 +165,8 @@ impl<'a> InitialState<'a> {
         Ok(Self { members, kept, partition, partition_shares, held, above, below })
     }
 
-    /// The number of time partitions to write until every member is within the tolerance of its fair share.
+    /// The number of time partitions to write until every member is within the tolerance of its
+    /// fair share.
     fn balanced_after(&self, tolerance: u32) -> Result<u64, NeverBalanced> {
         let is_balanced = |partitions: u64| {
             let deviation = [self.above, self.below].into_iter().flatten();
@@ -190,8 +196,9 @@ impl<'a> InitialState<'a> {
 
     /// Whether a deviation is within `thousandths` of the share after some partitions.
     ///
-    /// With `k` retained partitions, of which `t` are new, the old bytes and the deviation shrink to `(k − t) / k`. The share is
-    /// the member's part of the old bytes plus `t` partitions. Both sides are multiplied by `k`.
+    /// With `k` retained partitions, of which `t` are new, the old bytes and the deviation shrink
+    /// to `(k − t) / k`. The share is the member's part of the old bytes plus `t` partitions. Both
+    /// sides are multiplied by `k`.
     fn is_within(&self, deviation: ShareDeviation, partitions: u64, thousandths: u64) -> bool {
         let (left, kept, new) = match self.kept {
             None => (1, 1, u128::from(partitions)),
@@ -207,7 +214,8 @@ impl<'a> InitialState<'a> {
         ) != Ordering::Greater
     }
 
-    /// A member's deviation from its fair share after `partitions` are written, in thousandths of that share, rounded up.
+    /// A member's deviation from its fair share after `partitions` are written, in thousandths of
+    /// that share, rounded up.
     fn thousandths(&self, deviation: Option<ShareDeviation>, partitions: u64) -> u64 {
         let Some(deviation) = deviation else { return 0 };
         let (mut low, mut high) = (0, MAX_VALUE);
@@ -248,7 +256,8 @@ impl<'a> InitialState<'a> {
     }
 }
 
-/// The members' weights, scaled down if their sum exceeds [`MAX_VALUE`]. A positive weight stays positive.
+/// The members' weights, scaled down if their sum exceeds [`MAX_VALUE`]. A positive weight stays
+/// positive.
 fn weights(members: &[ForecastMember]) -> Vec<u128> {
     let all: u128 = members.iter().map(|member| u128::from(member.weight)).sum();
     let shift = (0..u128::BITS).find(|shift| all >> shift <= u128::from(MAX_VALUE)).unwrap_or(0);

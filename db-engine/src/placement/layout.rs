@@ -1,10 +1,12 @@
-//! The input of placement: members, region groups and their replicas. Columnar storage fits a million groups in about 60 MB.
+//! The input of placement: members, region groups and their replicas. Columnar storage fits a
+//! million groups in about 60 MB.
 
 use std::collections::BTreeSet;
 
 use crate::placement::{gcd, to_u32};
 
-/// The properties of a member that affect placement. Members are identified by index, in id order; the lower index wins ties.
+/// The properties of a member that affect placement. Members are identified by index, in id order;
+/// the lower index wins ties.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LayoutMember {
     /// A number that identifies the member's host. Members on the same host have the same number.
@@ -12,8 +14,8 @@ pub struct LayoutMember {
     /// A number that identifies the member's zone. Members in the same zone have the same number.
     pub zone: u32,
     pub move_role: MoveRole,
-    /// The relative share of replicas, in any common unit: disk bytes, CPUs, or 1 each. A member with weight 0 accepts only the
-    /// replicas that do not fit elsewhere.
+    /// The relative share of replicas, in any common unit: disk bytes, CPUs, or 1 each. A member
+    /// with weight 0 accepts only the replicas that do not fit elsewhere.
     pub weight: u64,
     /// The maximum bytes of replicas: the disk size, less other files and reserved space.
     pub capacity: u64,
@@ -78,18 +80,21 @@ pub enum InvalidGroup {
     )]
     TotalTooLarge { group: u32 },
     #[error(
-        "the leader of the region group at index {group} is member {member}, which holds no replica of the group"
+        "the leader of the region group at index {group} is member {member}, which holds no \
+         replica of the group"
     )]
     LeaderWithoutReplica { group: u32, member: u32 },
 }
 
-/// The limit on total bytes. It keeps sums, and products with weights and tolerances, from overflowing.
+/// The limit on total bytes. It keeps sums, and products with weights and tolerances, from
+/// overflowing.
 pub const MAX_TOTAL: u64 = 1 << 62;
 
 /// Weights are scaled down if their sum exceeds this limit.
 const MAX_TOTAL_WEIGHT: u128 = 1 << 38;
 
-/// The leader offset that marks a region group without a leader. The replica at offset 255 therefore cannot be a leader.
+/// The leader offset that marks a region group without a leader. The replica at offset 255
+/// therefore cannot be a leader.
 const NO_LEADER: u8 = u8::MAX;
 
 /// Members and their replicas. Groups are identified by index, in id order.
@@ -104,7 +109,8 @@ pub struct Layout {
     databases: Vec<u32>,
     /// The offset of each group's leader among its replicas.
     leaders: Vec<u8>,
-    /// The index of the placeholder region group whose replicas stand for disk space reserved for future data.
+    /// The index of the placeholder region group whose replicas stand for disk space reserved for
+    /// future data.
     reserved_group: Option<u32>,
     total_bytes: u64,
 }
@@ -120,7 +126,8 @@ fn scale_weights(mut members: Vec<LayoutMember>) -> Vec<LayoutMember> {
 }
 
 impl Layout {
-    /// Creates a layout without groups. Weights that sum to more than 2³⁸ are scaled down, but never to 0.
+    /// Creates a layout without groups. Weights that sum to more than 2³⁸ are scaled down, but
+    /// never to 0.
     pub fn new(members: Vec<LayoutMember>) -> Self {
         Self {
             members: scale_weights(members),
@@ -187,8 +194,9 @@ impl Layout {
         Ok(())
     }
 
-    /// Reserves space for future data, as an immovable pseudo-group with a replica on each given member. Call this once, after
-    /// adding all groups, and list every member that accepts replicas.
+    /// Reserves space for future data, as an immovable pseudo-group with a replica on each given
+    /// member. Call this once, after adding all groups, and list every member that accepts
+    /// replicas.
     ///
     /// # Errors
     /// [`InvalidGroup`]. The layout is then unchanged.
@@ -199,7 +207,8 @@ impl Layout {
         Ok(())
     }
 
-    /// Makes groups immovable, by turning their bytes into reserved space on their holders. The groups remain, but are empty.
+    /// Makes groups immovable, by turning their bytes into reserved space on their holders. The
+    /// groups remain, but are empty.
     pub fn pin(&mut self, groups: &[u32]) {
         let mut reserved: Vec<Replica> =
             self.member_indexes().map(|member| Replica { member, bytes: 0 }).collect();
@@ -259,8 +268,8 @@ impl Layout {
         self.members[member as usize].capacity = capacity;
     }
 
-    /// Returns a copy with additional empty members. Each has its own host, the first member's zone, the lowest weight of the
-    /// members that accept replicas, and unlimited capacity.
+    /// Returns a copy with additional empty members. Each has its own host, the first member's
+    /// zone, the lowest weight of the members that accept replicas, and unlimited capacity.
     #[must_use]
     pub fn with_new_members(&self, members: u32) -> Self {
         let mut more = self.clone();
@@ -286,7 +295,8 @@ impl Layout {
         self.total_bytes
     }
 
-    /// The greatest common divisor of all replica sizes, or 1 if there are none. The scan stops as soon as the divisor reaches 1.
+    /// The greatest common divisor of all replica sizes, or 1 if there are none. The scan stops as
+    /// soon as the divisor reaches 1.
     pub(super) fn size_gcd(&self) -> u64 {
         let mut size_gcd = 0;
         for bytes in &self.bytes {
@@ -298,9 +308,9 @@ impl Layout {
         size_gcd.max(1)
     }
 
-    /// Returns a copy in which each replica has the size of the largest in its group, or `None` if they already match. Replicas
-    /// hold the same data, and their sizes differ only by compaction. Uses the mean size if the total would exceed [`MAX_TOTAL`].
-    /// Time: linear in the replicas.
+    /// Returns a copy in which each replica has the size of the largest in its group, or `None` if
+    /// they already match. Replicas hold the same data, and their sizes differ only by compaction.
+    /// Uses the mean size if the total would exceed [`MAX_TOTAL`]. Time: linear in the replicas.
     pub fn with_uniform_sizes(&self) -> Option<Self> {
         let sizes = |group| &self.bytes[self.replicas(group)];
         let is_data = |group: &u32| self.reserved_group != Some(*group);
@@ -349,7 +359,8 @@ impl Layout {
         &self.bytes
     }
 
-    /// The group of the replica at this index. Time: constant if all groups have equally many replicas, otherwise logarithmic.
+    /// The group of the replica at this index. Time: constant if all groups have equally many
+    /// replicas, otherwise logarithmic.
     pub fn group_of(&self, replica: usize) -> u32 {
         let index = to_u32(replica);
         let is_before = |start: &u32| *start <= index;

@@ -2,13 +2,15 @@
 
 use super::layout::{Layout, MoveRole};
 
-/// The number of groups that each member leads, by member index, if the sum of the squared counts is minimal. The sorted counts
-/// are the same for every such choice of leaders.
+/// The number of groups that each member leads, by member index, if the sum of the squared counts
+/// is minimal. The sorted counts are the same for every such choice of leaders.
 ///
-/// A draining member leads only the groups that no staying member can lead. A group whose holders are all frozen keeps its leader.
+/// A draining member leads only the groups that no staying member can lead. A group whose holders
+/// are all frozen keeps its leader.
 ///
-/// This is an optimal semi-matching, found by divide and conquer (Fakcharoenphol, Laekhanukit and Nanongkai 2014). Each range of
-/// counts takes one maximum flow, and the recursion has a depth of `log(groups)`.
+/// This is an optimal semi-matching, found by divide and conquer (Fakcharoenphol, Laekhanukit and
+/// Nanongkai 2014). Each range of counts takes one maximum flow, and the recursion has a depth of
+/// `log(groups)`.
 pub fn balanced_counts(layout: &Layout) -> Vec<u32> {
     let members = layout.members().len();
     let mut leaders = LeaderAssignment {
@@ -39,18 +41,22 @@ fn candidates(layout: &Layout, group: u32) -> Vec<usize> {
 
 /// The search depth that marks a member outside the subset whose leader counts are being balanced.
 const OUTSIDE: usize = usize::MAX;
-/// The search depth that marks a member that cannot pass a leadership to any member with too few leaderships.
+/// The search depth that marks a member that cannot pass a leadership to any member with too few
+/// leaderships.
 const UNREACHED: usize = usize::MAX - 1;
 
-/// The leader chosen for each region group, and the state for improving that choice. Lists other than `leaders` are by member.
+/// The leader chosen for each region group, and the state for improving that choice. Lists other
+/// than `leaders` are by member.
 struct LeaderAssignment {
     /// The groups that each member may lead, as indexes into `leaders`.
     eligible: Vec<Vec<usize>>,
     leaders: Vec<usize>,
     counts: Vec<u32>,
-    /// For each member, the number of leader changes needed to pass a leadership to a member with too few leaderships.
+    /// For each member, the number of leader changes needed to pass a leadership to a member with
+    /// too few leaderships.
     levels: Vec<usize>,
-    /// For each member, the position in its `eligible` list at which the search for a leadership to take over resumes.
+    /// For each member, the position in its `eligible` list at which the search for a leadership to
+    /// take over resumes.
     cursors: Vec<usize>,
 }
 
@@ -66,8 +72,8 @@ impl LeaderAssignment {
         self.counts[leader] += 1;
     }
 
-    /// Moves as many leaderships as possible from members above the middle count to members below it. The members then form two
-    /// sets, and no transfer between the sets improves the balance.
+    /// Moves as many leaderships as possible from members above the middle count to members below
+    /// it. The members then form two sets, and no transfer between the sets improves the balance.
     fn balance(&mut self, members: &[usize]) {
         let counts = || members.iter().map(|member| self.counts[*member]);
         let (least, most) = (counts().min().unwrap_or(0), counts().max().unwrap_or(0));
@@ -89,7 +95,8 @@ impl LeaderAssignment {
         self.balance(&upper);
     }
 
-    /// Searches breadth-first from the members that lead fewer than `threshold` groups. True if it reaches one that leads more.
+    /// Searches breadth-first from the members that lead fewer than `threshold` groups. True if it
+    /// reaches one that leads more.
     fn assign_levels(&mut self, members: &[usize], threshold: u32) -> bool {
         for &member in members {
             self.levels[member] = if self.counts[member] < threshold { 0 } else { UNREACHED };
@@ -110,8 +117,9 @@ impl LeaderAssignment {
         queue.iter().any(|member| self.counts[*member] > threshold)
     }
 
-    /// Transfers one leadership to `taker` from a member above the threshold, along a path of rising levels (Dinic 1970). Each
-    /// member on the path takes a group from the next member. Returns whether there was such a path.
+    /// Transfers one leadership to `taker` from a member above the threshold, along a path of
+    /// rising levels (Dinic 1970). Each member on the path takes a group from the next member.
+    /// Returns whether there was such a path.
     fn take_leadership(&mut self, taker: usize, threshold: u32) -> bool {
         let (mut path, mut member) = (Vec::new(), taker);
         while self.counts[member] <= threshold {

@@ -1,4 +1,5 @@
-//! Explains why a rebalance moves more bytes than the theoretical minimum, or leaves members with too much or too little data.
+//! Explains why a rebalance moves more bytes than the theoretical minimum, or leaves members with
+//! too much or too little data.
 
 use super::evacuate::ConflictCounts;
 use super::layout::MoveRole;
@@ -19,8 +20,9 @@ pub struct BalanceObstacle {
     pub worst: Option<UnbalancedMember>,
 }
 
-/// A member that still holds too much or too little data, with counts of why each possible single move was not made. The counts
-/// cover moves from the member if it is overloaded, and moves to it otherwise.
+/// A member that still holds too much or too little data, with counts of why each possible single
+/// move was not made. The counts cover moves from the member if it is overloaded, and moves to it
+/// otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnbalancedMember {
     pub member: u32,
@@ -31,19 +33,23 @@ pub struct UnbalancedMember {
     pub conflicts: ConflictCounts,
     /// The number of moves whose target member lacks disk space.
     pub full: usize,
-    /// The number of moves that would only shift the imbalance to another member, because the replica is too large.
+    /// The number of moves that would only shift the imbalance to another member, because the
+    /// replica is too large.
     pub too_large: usize,
-    /// The smallest replica that is too large to improve the balance: its group, and its size in thousandths of the fair share.
+    /// The smallest replica that is too large to improve the balance: its group, and its size in
+    /// thousandths of the fair share.
     pub smallest: Option<(u32, u64)>,
     /// The number of moves that would reduce the imbalance by fewer bytes than they copy.
     pub low_gain: usize,
-    /// The number of unplanned moves that would reduce the imbalance by at least as many bytes as they copy.
+    /// The number of unplanned moves that would reduce the imbalance by at least as many bytes as
+    /// they copy.
     pub unused: usize,
 }
 
 impl BalanceObstacle {
-    /// Finds what prevents a better placement. `None` if the draft is balanced and moves only `bound` bytes. Time: one pass over
-    /// all replicas, or over all members for each replica of the most unbalanced member.
+    /// Finds what prevents a better placement. `None` if the draft is balanced and moves only
+    /// `bound` bytes. Time: one pass over all replicas, or over all members for each replica of the
+    /// most unbalanced member.
     pub(super) fn find(
         draft: &PlacementDraft<'_>,
         rule: &SeparationRule,
@@ -63,7 +69,8 @@ impl BalanceObstacle {
         Some(Self { is_impossible, outside: count, worst })
     }
 
-    /// Explains briefly why no better placement was found. `name` formats a member, and `group` formats a region group.
+    /// Explains briefly why no better placement was found. `name` formats a member, and `group`
+    /// formats a region group.
     pub fn describe(&self, name: impl Fn(u32) -> String, group: impl Fn(u32) -> String) -> String {
         let Some(worst) = &self.worst else {
             return "Only whole replicas can move, and only to eligible members. tsinfra found no \
@@ -167,7 +174,10 @@ impl UnbalancedMember {
             outcomes.map(|(count, what)| format!("{count} {what}")).collect();
         let smallest = self.smallest.map_or_else(String::new, |(group_index, size)| {
             let (group_index, size) = (group(group_index), format_permille(size));
-            format!(" The smallest replica that is too large to help is {group_index} ({size} of the fair share).")
+            format!(
+                " The smallest replica that is too large to help is {group_index} ({size} of the \
+                 fair share)."
+            )
         });
         if outcomes.is_empty() {
             return format!("{head}, and no replica can move {direction}.");

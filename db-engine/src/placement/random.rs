@@ -2,8 +2,8 @@
 
 pub const STATE_INCREMENT: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// Advances `state` and returns the next number of splitmix64 (Steele, Lea and Flood 2014). Recorded seeds and replica placements
-/// depend on the exact sequence.
+/// Advances `state` and returns the next number of splitmix64 (Steele, Lea and Flood 2014).
+/// Recorded seeds and replica placements depend on the exact sequence.
 pub fn splitmix(state: &mut u64) -> u64 {
     *state = state.wrapping_add(STATE_INCREMENT);
     let mixed = (*state ^ *state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -9,8 +9,8 @@ use crate::placement::layout::{
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaMap {
-    /// The internal addresses of the members that can hold regions, ordered by ID. The layout identifies a member by its index
-    /// here; `Topology::members` maps the address to the ID.
+    /// The internal addresses of the members that can hold regions, ordered by ID. The layout
+    /// identifies a member by its index here; `Topology::members` maps the address to the ID.
     pub members: Vec<String>,
     /// Region group IDs, ascending. The layout identifies a group by its index here.
     pub groups: Vec<i64>,
@@ -30,14 +30,16 @@ pub struct Partitions {
     pub interval: u64,
     /// The largest number of partitions in any group.
     pub written: u64,
-    /// The number of partitions retained. `None` if some are retained forever, as far as the database reports.
+    /// The number of partitions retained. `None` if some are retained forever, as far as the
+    /// database reports.
     pub retained: Option<u32>,
 }
 
 /// Synthetic data for a simulated cluster, in region groups of equal size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Load {
-    /// The number of databases to create. Each database gets one schema region group in addition to its data groups.
+    /// The number of databases to create. Each database gets one schema region group in addition to
+    /// its data groups.
     pub databases: u32,
     /// The total number of data groups.
     pub groups: u32,
@@ -119,7 +121,8 @@ impl ReplicaMap {
         (self.layout.group_count() > 0).then(|| Arc::new(self))
     }
 
-    /// A copy without the replicas at these layout indexes. Groups with no remaining replica are dropped.
+    /// A copy without the replicas at these layout indexes. Groups with no remaining replica are
+    /// dropped.
     ///
     /// # Errors
     /// Never, if the map was read from a database.

@@ -1,7 +1,8 @@
 //! Moves apart the replicas of groups that share a host or a zone.
 //!
-//! Each move takes a replica from a group's fullest failure domain to its emptiest, which evens out the group with the fewest
-//! moves. No move makes a group less even across hosts or across zones, so an apply may stop after any move.
+//! Each move takes a replica from a group's fullest failure domain to its emptiest, which evens out
+//! the group with the fewest moves. No move makes a group less even across hosts or across zones,
+//! so an apply may stop after any move.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,13 +22,14 @@ pub struct SeparationRepair {
     pub outcome: PlacementOutcome,
     /// The number of groups that the moves separate.
     pub groups: usize,
-    /// The number of groups that stay closer together than necessary, because the suitable members lack space.
+    /// The number of groups that stay closer together than necessary, because the suitable members
+    /// lack space.
     pub without_room: usize,
 }
 
-/// Computes the moves that spread each group as evenly as possible across hosts, and across zones too if `widest` is
-/// [`FailureDomain::Zone`]. A replica leaves the fullest member that qualifies, for the emptiest. Groups on an unreachable or
-/// draining member are skipped.
+/// Computes the moves that spread each group as evenly as possible across hosts, and across zones
+/// too if `widest` is [`FailureDomain::Zone`]. A replica leaves the fullest member that qualifies,
+/// for the emptiest. Groups on an unreachable or draining member are skipped.
 ///
 /// Time: linear in the replicas, plus `zones × log members` per move while members have space.
 pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
@@ -114,7 +116,8 @@ impl<'a> SeparationDraft<'a> {
         (count(FailureDomain::Zone), count(FailureDomain::Host))
     }
 
-    /// Returns the replica and the target of the move that best evens out a group across `domain`, if any move does.
+    /// Returns the replica and the target of the move that best evens out a group across `domain`,
+    /// if any move does.
     fn best_move(
         &self,
         group: u32,
@@ -126,7 +129,8 @@ impl<'a> SeparationDraft<'a> {
         let sources = unmoved.filter_map(|replica| {
             let source = self.draft.origin(replica);
             let (in_zone, on_host) = self.neighbours(group, replica, source);
-            // The target must have fewer neighbours in `domain`, and no more in the other kind of domain.
+            // The target must have fewer neighbours in `domain`, and no more in the other kind of
+            // domain.
             let (crowd, limits) = match domain {
                 FailureDomain::Zone => (in_zone, (in_zone.checked_sub(1)?, on_host)),
                 FailureDomain::Host => (on_host, (in_zone, on_host.checked_sub(1)?)),

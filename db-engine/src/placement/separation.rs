@@ -1,5 +1,5 @@
-//! The valid targets for a replica. A target must not hold the replica's group, and must keep the replicas on separate hosts or
-//! zones.
+//! The valid targets for a replica. A target must not hold the replica's group, and must keep the
+//! replicas on separate hosts or zones.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use crate::placement::to_u32;
 
 /// The required separation between the replicas of a group.
 ///
-/// If there are fewer hosts or zones than replicas, the replicas are spread as evenly as possible. With three replicas in two
-/// zones, each zone has at most two.
+/// If there are fewer hosts or zones than replicas, the replicas are spread as evenly as possible.
+/// With three replicas in two zones, each zone has at most two.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Separation {
     /// The replicas of a region group must be on different members.
@@ -49,7 +49,8 @@ pub enum TargetConflict {
     Zone,
 }
 
-/// The limits on how many replicas of one region group may share a host or a zone, precomputed for a layout.
+/// The limits on how many replicas of one region group may share a host or a zone, precomputed for
+/// a layout.
 #[derive(Clone, Debug)]
 pub struct SeparationRule {
     separation: Separation,
@@ -59,8 +60,9 @@ pub struct SeparationRule {
 }
 
 impl SeparationRule {
-    /// Computes the per-host and per-zone replica limits for moves. Members that keep replicas but accept none also count, so
-    /// that a zone is not emptied just because it accepts no new replicas.
+    /// Computes the per-host and per-zone replica limits for moves. Members that keep replicas but
+    /// accept none also count, so that a zone is not emptied just because it accepts no new
+    /// replicas.
     pub fn for_moves(layout: &Layout, separation: Separation) -> Self {
         let members =
             || layout.members().iter().filter(|member| member.move_role != MoveRole::Draining);
@@ -88,11 +90,12 @@ impl SeparationRule {
         if self.separates_zones() { replicas.div_ceil(self.zones.max(1)) } else { replicas }
     }
 
-    /// The conflict that prevents moving `replica` to member `to`, if any. `at` is [`Layout::all_holders`] with the planned moves
-    /// applied.
+    /// The conflict that prevents moving `replica` to member `to`, if any. `at` is
+    /// [`Layout::all_holders`] with the planned moves applied.
     ///
-    /// Both the current and the planned location of the other replicas count, so the moves are valid in any order. A move within
-    /// a host or zone never conflicts with that domain's limit. Time: linear in the group's size.
+    /// Both the current and the planned location of the other replicas count, so the moves are
+    /// valid in any order. A move within a host or zone never conflicts with that domain's limit.
+    /// Time: linear in the group's size.
     pub fn conflict(
         &self,
         layout: &Layout,
@@ -122,7 +125,8 @@ impl SeparationRule {
         self.has_zone_conflict(layout, at, group, replica, to).then_some(TargetConflict::Zone)
     }
 
-    /// Whether the zone of member `to` has reached its limit for the group, not counting this replica.
+    /// Whether the zone of member `to` has reached its limit for the group, not counting this
+    /// replica.
     pub fn has_zone_conflict(
         &self,
         layout: &Layout,

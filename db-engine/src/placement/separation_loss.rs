@@ -1,7 +1,8 @@
-//! Detects region groups that lose separation: their replicas end up on fewer hosts or zones, or more of them share one.
+//! Detects region groups that lose separation: their replicas end up on fewer hosts or zones, or
+//! more of them share one.
 //!
-//! One failure takes a group down if it hits all replicas, or the majority of a consensus group. Neither becomes possible unless
-//! the fullest failure domain gains a replica.
+//! One failure takes a group down if it hits all replicas, or the majority of a consensus group.
+//! Neither becomes possible unless the fullest failure domain gains a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +42,8 @@ impl FailureDomain {
     }
 }
 
-/// True if replicas end up in fewer failure domains, or if the fullest domain gains one. Each list has one domain per replica.
+/// True if replicas end up in fewer failure domains, or if the fullest domain gains one. Each list
+/// has one domain per replica.
 pub fn loses_separation<T: PartialEq>(before: &[T], after: &[T]) -> bool {
     distinct(after) < distinct(before) || fullest(after) > fullest(before)
 }
@@ -58,13 +60,14 @@ fn fullest<T: PartialEq>(domains: &[T]) -> usize {
         .unwrap_or(0)
 }
 
-/// The region groups whose replicas will or may become less spread out, listed separately for hosts and for zones.
+/// The region groups whose replicas will or may become less spread out, listed separately for hosts
+/// and for zones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SeparationLoss(BTreeSet<(FailureDomain, u32)>);
 
 impl SeparationLoss {
-    /// The groups that lose separation through any one of these moves, because an apply may stop after any of them. The moves
-    /// must be sorted by group, and in execution order within a group.
+    /// The groups that lose separation through any one of these moves, because an apply may stop
+    /// after any of them. The moves must be sorted by group, and in execution order within a group.
     pub fn from_moves(layout: &Layout, moves: &[ReplicaMove]) -> Self {
         let mut found = BTreeSet::new();
         for moves in moves.chunk_by(|one, next| one.group == next.group) {
@@ -87,11 +90,11 @@ impl SeparationLoss {
         Self(found)
     }
 
-    /// The groups that may lose separation if the database removes these members one at a time, and moves each replica to any
-    /// member that accepts replicas and does not hold the group.
+    /// The groups that may lose separation if the database removes these members one at a time, and
+    /// moves each replica to any member that accepts replicas and does not hold the group.
     ///
-    /// There are no false negatives, and no false positives if only one member is removed. Time: the number of replicas times the
-    /// square of a group's size.
+    /// There are no false negatives, and no false positives if only one member is removed. Time:
+    /// the number of replicas times the square of a group's size.
     pub fn from_removal(layout: &Layout, removed: &BTreeSet<u32>) -> Self {
         let mut found = BTreeSet::new();
         for domain in FailureDomain::ALL {
@@ -112,8 +115,8 @@ impl SeparationLoss {
         Self(found)
     }
 
-    /// The groups in `groups` that may lose separation if the database places their replicas again, on any members that accept
-    /// replicas.
+    /// The groups in `groups` that may lose separation if the database places their replicas again,
+    /// on any members that accept replicas.
     pub fn from_new_placement(layout: &Layout, groups: &[u32]) -> Self {
         let mut found = BTreeSet::new();
         for domain in FailureDomain::ALL {
@@ -131,7 +134,8 @@ impl SeparationLoss {
         Self(found)
     }
 
-    /// Marks each of `groups` with several replicas as at risk of losing separation, because its next host or zone is unknown.
+    /// Marks each of `groups` with several replicas as at risk of losing separation, because its
+    /// next host or zone is unknown.
     pub fn add_unknown(&mut self, layout: &Layout, domain: FailureDomain, groups: &BTreeSet<u32>) {
         let replicated = groups.iter().filter(|group| layout.holders(**group).len() > 1);
         self.0.extend(replicated.map(|group| (domain, *group)));
@@ -153,7 +157,8 @@ impl SeparationLoss {
 #[derive(Clone, Copy, Default)]
 struct DomainUsage {
     replicas: usize,
-    /// The number of a region group's replicas in one host or zone that are on members being removed.
+    /// The number of a region group's replicas in one host or zone that are on members being
+    /// removed.
     departing: usize,
     /// The number of members in one host or zone that could accept a replica of the region group.
     free: usize,
@@ -180,8 +185,8 @@ fn usage(
     used
 }
 
-/// Whether the departing replicas can be placed so that the group loses separation. `unused` is the number of accepting members
-/// in the largest domain that has no replica of the group.
+/// Whether the departing replicas can be placed so that the group loses separation. `unused` is the
+/// number of accepting members in the largest domain that has no replica of the group.
 fn may_lose_separation(used: &BTreeMap<u32, DomainUsage>, unused: usize) -> bool {
     let sum = |field: fn(&DomainUsage) -> usize| used.values().map(field).sum::<usize>();
     let (departing, free) = (sum(|usage| usage.departing), sum(|usage| usage.free));

@@ -1,4 +1,5 @@
-//! Computes each member's fair share of bytes: proportional to its weight, and limited by its capacity and by zone separation.
+//! Computes each member's fair share of bytes: proportional to its weight, and limited by its
+//! capacity and by zone separation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,14 +11,16 @@ use crate::placement::to_u32;
 /// The largest allowed tolerance, in thousandths of a member's fair share: 1,000 times the share.
 const MAX_TOLERANCE: u32 = 1_000_000;
 
-/// Each member's fair share of the data and its allowed minimum and maximum, in bytes, by member index.
+/// Each member's fair share of the data and its allowed minimum and maximum, in bytes, by member
+/// index.
 #[derive(Clone, Debug)]
 pub(super) struct Shares {
     /// Each member's fair share in bytes, rounded down.
     pub(super) fair: Vec<u64>,
     pub(super) lo: Vec<u64>,
     pub(super) hi: Vec<u64>,
-    /// Sets of members that balance independently: one per zone if no replica can change zones, otherwise a single set.
+    /// Sets of members that balance independently: one per zone if no replica can change zones,
+    /// otherwise a single set.
     pub(super) partitions: Vec<Vec<u32>>,
 }
 
@@ -30,7 +33,8 @@ pub struct InsufficientCapacity {
 }
 
 impl Shares {
-    /// Divides the bytes in `held` into fair shares, with limits of ± `tolerance` thousandths. The limits are rounded outwards.
+    /// Divides the bytes in `held` into fair shares, with limits of ± `tolerance` thousandths. The
+    /// limits are rounded outwards.
     pub(super) fn new(
         layout: &Layout,
         held: &[u64],
@@ -61,7 +65,8 @@ impl Shares {
         Ok(Self { fair, lo, hi, partitions: zones.partitions(layout) })
     }
 
-    /// Computes the shares for a drain. The remaining members keep their replicas, and accept more up to their capacity.
+    /// Computes the shares for a drain. The remaining members keep their replicas, and accept more
+    /// up to their capacity.
     pub(super) fn for_drain(
         layout: &Layout,
         held: &[u64],
@@ -183,12 +188,13 @@ impl WaterLevel {
     /// A fill level so high that it fills every member to its capacity.
     const FULL: Self = Self { total: 1 << 64, weights: 1 };
 
-    /// Distributes `total`, passing the amount above each cap to the other recipients. Weight 0 receives nothing. If every
-    /// recipient reaches its cap, `weights` is 0.
+    /// Distributes `total`, passing the amount above each cap to the other recipients. Weight 0
+    /// receives nothing. If every recipient reaches its cap, `weights` is 0.
     fn new(recipients: impl Iterator<Item = CappedWeight>, total: u128) -> Self {
         let mut order: Vec<CappedWeight> =
             recipients.filter(|recipient| recipient.weight > 0).collect();
-        // Sort by the level at which each cap is reached (`cap / weight`), cross-multiplied to stay exact.
+        // Sort by the level at which each cap is reached (`cap / weight`), cross-multiplied to stay
+        // exact.
         order.sort_by(|one, other| {
             let scaled = |recipient: &CappedWeight, by: &CappedWeight| {
                 u128::from(recipient.cap) * u128::from(by.weight)
@@ -208,13 +214,15 @@ impl WaterLevel {
         level
     }
 
-    /// The fair share in bytes of a member with the given weight, multiplied by `thousandths / 1000` and rounded down.
+    /// The fair share in bytes of a member with the given weight, multiplied by
+    /// `thousandths / 1000` and rounded down.
     fn share(self, weight: u64, thousandths: u32) -> u64 {
         let (numerator, denominator) = self.product(weight, thousandths);
         u64::try_from(numerator / denominator).unwrap_or(u64::MAX)
     }
 
-    /// The fair share in bytes of a member with the given weight, multiplied by `thousandths / 1000` and rounded up.
+    /// The fair share in bytes of a member with the given weight, multiplied by
+    /// `thousandths / 1000` and rounded up.
     fn share_up(self, weight: u64, thousandths: u32) -> u64 {
         let (numerator, denominator) = self.product(weight, thousandths);
         u64::try_from(numerator.div_ceil(denominator)).unwrap_or(u64::MAX)
@@ -222,7 +230,8 @@ impl WaterLevel {
 
     fn product(self, weight: u64, thousandths: u32) -> (u128, u128) {
         let parts = u128::from(weight).saturating_mul(u128::from(thousandths));
-        // Weights are at most disk sizes in bytes, so a product that overflows exceeds any real capacity.
+        // Weights are at most disk sizes in bytes, so a product that overflows exceeds any real
+        // capacity.
         let denominator = self.weights.saturating_mul(1000).max(1);
         match self.total.checked_mul(parts) {
             Some(numerator) => (numerator, denominator),
@@ -236,7 +245,8 @@ struct ZoneLimits {
     member_zones: Vec<u32>,
     /// The most bytes that one zone can hold, if separation limits it.
     max_bytes: Option<u128>,
-    /// Whether every group needs its maximum number of replicas in every zone, so that no replica can change zones.
+    /// Whether every group needs its maximum number of replicas in every zone, so that no replica
+    /// can change zones.
     is_isolated: bool,
     total: u128,
 }
@@ -273,7 +283,8 @@ impl ZoneLimits {
         Self { member_zones: of, max_bytes: Some(most), is_isolated, total }
     }
 
-    /// The bytes per unit of weight that each member should hold. The value differs only in full zones or self-contained zones.
+    /// The bytes per unit of weight that each member should hold. The value differs only in full
+    /// zones or self-contained zones.
     fn levels(
         &self,
         layout: &Layout,
@@ -317,7 +328,8 @@ impl ZoneLimits {
         }
     }
 
-    /// Checks that the remaining members have capacity for all data. Bytes already held count as capacity.
+    /// Checks that the remaining members have capacity for all data. Bytes already held count as
+    /// capacity.
     fn check_capacity(&self, layout: &Layout, held: &[u64]) -> Result<(), InsufficientCapacity> {
         let most = |(index, member): (usize, &LayoutMember)| match member.move_role {
             MoveRole::Balanced | MoveRole::SourceOnly => {
@@ -341,7 +353,8 @@ impl ZoneLimits {
     }
 }
 
-/// Whether a group has `per_zone` replicas in each of its zones, and all these zones accept replicas.
+/// Whether a group has `per_zone` replicas in each of its zones, and all these zones accept
+/// replicas.
 fn fills_zones(layout: &Layout, group: u32, per_zone: u32, target_zones: &BTreeSet<u32>) -> bool {
     let holders = layout.holders(group);
     holders.iter().all(|holder| {
@@ -351,8 +364,9 @@ fn fills_zones(layout: &Layout, group: u32, per_zone: u32, target_zones: &BTreeS
     })
 }
 
-/// Sets the fill level at which `members` together hold `bytes`, each up to its capacity. Members with weight 0 share equally the
-/// bytes that do not fit elsewhere. Bytes that fit nowhere stay in place.
+/// Sets the fill level at which `members` together hold `bytes`, each up to its capacity. Members
+/// with weight 0 share equally the bytes that do not fit elsewhere. Bytes that fit nowhere stay in
+/// place.
 fn fill_up(
     layout: &Layout,
     held: &[u64],

@@ -1,7 +1,7 @@
 //! Decides from successive readings of the replication metrics when replicas have caught up.
 //!
-//! While clients write, the lag is rarely zero. The first reading therefore records each sender's latest write as a mark. A peer
-//! has caught up when it confirms the write at that mark.
+//! While clients write, the lag is rarely zero. The first reading therefore records each sender's
+//! latest write as a mark. A peer has caught up when it confirms the write at that mark.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,25 +9,29 @@ use std::time::Duration;
 use super::{LinkState, ReplicationLink, StreamProgress};
 use crate::topology::host;
 
-/// Without replication metrics, replicas count as caught up once sender and peer have both been running this long. The longest
-/// lag measured after a restart of IoTDB 2.0.1-beta was about 140 s.
+/// Without replication metrics, replicas count as caught up once sender and peer have both been
+/// running this long. The longest lag measured after a restart of IoTDB 2.0.1-beta was about 140 s.
 pub const UNMETERED_WAIT: Duration = Duration::from_secs(180);
 
-/// How long a backlog may stand still, with no batch in flight, before it counts as stalled. IoTDB clears such a backlog
-/// automatically after 30 s without writes.
+/// How long a backlog may stand still, with no batch in flight, before it counts as stalled. IoTDB
+/// clears such a backlog automatically after 30 s without writes.
 pub const STALL: Duration = Duration::from_secs(60);
 
-/// How long a batch may be in flight without any confirmation before the sender counts as blocked. IoTDB's replication client has
-/// no timeout, so it waits on a connection to a node that lost power until Linux closes it: after 15 minutes or 2 hours.
+/// How long a batch may be in flight without any confirmation before the sender counts as blocked.
+/// IoTDB's replication client has no timeout, so it waits on a connection to a node that lost power
+/// until Linux closes it: after 15 minutes or 2 hours.
 pub const BLOCKED: Duration = Duration::from_secs(300);
 
-/// If replicas need longer than this to catch up, the check repeats, because rows written meanwhile may not be replicated yet.
+/// If replicas need longer than this to catch up, the check repeats, because rows written meanwhile
+/// may not be replicated yet.
 const FRESH_MARK: Duration = Duration::from_secs(5);
 
-/// The maximum number of times that the catch-up check repeats, so that a cluster with a constant lag can still be restarted.
+/// The maximum number of times that the catch-up check repeats, so that a cluster with a constant
+/// lag can still be restarted.
 const MAX_RENEWALS: u32 = 2;
 
-/// When each process was first seen available, by [`ReplicationReport::process`](super::ReplicationReport::process).
+/// When each process was first seen available, by
+/// [`ReplicationReport::process`](super::ReplicationReport::process).
 pub type FirstSeen = BTreeMap<String, Duration>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +40,8 @@ pub enum Verdict {
     CaughtUp,
     /// A replica is still behind. Holds the explanation.
     Waiting(String),
-    /// Replication between two members has made no progress for [`STALL`]. Holds a description of the lag.
+    /// Replication between two members has made no progress for [`STALL`]. Holds a description of
+    /// the lag.
     Stalled(String),
     /// A batch of writes from one member to another has stayed unconfirmed for [`BLOCKED`].
     Blocked {
@@ -56,12 +61,14 @@ pub struct CatchUp {
 #[derive(Clone, Copy, Debug)]
 struct Mark {
     written: u64,
-    /// The peer's last confirmed write, whether a batch is being sent, and the time at which either last changed.
+    /// The peer's last confirmed write, whether a batch is being sent, and the time at which either
+    /// last changed.
     unchanged: Option<((u64, bool), Duration)>,
 }
 
 impl CatchUp {
-    /// Decides whether replicas have caught up, from replication metrics read at `now`. Any monotonic clock works.
+    /// Decides whether replicas have caught up, from replication metrics read at `now`. Any
+    /// monotonic clock works.
     pub fn evaluate(
         &mut self,
         links: &[ReplicationLink<'_>],

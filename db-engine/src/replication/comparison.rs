@@ -1,13 +1,16 @@
-//! Compares the replicas of a region group by their value counts, to find rows that replication has lost without any lag.
+//! Compares the replicas of a region group by their value counts, to find rows that replication has
+//! lost without any lag.
 //!
-//! Clients keep writing, and each replica seals and compacts its files at different moments. The counts are therefore bounds, and
-//! a comparison takes several rounds. It reports a gap only if the counts prove one.
+//! Clients keep writing, and each replica seals and compacts its files at different moments. The
+//! counts are therefore bounds, and a comparison takes several rounds. It reports a gap only if the
+//! counts prove one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::statement::Statement;
 
-/// Each round costs a flush and a read of every file's index. In most rounds, a series ends at the same row on all replicas.
+/// Each round costs a flush and a read of every file's index. In most rounds, a series ends at the
+/// same row on all replicas.
 pub const ROUNDS_MAX: u32 = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +46,8 @@ impl ReplicaCounts {
     }
 }
 
-/// The counts of all replicas after one flush. The replicas must have caught up since the previous round.
+/// The counts of all replicas after one flush. The replicas must have caught up since the previous
+/// round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Round {
     /// The counts by member address.
@@ -75,7 +79,8 @@ pub struct ReplicaComparison {
     previous: Round,
     /// The buckets that had no deficit in a round in which their series ended at the same rows.
     equal: BTreeSet<i64>,
-    /// The buckets that had a deficit in such a round. A late row that was still in flight can cause that once.
+    /// The buckets that had a deficit in such a round. A late row that was still in flight can
+    /// cause that once.
     suspects: BTreeMap<i64, ReplicaGap>,
 }
 
@@ -118,7 +123,8 @@ impl ReplicaComparison {
     }
 }
 
-/// Finds a replica that has fewer values of a bucket in `round` than another replica has in `reference`.
+/// Finds a replica that has fewer values of a bucket in `round` than another replica has in
+/// `reference`.
 fn deficit(round: &Round, reference: &Round, bucket: i64) -> Option<ReplicaGap> {
     round.replicas.iter().find_map(|(address, own)| {
         let mut peers = reference.replicas.iter().filter(|(peer, _)| *peer != address);

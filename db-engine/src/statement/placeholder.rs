@@ -1,5 +1,5 @@
-//! Placeholders: the parts of a statement that are replaced before it is sent or shown. Only engine code creates placeholders, so
-//! user text from a stack file is never mistaken for one.
+//! Placeholders: the parts of a statement that are replaced before it is sent or shown. Only engine
+//! code creates placeholders, so user text from a stack file is never mistaken for one.
 
 use std::ops::Range;
 
@@ -20,7 +20,8 @@ pub struct Placeholder {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Parameter {
-    /// The id of the member with this address. A member gets its id when it joins, which can be after the plan was made.
+    /// The id of the member with this address. A member gets its id when it joins, which can be
+    /// after the plan was made.
     MemberId(String),
     /// A string literal with the value from a Secret.
     Secret(SecretKey),
@@ -61,13 +62,15 @@ impl Statement {
         self.placeholders.iter().map(|placeholder| &placeholder.value)
     }
 
-    /// The statement with each placeholder replaced by the text that `fill` returns. For `None`, the placeholder stays.
+    /// The statement with each placeholder replaced by the text that `fill` returns. For `None`,
+    /// the placeholder stays.
     #[must_use]
     pub fn filled(&self, fill: impl Fn(&Parameter) -> Option<String>) -> Self {
         self.replaced(fill, Self::then)
     }
 
-    /// Replaces each placeholder with the text that `fill` returns, and marks that text to be redacted in all output.
+    /// Replaces each placeholder with the text that `fill` returns, and marks that text to be
+    /// redacted in all output.
     #[must_use]
     pub fn with_sensitive(&self, fill: impl Fn(&Parameter) -> Option<String>) -> Self {
         self.replaced(fill, Self::sensitive)
@@ -99,8 +102,9 @@ impl Statement {
             .text
     }
 
-    /// Adds member id placeholders to a statement from a plan older than format 1.15. Such plans mark a member only by
-    /// `<ADDRESS>` in the text. `is_member` returns true for a member's address.
+    /// Adds member id placeholders to a statement from a plan older than format 1.15. Such plans
+    /// mark a member only by `<ADDRESS>` in the text. `is_member` returns true for a member's
+    /// address.
     #[must_use]
     pub fn with_legacy_placeholders(&self, is_member: impl Fn(&str) -> bool) -> Self {
         let mut parts = self.text.split('<');

@@ -1,6 +1,8 @@
-//! Backups of TDengine: taosdump moves the rows, one database at a time, and SQL statements carry the definitions.
+//! Backups of TDengine: taosdump moves the rows, one database at a time, and SQL statements carry
+//! the definitions.
 //!
-//! Every assumption in these modules was checked against TDengine 3.3.6.6 (taosdata/TDengine at 80e229ce).
+//! Every assumption in these modules was checked against TDengine 3.3.6.6 (taosdata/TDengine at
+//! 80e229ce).
 
 mod sql;
 mod schema;
@@ -103,7 +105,8 @@ impl Backups for TdengineBackups {
     }
 }
 
-/// taosdump splits its arguments at spaces, `,`, `=` and `|`, and writes the name into SQL strings without escaping it.
+/// taosdump splits its arguments at spaces, `,`, `=` and `|`, and writes the name into SQL strings
+/// without escaping it.
 fn check_name(name: &str) -> Result<(), UnsupportedName> {
     let is_plain =
         name.chars().all(|character| character.is_alphanumeric() || "_-".contains(character));
@@ -125,8 +128,9 @@ fn directory(database: &str) -> String {
     format!("db-{}", database.bytes().map(encode).collect::<String>())
 }
 
-/// Chooses a running dnode with vnodes, because only those have a volume that is sized for data. Rendezvous hashing spreads the
-/// databases, and keeps the choice when other members or databases are added or removed.
+/// Chooses a running dnode with vnodes, because only those have a volume that is sized for data.
+/// Rendezvous hashing spreads the databases, and keeps the choice when other members or databases
+/// are added or removed.
 fn exporter<'a>(topology: &'a Topology, database: &str) -> Result<&'a str, Unexportable> {
     // taosdump hangs on a vgroup that does not respond.
     if let Some((address, _)) =

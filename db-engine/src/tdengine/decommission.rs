@@ -1,8 +1,8 @@
 //! Graceful removal of a dnode: `DROP DNODE`.
 //!
-//! The mnodes move its vnodes to dnodes of their choice, and then its row disappears (recorded: 20 s with two small
-//! vnodes). The statement returns only then; disconnecting earlier does not cancel it. The dropped dnode keeps running
-//! and stays Ready, but is no longer part of the cluster.
+//! The mnodes move its vnodes to dnodes of their choice, and then its row disappears (recorded: 20
+//! s with two small vnodes). The statement returns only then; disconnecting earlier does not cancel
+//! it. The dropped dnode keeps running and stays Ready, but is no longer part of the cluster.
 
 use crate::cluster::ClusterSpec;
 use crate::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
@@ -12,8 +12,9 @@ use crate::statement::Statement;
 /// Returns the statement that removes the member at `address`.
 ///
 /// # Errors
-/// [`Unsupported`] if TDengine would refuse (codes 819, 820, 936, 954, 979), or would accept the statement and never finish:
-/// an offline dnode stays `dropping*` until it recovers, and blocks all other changes (recorded).
+/// [`Unsupported`] if TDengine would refuse (codes 819, 820, 936, 954, 979), or would accept the
+/// statement and never finish: an offline dnode stays `dropping*` until it recovers, and blocks all
+/// other changes (recorded).
 pub fn drain_statement(
     cluster: &ClusterSpec,
     topology: &Topology,
@@ -43,20 +44,21 @@ fn check_not_seed(cluster: &ClusterSpec, address: &str) -> Result<(), Unsupporte
     }
     Err(Unsupported::new(
         format!(
-            "{} is the seed node (`firstEp`), which new members join through. Without its data, the seed node would \
-             bootstrap a separate cluster",
+            "{} is the seed node (`firstEp`), which new members join through. Without its data, \
+             the seed node would bootstrap a separate cluster",
             host(address)
         ),
         "keep this member and its volume",
     ))
 }
 
-/// Checks that no TDengine transaction is running. TDengine refuses to change the membership while another membership change or a
-/// database change is in progress.
+/// Checks that no TDengine transaction is running. TDengine refuses to change the membership while
+/// another membership change or a database change is in progress.
 pub(super) fn check_not_busy(topology: &Topology) -> Result<(), Unsupported> {
     let Some(change) = topology.busy.first() else { return Ok(()) };
     let help = match topology.blocked_removals.first() {
-        // Only recovery ends the transaction: it cannot be killed, and the dnode can no longer be force-dropped.
+        // Only recovery ends the transaction: it cannot be killed, and the dnode can no longer be
+        // force-dropped.
         Some(address) => {
             format!("recover {} so that the operation can finish, then plan again", host(address))
         }
@@ -72,7 +74,8 @@ pub(super) fn check_not_busy(topology: &Topology) -> Result<(), Unsupported> {
     ))
 }
 
-/// Returns the error that refuses to remove the mnode leader. Leadership moves only when the leader stops, not by statement.
+/// Returns the error that refuses to remove the mnode leader. Leadership moves only when the leader
+/// stops, not by statement.
 pub(super) fn leader_error(address: &str) -> Unsupported {
     Unsupported::new(
         format!("{} is the mnode leader", host(address)),
@@ -80,7 +83,8 @@ pub(super) fn leader_error(address: &str) -> Unsupported {
     )
 }
 
-/// If the stack also lowers a database's replica count, changes the error's help text to advise applying that change first.
+/// If the stack also lowers a database's replica count, changes the error's help text to advise
+/// applying that change first.
 fn suggest_replicas_first(
     cluster: &ClusterSpec,
     topology: &Topology,
@@ -93,7 +97,8 @@ fn suggest_replicas_first(
     match reduced {
         Some((name, wanted)) => Unsupported {
             help: format!(
-                "first apply `replica = {}` for database `{name}` without changing `nodes`, then reduce `nodes`",
+                "first apply `replica = {}` for database `{name}` without changing `nodes`, then \
+                 reduce `nodes`",
                 wanted.replicas
             ),
             ..unsupported
@@ -102,8 +107,8 @@ fn suggest_replicas_first(
     }
 }
 
-/// Checks that the remaining storage dnodes suffice for the highest replica count, and have capacity for the leaving
-/// member's vnodes.
+/// Checks that the remaining storage dnodes suffice for the highest replica count, and have
+/// capacity for the leaving member's vnodes.
 pub(super) fn check_enough_remain(
     topology: &Topology,
     departing: &str,
@@ -117,7 +122,8 @@ pub(super) fn check_enough_remain(
     if remaining < usize::try_from(replicas).unwrap_or(usize::MAX) {
         return Err(Unsupported::new(
             format!(
-                "a database has a replica count of {replicas}, but the number of storage dnodes would drop to {remaining}"
+                "a database has a replica count of {replicas}, but the number of storage dnodes \
+                 would drop to {remaining}"
             ),
             "keep or add more storage members",
         ));
@@ -131,7 +137,8 @@ pub(super) fn check_enough_remain(
         let vnodes = member.regions;
         return Err(Unsupported::new(
             format!(
-                "this dnode holds {vnodes} vnodes, but the other dnodes have capacity for only {capacity} more"
+                "this dnode holds {vnodes} vnodes, but the other dnodes have capacity for only \
+                 {capacity} more"
             ),
             "add storage members, or increase `supportVnodes`",
         ));

@@ -1,7 +1,8 @@
 //! `durability` for TDengine: the write-ahead log options of each database.
 //!
-//! Only `WAL_LEVEL 2` with `WAL_FSYNC_PERIOD 0` calls fsync before it acknowledges a write (`walFsync` in
-//! `source/libs/wal/src/walWrite.c` at 80e229ce). `ALTER DATABASE` changes both options in the running vnodes (`walAlter`).
+//! Only `WAL_LEVEL 2` with `WAL_FSYNC_PERIOD 0` calls fsync before it acknowledges a write
+//! (`walFsync` in `source/libs/wal/src/walWrite.c` at 80e229ce). `ALTER DATABASE` changes both
+//! options in the running vnodes (`walAlter`).
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ use crate::statement::Statement;
 /// The databases that TDengine's own tools create.
 const TOOL_DATABASES: [&str; 2] = ["log", "audit"];
 
-/// Returns the write-ahead log options of a database for a durability mode. The `Async` options are TDengine's defaults.
+/// Returns the write-ahead log options of a database for a durability mode. The `Async` options are
+/// TDengine's defaults.
 pub(super) fn options(durability: Durability) -> &'static str {
     match durability {
         Durability::Sync => "WAL_LEVEL 2 WAL_FSYNC_PERIOD 0",
@@ -24,7 +26,8 @@ pub(super) fn options(durability: Durability) -> &'static str {
     }
 }
 
-/// Reads each database's durability mode from `ins_databases`. The system databases have no such mode and are omitted.
+/// Reads each database's durability mode from `ins_databases`. The system databases have no such
+/// mode and are omitted.
 pub(super) fn read(rows: &Rows<'_>) -> Result<BTreeMap<String, Durability>, ResponseError> {
     let number =
         |value: &Value| if value.is_null() { Some(None) } else { value.as_i64().map(Some) };
@@ -37,7 +40,8 @@ pub(super) fn read(rows: &Rows<'_>) -> Result<BTreeMap<String, Durability>, Resp
     Ok(rows.strings("name")?.into_iter().zip(options).filter_map(mode).collect())
 }
 
-/// Returns the `ALTER DATABASE` change that applies the stack's `durability` to an existing database, if the two differ.
+/// Returns the `ALTER DATABASE` change that applies the stack's `durability` to an existing
+/// database, if the two differ.
 pub(super) fn pending_change(
     cluster: &ClusterSpec,
     topology: &Topology,
@@ -58,8 +62,8 @@ pub(super) fn pending_change(
     })
 }
 
-/// Warns about databases that can lose acknowledged rows in a power failure: either the stack has not accepted that risk, or the
-/// apply switches them to asynchronous durability.
+/// Warns about databases that can lose acknowledged rows in a power failure: either the stack has
+/// not accepted that risk, or the apply switches them to asynchronous durability.
 pub(super) fn warnings(cluster: &ClusterSpec, topology: &Topology) -> Vec<String> {
     let names = |mode: Durability, is_declared: bool| {
         let all = topology.database_durability.iter().filter(|(name, observed)| {
@@ -74,19 +78,21 @@ pub(super) fn warnings(cluster: &ClusterSpec, topology: &Topology) -> Vec<String
     let warning = match cluster.durability {
         None => names(Durability::Async, true).map(|names| {
             format!(
-                "{risk} {names}, because writes are acknowledged before they are on disk. Set `durability = \"sync\"` \
-                 to prevent this, or `durability = \"async\"` to accept the risk."
+                "{risk} {names}, because writes are acknowledged before they are on disk. Set \
+                 `durability = \"sync\"` to prevent this, or `durability = \"async\"` to accept \
+                 the risk."
             )
         }),
         Some(Durability::Sync) => names(Durability::Async, false).map(|names| {
             format!(
-                "{risk} {names}, because `durability` applies only to databases that the stack declares. Declare these \
-                 databases, or run `ALTER DATABASE NAME {}`.",
+                "{risk} {names}, because `durability` applies only to databases that the stack \
+                 declares. Declare these databases, or run `ALTER DATABASE NAME {}`.",
                 options(Durability::Sync)
             )
         }),
-        Some(Durability::Async) => names(Durability::Sync, true)
-            .map(|names| format!("after this apply, {risk} {names}, because `durability` is \"async\".")),
+        Some(Durability::Async) => names(Durability::Sync, true).map(|names| {
+            format!("after this apply, {risk} {names}, because `durability` is \"async\".")
+        }),
     };
     warning.into_iter().collect()
 }

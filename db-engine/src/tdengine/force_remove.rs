@@ -1,8 +1,9 @@
 //! Forced removal of a dnode that is permanently lost with its data: `DROP DNODE n FORCE`.
 //!
-//! Observed for a killed dnode whose vgroups had three replicas: its row disappeared after 10 s, and other dnodes had
-//! new replicas. If a vgroup has no other replica, TDengine refuses `FORCE` (code 1333) but accepts `UNSAFE`, which
-//! re-creates the vgroup empty. With neither keyword, it accepts the statement and waits for the dnode forever.
+//! Observed for a killed dnode whose vgroups had three replicas: its row disappeared after 10 s,
+//! and other dnodes had new replicas. If a vgroup has no other replica, TDengine refuses `FORCE`
+//! (code 1333) but accepts `UNSAFE`, which re-creates the vgroup empty. With neither keyword, it
+//! accepts the statement and waits for the dnode forever.
 
 use super::decommission::{check_enough_remain, check_not_busy};
 use crate::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
@@ -12,8 +13,8 @@ use crate::statement::Statement;
 /// Returns the statement that force-removes the member at `address`.
 ///
 /// # Errors
-/// [`Unsupported`] if TDengine would refuse, or if more data than expected could be lost. The member must be offline, and
-/// every other dnode that holds vnodes must be ready.
+/// [`Unsupported`] if TDengine would refuse, or if more data than expected could be lost. The
+/// member must be offline, and every other dnode that holds vnodes must be ready.
 pub fn force_remove_statement(
     topology: &Topology,
     address: &str,
@@ -28,7 +29,8 @@ pub fn force_remove_statement(
         let (name, status) = (host(other), &down.status);
         return Err(Unsupported::new(
             format!(
-                "{name} is {status} and may hold the only other replica of the failed member's data"
+                "{name} is {status} and may hold the only other replica of the failed member's \
+                 data"
             ),
             "recover the other member first, then plan again",
         ));
@@ -44,7 +46,8 @@ fn check_unreachable(member: &TopologyMember) -> Result<(), Unsupported> {
         MemberState::Running | MemberState::ReadOnly => Err(still_reachable(member)),
         MemberState::Leaving => Err(Unsupported::new(
             format!("the member's status is {}", member.status),
-            "recover the dnode so that `DROP DNODE` can finish. TDengine cannot cancel or force the operation",
+            "recover the dnode so that `DROP DNODE` can finish. TDengine cannot cancel or force \
+             the operation",
         )),
     }
 }

@@ -1,4 +1,5 @@
-//! Global settings. The mnodes store them at bootstrap, and from then on taosd ignores their environment variables.
+//! Global settings. The mnodes store them at bootstrap, and from then on taosd ignores their
+//! environment variables.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +13,9 @@ use crate::tdengine::releases;
 use crate::tdengine::settings::FIXED;
 use crate::tdengine::shows::VARIABLES;
 
-/// One line for each setting: name, [`AlterEffect`], default. The names are those with `CFG_CATEGORY_GLOBAL` in
-/// `source/common/src/tglobal.c` of 3.3.6.6, without [`FIXED`] and the S3 login. Effects and defaults were recorded from the
-/// community edition of that release.
+/// One line for each setting: name, [`AlterEffect`], default. The names are those with
+/// `CFG_CATEGORY_GLOBAL` in `source/common/src/tglobal.c` of 3.3.6.6, without [`FIXED`] and the S3
+/// login. Effects and defaults were recorded from the community edition of that release.
 const TABLE: &str = include_str!("globals.txt");
 
 /// The effect of `ALTER ALL DNODES` on a global setting.
@@ -24,9 +25,11 @@ pub enum AlterEffect {
     Live,
     /// The new value is stored, and takes effect when a dnode restarts (`CFG_DYN_*_LAZY`).
     Restart,
-    /// Only the enterprise edition can change the setting. The community edition refuses `ALTER ALL DNODES` for it.
+    /// Only the enterprise edition can change the setting. The community edition refuses
+    /// `ALTER ALL DNODES` for it.
     Enterprise,
-    /// Every edition refuses `ALTER ALL DNODES` for the setting, so its value is fixed at bootstrap.
+    /// Every edition refuses `ALTER ALL DNODES` for the setting, so its value is fixed at
+    /// bootstrap.
     Bootstrap,
 }
 
@@ -52,24 +55,28 @@ pub fn all() -> impl Iterator<Item = (&'static str, AlterEffect, &'static str)> 
     })
 }
 
-/// Returns the effect of `ALTER ALL DNODES` on a setting, or `None` if it is not a known global setting.
+/// Returns the effect of `ALTER ALL DNODES` on a setting, or `None` if it is not a known global
+/// setting.
 pub fn effect(setting: &str) -> Option<AlterEffect> {
     all().find(|(name, ..)| name.eq_ignore_ascii_case(setting)).map(|(_, effect, _)| effect)
 }
 
-/// Returns whether tsinfra applies a setting with a statement in this release, instead of through the pod template.
+/// Returns whether tsinfra applies a setting with a statement in this release, instead of through
+/// the pod template.
 pub fn is_set_by_statement(version: &str, setting: &str) -> bool {
     releases::for_version(version).stores_global_settings
         && effect(setting).is_some_and(AlterEffect::is_alterable)
 }
 
-/// Returns the default value of each global setting that every edition can change with `ALTER ALL DNODES`.
+/// Returns the default value of each global setting that every edition can change with
+/// `ALTER ALL DNODES`.
 pub fn defaults() -> BTreeMap<String, String> {
     let alterable = all().filter(|(_, effect, _)| effect.is_alterable());
     alterable.map(|(name, _, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
-/// Parses the global settings from `SHOW VARIABLES`. Credentials are omitted, so that no plan prints them.
+/// Parses the global settings from `SHOW VARIABLES`. Credentials are omitted, so that no plan
+/// prints them.
 ///
 /// # Errors
 /// [`ResponseError`] if the response is refused, missing or malformed.
@@ -82,7 +89,8 @@ pub fn read(response: Option<&Answer>) -> Result<BTreeMap<String, String>, Respo
     Ok(global.map(|((name, value), _)| (name.to_owned(), value.to_owned())).collect())
 }
 
-/// Returns a change for each global setting that differs from the stack, or an error if the setting cannot change.
+/// Returns a change for each global setting that differs from the stack, or an error if the setting
+/// cannot change.
 pub fn pending_changes(
     cluster: &ClusterSpec,
     topology: &Topology,
@@ -111,7 +119,8 @@ pub(super) fn normalize(value: &str) -> &str {
     }
 }
 
-/// Formats `value` as `SHOW VARIABLES` prints it. If the setting's `current` value is a float, the result has six decimals.
+/// Formats `value` as `SHOW VARIABLES` prints it. If the setting's `current` value is a float, the
+/// result has six decimals.
 pub(super) fn display_value(value: &str, current: &str) -> String {
     match (value.parse::<f64>(), current.contains('.') && current.parse::<f64>().is_ok()) {
         (Ok(number), true) => format!("{number:.6}"),
@@ -141,7 +150,8 @@ fn alter(
     {
         return Err(Unsupported::new(
             format!(
-                "global setting `{name}` is `{current}`, and this edition of TDengine cannot change it after bootstrap"
+                "global setting `{name}` is `{current}`, and this edition of TDengine cannot \
+                 change it after bootstrap"
             ),
             format!("set `{name}` to `{current}`, or remove it from `settings`"),
         ));

@@ -24,7 +24,8 @@ const COUNTS: [EngineCount; 1] = [EngineCount {
         range: "TDengine supports at most 3 mnodes",
         odd: Some((
             "odd",
-            "set `mnodes` to 1 or 3. Mnodes need a quorum, so two tolerate no more failures than one",
+            "set `mnodes` to 1 or 3. Mnodes need a quorum, so two tolerate no more failures than \
+             one",
         )),
     },
     default: |seed_pool_size| if seed_pool_size < MNODES { 1 } else { MNODES },
@@ -62,7 +63,8 @@ const DATABASE: DatabaseKeys = DatabaseKeys {
     check: options::check,
 };
 
-/// Every role runs a dnode. Roles differ in `supportVnodes`, which decides if a dnode stores data; mnodes are created by SQL.
+/// Every role runs a dnode. Roles differ in `supportVnodes`, which decides if a dnode stores data;
+/// mnodes are created by SQL.
 const ROLES: [RoleTitle; 4] = [
     RoleTitle::new(Role::Control, "dnode", "without vnodes, reserved for an mnode"),
     RoleTitle::new(Role::Mixed, "dnode", ""),
@@ -99,7 +101,8 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     image_needs_root: true,
     image_words: &["tdengine"],
     known_settings: settings::KNOWN,
-    // `cfgGetItem` compares names case-insensitively (taosdata/TDengine, `source/util/src/tconfig.c`).
+    // `cfgGetItem` compares names case-insensitively (taosdata/TDengine,
+    // `source/util/src/tconfig.c`).
     setting_names_ignore_case: true,
     fixed_settings: settings::FIXED,
     reserved_settings: settings::RESERVED,
@@ -125,7 +128,8 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     drains_compute_members: false,
     max_concurrent_moves: None,
     // The downtime and the duration of a move were observed on 3.3.6.6 to 3.3.7.5.
-    move_description: "downtime: reads and writes to this vgroup fail during the move and for up to 20s afterwards",
+    move_description: "downtime: reads and writes to this vgroup fail during the move and for up \
+                       to 20s afterwards",
     replica_separation: Separation::Members,
     empty_move_duration: (Duration::from_secs(19), Duration::from_secs(44)),
     backups: Some(&backup::TdengineBackups),
@@ -145,16 +149,17 @@ static MONITORING: Monitoring = Monitoring {
         })
     },
     limitation: Some(
-        "TDengine's members export only taosAdapter's process metrics. Metrics of vgroups, mnodes and disks require \
-         taosKeeper, which tsinfra does not run. Also alert on `tsinfra status --detailed-exitcode`.",
+        "TDengine's members export only taosAdapter's process metrics. Metrics of vgroups, mnodes \
+         and disks require taosKeeper, which tsinfra does not run. Also alert on `tsinfra status \
+         --detailed-exitcode`.",
     ),
     alerts: &[Alert {
         name: "TDengineAdapterMemoryHigh",
         query: "max by (pod) (taosadapter_system_mem_percent{MEMBERS}) > 50",
         minutes: 10,
         is_critical: false,
-        description: "taosAdapter in {{ $labels.pod }} uses more than 50% of the memory, and taosd needs the rest. Increase \
-            `resources.memory`.",
+        description: "taosAdapter in {{ $labels.pod }} uses more than 50% of the memory, and \
+                      taosd needs the rest. Increase `resources.memory`.",
     }],
     panels: &[
         Panel::new(

@@ -3,22 +3,26 @@
 //! `start.sh` replaces the image's entrypoint, whose behaviour differs between releases (see
 //! [`releases`](crate::tdengine::releases)).
 //!
-//! Mnodes find each other by the DNS names of their pods, and a name disappears with its pod. An mnode that is elected while
-//! such a name does not resolve hangs ("failed to get ip from fqdn" in its log), and the cluster stops responding until that
-//! process restarts (observed on 3.3.6.6 to 3.3.7.5). So a stopping pod stays until the elections are over.
+//! Mnodes find each other by the DNS names of their pods, and a name disappears with its pod. An
+//! mnode that is elected while such a name does not resolve hangs ("failed to get ip from fqdn" in
+//! its log), and the cluster stops responding until that process restarts (observed on 3.3.6.6 to
+//! 3.3.7.5). So a stopping pod stays until the elections are over.
 
 use crate::engine::StopDelay;
 
 const START: &str = include_str!("start.sh");
 
-/// The name of the shell function in the start script that keeps a stopping pod alive until the mnodes have a stable leader.
+/// The name of the shell function in the start script that keeps a stopping pod alive until the
+/// mnodes have a stable leader.
 const STABLE_LEADER: &str = "wait_for_stable_leader";
 
-/// The name of the shell function that delays a pod's stop in the `preStop` hook of earlier tsinfra versions.
+/// The name of the shell function that delays a pod's stop in the `preStop` hook of earlier tsinfra
+/// versions.
 const FIRST_ELECTION: &str = "stay_until_another_leads";
 
-/// A script that stops taosd and then PID 1, in the background. It also works under the vendor's entrypoint, which can
-/// outlive taosd. It reads `/proc` because not every image has `pkill`; a zombie has an empty command line.
+/// A script that stops taosd and then PID 1, in the background. It also works under the vendor's
+/// entrypoint, which can outlive taosd. It reads `/proc` because not every image has `pkill`; a
+/// zombie has an empty command line.
 const RESTART: &str = r#"running() {
   for it in /proc/[0-9]*; do
     IFS= read -r -d '' name < "$it/cmdline" && [ "${name##*/}" = "$1" ] && echo "${it#/proc/}"
@@ -31,16 +35,16 @@ kill -TERM 1
 } > /dev/null 2>&1 < /dev/null &
 "#;
 
-/// Returns the container command. Comments and indentation are stripped, so that editing them does not change the pod
-/// template.
+/// Returns the container command. Comments and indentation are stripped, so that editing them does
+/// not change the pod template.
 pub fn start_command() -> Vec<String> {
     let code =
         START.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     bash(&code.flat_map(|line| [line, "\n"]).collect::<String>())
 }
 
-/// Returns a command that restarts the container but keeps the pod and its DNS name. The command exits immediately,
-/// because a stop can be slow.
+/// Returns a command that restarts the container but keeps the pod and its DNS name. The command
+/// exits immediately, because a stop can be slow.
 pub fn restart_command() -> Vec<String> {
     bash(RESTART)
 }

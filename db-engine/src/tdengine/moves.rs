@@ -1,7 +1,8 @@
-//! Moves vgroups to chosen dnodes with `REDISTRIBUTE VGROUP`, after `SPLIT VGROUP` for those that are too large.
+//! Moves vgroups to chosen dnodes with `REDISTRIBUTE VGROUP`, after `SPLIT VGROUP` for those that
+//! are too large.
 //!
-//! `BALANCE VGROUP` is not used: it chooses its own targets by vnode count, and blocks all other changes until the last
-//! move ends.
+//! `BALANCE VGROUP` is not used: it chooses its own targets by vnode count, and blocks all other
+//! changes until the last move ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,8 @@ use crate::engine::{GroupMove, Movement, Topology, Unsupported};
 use crate::statement::Statement;
 use crate::tdengine::Tdengine;
 
-/// The edition name that `ins_cluster` reports for the community edition, in which `SPLIT VGROUP` does nothing (recorded).
+/// The edition name that `ins_cluster` reports for the community edition, in which `SPLIT VGROUP`
+/// does nothing (recorded).
 pub(super) const COMMUNITY: &str = "community";
 
 impl Movement for Tdengine {
@@ -40,21 +42,24 @@ impl Movement for Tdengine {
 /// Checks that the cluster's edition, if known, supports the scale-out strategy.
 ///
 /// # Errors
-/// [`Unsupported`] for splitting in the community edition, which accepts `SPLIT VGROUP` but does nothing (recorded).
+/// [`Unsupported`] for splitting in the community edition, which accepts `SPLIT VGROUP` but does
+/// nothing (recorded).
 pub fn check_scale_out(choice: ScaleOut, topology: Option<&Topology>) -> Result<(), Unsupported> {
     match choice {
         ScaleOut::None | ScaleOut::Migrate => Ok(()),
         ScaleOut::Split if topology.is_none_or(|topology| topology.edition != COMMUNITY) => Ok(()),
         ScaleOut::Split => Err(Unsupported::new(
-            "only the enterprise edition can split vgroups (the community edition reports success but does nothing)",
-            "use `scale_out = \"migrate\"` to move whole vgroups. For new databases, set `vgroups` to the largest \
-             number of members that you expect",
+            "only the enterprise edition can split vgroups (the community edition reports success \
+             but does nothing)",
+            "use `scale_out = \"migrate\"` to move whole vgroups. For new databases, set \
+             `vgroups` to the largest number of members that you expect",
         )),
     }
 }
 
-/// Returns the change that splits a vgroup. Two vgroups with the next IDs replace it, each with half of its tables.
-/// This is taken from the source (`mndSplitVgroup` in taosdata/TDengine at f06cf229) and was not recorded.
+/// Returns the change that splits a vgroup. Two vgroups with the next IDs replace it, each with
+/// half of its tables. This is taken from the source (`mndSplitVgroup` in taosdata/TDengine at
+/// f06cf229) and was not recorded.
 pub fn split_group(group: i64, reason: String) -> DatabaseChange {
     DatabaseChange {
         name: format!("split/{group}"),
@@ -66,8 +71,9 @@ pub fn split_group(group: i64, reason: String) -> DatabaseChange {
     }
 }
 
-/// Returns the change that moves a vgroup to exactly `members`. Their number must equal its replica count (otherwise
-/// code 951). TDengine replaces one replica at a time, and responds when it has finished.
+/// Returns the change that moves a vgroup to exactly `members`. Their number must equal its replica
+/// count (otherwise code 951). TDengine replaces one replica at a time, and responds when it has
+/// finished.
 pub fn move_group(group: i64, members: &BTreeSet<String>, reason: String) -> DatabaseChange {
     let start = Statement::long_running(format!("REDISTRIBUTE VGROUP {group}"));
     let statement = members

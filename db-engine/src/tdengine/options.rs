@@ -1,8 +1,10 @@
-//! The database options of TDengine, apart from `replica`, `vgroups`, `keep` and the options that `durability` sets.
+//! The database options of TDengine, apart from `replica`, `vgroups`, `keep` and the options that
+//! `durability` sets.
 //!
-//! Sources, in taosdata/TDengine at 80e229ce (3.3.6.6): `db_options` and `alter_db_option` in `source/libs/parser/inc/sql.y`,
-//! the ranges in `include/util/tdef.h`, `checkDatabaseOptions` in `parTranslater.c`, and `mndCheckDbCfg` in `mndDb.c`. Each
-//! option has a column of the same name in `ins_databases`. The defaults were recorded from 3.3.7.5.
+//! Sources, in taosdata/TDengine at 80e229ce (3.3.6.6): `db_options` and `alter_db_option` in
+//! `source/libs/parser/inc/sql.y`, the ranges in `include/util/tdef.h`, `checkDatabaseOptions` in
+//! `parTranslater.c`, and `mndCheckDbCfg` in `mndDb.c`. Each option has a column of the same name
+//! in `ins_databases`. The defaults were recorded from 3.3.7.5.
 
 use std::collections::BTreeMap;
 
@@ -43,9 +45,11 @@ const fn fixed(
 #[rustfmt::skip]
 pub const OPTIONS: [DatabaseOption; 18] = [
     fixed("precision", Keyword(|| vec!["ms", "us", "ns"]), "`ms`", "\"us\"",
-        "The unit of the database's timestamps. The value cannot change after the database is created."),
+        "The unit of the database's timestamps. The value cannot change after the database is \
+         created."),
     fixed("duration", Period(HOUR_MS, 3650 * DAY_MS), "`10d`", "\"1d\"",
-        "The time span of one data file, at most a third of `keep`. The value cannot change after the database is created."),
+        "The time span of one data file, at most a third of `keep`. The value cannot change after \
+         the database is created."),
     alterable("cachemodel", Keyword(|| vec!["none", "last_row", "last_value", "both"]), "`none`", "\"both\"",
         "Selects which of each table's latest values are cached in memory."),
     alterable("cachesize", Integer(1, 65_536), "`1`", "64",
@@ -55,31 +59,41 @@ pub const OPTIONS: [DatabaseOption; 18] = [
     alterable("pages", Integer(64, INT_MAX - 1), "`256`", "1024",
         "The number of pages in each vnode's metadata cache."),
     fixed("pagesize", Integer(1, 16_384), "`4`", "16",
-        "The page size of the metadata store, in KB. The value cannot change after the database is created."),
+        "The page size of the metadata store, in KB. The value cannot change after the database is \
+         created."),
     fixed("tsdb_pagesize", Integer(1, 16_384), "`4`", "16",
-        "The page size of the time-series store, in KB. The value cannot change after the database is created."),
+        "The page size of the time-series store, in KB. The value cannot change after the database \
+         is created."),
     fixed("comp", Integer(0, 2), "`2`", "1",
-        "The number of compression stages for data files. The value cannot change after the database is created."),
+        "The number of compression stages for data files. The value cannot change after the \
+         database is created."),
     alterable("minrows", Integer(10, 1_000_000), "`100`", "200",
         "The minimum number of rows in a file block, at most `maxrows`."),
     fixed("maxrows", Integer(200, 10_000_000), "`4096`", "8192",
-        "The maximum number of rows in a file block. The value cannot change after the database is created."),
+        "The maximum number of rows in a file block. The value cannot change after the database is \
+         created."),
     alterable("stt_trigger", Integer(1, 16), "`2`", "8",
         "The number of flushed files that triggers a merge."),
     fixed("single_stable", Bool, "`false`", "true",
-        "If `true`, the database can hold only one supertable. The value cannot change after the database is created."),
+        "If `true`, the database can hold only one supertable. The value cannot change after the \
+         database is created."),
     fixed("table_prefix", Integer(-191, 191), "`0`", "2",
-        "The length of the table name prefix that is ignored (if positive) or used alone (if negative) to choose a \
-         table's vgroup. The value cannot change after the database is created."),
+        "The length of the table name prefix that is ignored (if positive) or used alone (if \
+         negative) to choose a table's vgroup. The value cannot change after the database is \
+         created."),
     fixed("table_suffix", Integer(-191, 191), "`0`", "2",
-        "The length of the table name suffix that is ignored (if positive) or used alone (if negative) to choose a \
-         table's vgroup. The value cannot change after the database is created."),
+        "The length of the table name suffix that is ignored (if positive) or used alone (if \
+         negative) to choose a table's vgroup. The value cannot change after the database is \
+         created."),
     alterable("wal_retention_period", Integer(-1, INT_MAX), "`3600`", "86400",
-        "How long WAL files are retained for subscriptions, in seconds. Only a new database accepts `-1` (no limit)."),
+        "How long WAL files are retained for subscriptions, in seconds. Only a new database \
+         accepts `-1` (no limit)."),
     alterable("wal_retention_size", Integer(-1, INT_MAX), "`0`", "1048576",
-        "The total size of the WAL files that are retained for subscriptions, in KB. Only a new database accepts `-1`."),
+        "The total size of the WAL files that are retained for subscriptions, in KB. Only a new \
+         database accepts `-1`."),
     alterable("keep_time_offset", Integer(0, 23), "`0`", "2",
-        "The delay before expired data files are deleted, in hours. The option requires TDengine 3.2 or later."),
+        "The delay before expired data files are deleted, in hours. The option requires TDengine \
+         3.2 or later."),
 ];
 
 const DURABILITY: &str =
@@ -115,7 +129,8 @@ pub(super) const KEEP_DAYS: u32 = 3650;
 /// The longest `keep` whose nanosecond timestamps fit in 64 bits, in days (`TSDB_MAX_KEEP_NS`).
 pub(super) const KEEP_DAYS_NS_MAX: u32 = 365 * 292;
 
-/// The longest `duration` that `CREATE DATABASE` accepts: a third of the default `S3_KEEPLOCAL`, even without object storage.
+/// The longest `duration` that `CREATE DATABASE` accepts: a third of the default `S3_KEEPLOCAL`,
+/// even without object storage.
 pub(super) const NEW_DURATION_MS_MAX: u64 = 365 * DAY_MS / 3;
 
 fn find(name: &str) -> Option<&'static DatabaseOption> {
@@ -186,8 +201,8 @@ pub(super) fn create_clauses(name: &str, wanted: &DatabaseSpec) -> Result<String
     if duration.is_some_and(|ms| ms > NEW_DURATION_MS_MAX) {
         return Err(Unsupported::new(
             format!(
-                "TDengine creates database `{name}` with a `duration` of more than {}d only if object storage \
-                 options are set too",
+                "TDengine creates database `{name}` with a `duration` of more than {}d only if \
+                 object storage options are set too",
                 NEW_DURATION_MS_MAX / DAY_MS
             ),
             "reduce `duration`, or create the database with SQL first",
@@ -197,7 +212,8 @@ pub(super) fn create_clauses(name: &str, wanted: &DatabaseSpec) -> Result<String
     Ok(clauses.collect())
 }
 
-/// Reads each database's options from `ins_databases`. Omits the system databases, and the columns that a release lacks.
+/// Reads each database's options from `ins_databases`. Omits the system databases, and the columns
+/// that a release lacks.
 pub(super) fn read(rows: &Rows<'_>) -> Result<BTreeMap<String, OptionValues>, ResponseError> {
     let names = rows.strings("name")?;
     let mut values = vec![OptionValues::new(); names.len()];
@@ -213,7 +229,8 @@ pub(super) fn read(rows: &Rows<'_>) -> Result<BTreeMap<String, OptionValues>, Re
     Ok(all.map(|((name, values), _)| (name.to_owned(), values)).collect())
 }
 
-/// Returns a change for each option of an existing database that differs from the stack, or an error if the option cannot change.
+/// Returns a change for each option of an existing database that differs from the stack, or an
+/// error if the option cannot change.
 pub(super) fn pending_changes(
     name: &str,
     wanted: &DatabaseSpec,
@@ -256,8 +273,8 @@ fn alter(
         let limit = if option.is_alterable { "to -1 " } else { "" };
         return Err(Unsupported::new(
             format!(
-                "database `{database}` has `{name}` {current}, but the stack sets {value}. TDengine cannot change \
-                 `{name}` {limit}after the database is created"
+                "database `{database}` has `{name}` {current}, but the stack sets {value}. \
+                 TDengine cannot change `{name}` {limit}after the database is created"
             ),
             format!("set `{name}` to `{current}`, or declare a new database and copy the data"),
         ));

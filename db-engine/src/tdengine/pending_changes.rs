@@ -1,6 +1,8 @@
-//! Computes the changes that reconcile a TDengine cluster with its stack: mnodes, qnodes, settings and databases.
+//! Computes the changes that reconcile a TDengine cluster with its stack: mnodes, qnodes, settings
+//! and databases.
 //!
-//! The changes run one at a time, because most conflict with any running transaction (code 979, recorded).
+//! The changes run one at a time, because most conflict with any running transaction (code 979,
+//! recorded).
 
 use std::collections::VecDeque;
 
@@ -14,7 +16,8 @@ use crate::tdengine::{durability, globals, options};
 /// The maximum number of mnodes. Creating another fails with code 937.
 const MNODES_MAX: usize = 3;
 
-/// Returns the pending changes in execution order. Mnode changes come first, because the mnodes commit all later ones.
+/// Returns the pending changes in execution order. Mnode changes come first, because the mnodes
+/// commit all later ones.
 ///
 /// # Errors
 /// Every part of the stack that cannot be applied.
@@ -59,8 +62,9 @@ pub fn pending_changes(
     if errors.is_empty() { Ok(changes) } else { Err(errors) }
 }
 
-/// Returns the changes that place the mnodes on the lowest ordinals of the seed pool. If three mnodes exist, one is
-/// dropped before the next is created. A leader must step down before it is dropped, which requires a restart.
+/// Returns the changes that place the mnodes on the lowest ordinals of the seed pool. If three
+/// mnodes exist, one is dropped before the next is created. A leader must step down before it is
+/// dropped, which requires a restart.
 fn mnode_changes(
     cluster: &ClusterSpec,
     voter_candidates: &[String],
@@ -70,16 +74,17 @@ fn mnode_changes(
     let wanted = &voter_candidates[..voters.min(voter_candidates.len())];
     let is_missing = |address: &&String| !topology.voters.contains_key(*address);
     let mut missing: Vec<&String> = wanted.iter().filter(is_missing).collect();
-    // TDengine sorts the mnodes by dnode ID, and a follower keeps its heartbeat timers in the old order. Two mnodes
-    // that were created out of order took leadership from each other every 5 s (observed on 3.3.6.6). A new member
-    // gets the highest ID.
+    // TDengine sorts the mnodes by dnode ID, and a follower keeps its heartbeat timers in the old
+    // order. Two mnodes that were created out of order took leadership from each other every 5 s
+    // (observed on 3.3.6.6). A new member gets the highest ID.
     let id = |address: &String| u64::try_from(topology.members.get(address)?.id).ok();
     missing.sort_by_key(|address| id(address).unwrap_or(u64::MAX));
     let mut missing = VecDeque::from(missing);
     let surplus = topology.voters.iter().filter(|(address, _)| !wanted.contains(address));
     let mut surplus: Vec<(&String, bool)> =
         surplus.map(|(address, voter)| (address, voter.is_leader)).collect();
-    // Drop the leader first. Otherwise leadership could pass to a surplus mnode that has no restart planned.
+    // Drop the leader first. Otherwise leadership could pass to a surplus mnode that has no restart
+    // planned.
     surplus.sort_by_key(|(address, is_leader)| (!is_leader, *address));
     let (mut count, mut changes, mut leader_has_moved) = (topology.voters.len(), Vec::new(), false);
     let mut surplus = surplus.into_iter();
@@ -168,8 +173,8 @@ struct VnodeShortage {
     available: u64,
 }
 
-/// Deducts `replicas` new vnodes per vgroup from the dnodes' free capacity, each on a different dnode. The check anticipates
-/// TDengine's error 954 for insufficient capacity.
+/// Deducts `replicas` new vnodes per vgroup from the dnodes' free capacity, each on a different
+/// dnode. The check anticipates TDengine's error 954 for insufficient capacity.
 fn reserve(
     capacity: &mut Option<Vec<u64>>,
     groups: u32,
@@ -193,14 +198,17 @@ fn reserve_database(
     wanted: &DatabaseSpec,
     capacity: &mut Option<Vec<u64>>,
 ) -> Result<(), Unsupported> {
-    reserve(capacity, wanted.groups.unwrap_or(DEFAULT_VGROUPS), wanted.replicas).map_err(|VnodeShortage { needed, available }| {
-        Unsupported::new(
-            format!(
-                "database `{name}` needs {needed} vnodes, but the dnodes have capacity for only {available} more"
-            ),
-            "reduce the database's `vgroups`, add storage members, or increase `supportVnodes`",
-        )
-    })
+    reserve(capacity, wanted.groups.unwrap_or(DEFAULT_VGROUPS), wanted.replicas).map_err(
+        |VnodeShortage { needed, available }| {
+            Unsupported::new(
+                format!(
+                    "database `{name}` needs {needed} vnodes, but the dnodes have capacity for \
+                     only {available} more"
+                ),
+                "reduce the database's `vgroups`, add storage members, or increase `supportVnodes`",
+            )
+        },
+    )
 }
 
 fn reserve_replicas(
@@ -209,16 +217,18 @@ fn reserve_replicas(
     observed: &ObservedDatabase,
     capacity: &mut Option<Vec<u64>>,
 ) -> Result<(), Unsupported> {
-    reserve(capacity, observed.groups, wanted.replicas.saturating_sub(observed.replicas)).map_err(|VnodeShortage { needed, available }| {
-        Unsupported::new(
-            format!(
-                "`replica = {}` for database `{name}` needs {needed} more vnodes, but the dnodes have capacity for \
-                 only {available}",
-                wanted.replicas
-            ),
-            "add storage members, or increase `supportVnodes`",
-        )
-    })
+    reserve(capacity, observed.groups, wanted.replicas.saturating_sub(observed.replicas)).map_err(
+        |VnodeShortage { needed, available }| {
+            Unsupported::new(
+                format!(
+                    "`replica = {}` for database `{name}` needs {needed} more vnodes, but the \
+                     dnodes have capacity for only {available}",
+                    wanted.replicas
+                ),
+                "add storage members, or increase `supportVnodes`",
+            )
+        },
+    )
 }
 
 fn create_database(
@@ -252,8 +262,8 @@ fn alter_database(
         let plural = if observed.groups == 1 { "" } else { "s" };
         return Err(Unsupported::new(
             format!(
-                "database `{name}` has {} vgroup{plural}, but the stack sets {groups}. `vgroups` cannot change after \
-                 the database is created",
+                "database `{name}` has {} vgroup{plural}, but the stack sets {groups}. `vgroups` \
+                 cannot change after the database is created",
                 observed.groups
             ),
             format!("set `vgroups = {}`, or remove the key", observed.groups),
@@ -273,7 +283,8 @@ fn alter_database(
                 format!("extend the retention of database `{name}`")
             }
             _ => format!(
-                "delete all data older than {days} days from database `{name}`, now and in the future"
+                "delete all data older than {days} days from database `{name}`, now and in the \
+                 future"
             ),
         };
         let target = DatabaseTarget::new(name, wanted.replicas, Some(days));

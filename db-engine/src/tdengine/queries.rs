@@ -1,8 +1,8 @@
 //! The queries that read a TDengine cluster's topology, and the parser for their responses.
 //!
-//! A newly elected mnode leader has received no heartbeats yet, so it reports running dnodes as `offline` with a vnode
-//! capacity of 0 (recorded: for 0.6 s). A topology therefore requires a ready leader, and only a ready dnode's capacity
-//! is trusted.
+//! A newly elected mnode leader has received no heartbeats yet, so it reports running dnodes as
+//! `offline` with a vnode capacity of 0 (recorded: for 0.6 s). A topology therefore requires a
+//! ready leader, and only a ready dnode's capacity is trusted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,11 +30,13 @@ pub fn topology_statements() -> Vec<Statement> {
     TOPOLOGY_QUERIES.iter().map(|show| Statement::read(show.text)).collect()
 }
 
-/// Parses the responses to [`topology_statements`], in order. Members are keyed by the host of their endpoint.
+/// Parses the responses to [`topology_statements`], in order. Members are keyed by the host of
+/// their endpoint.
 ///
 /// # Errors
-/// [`ResponseError`] if a response is refused, missing, malformed or unexpectedly empty, if the mnodes have no leader, or if an
-/// mnode is on an unlisted dnode. The caller should retry. The lists of transactions, vgroups, vnodes and qnodes may be empty.
+/// [`ResponseError`] if a response is refused, missing, malformed or unexpectedly empty, if the
+/// mnodes have no leader, or if an mnode is on an unlisted dnode. The caller should retry. The
+/// lists of transactions, vgroups, vnodes and qnodes may be empty.
 pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
     let rows = |at: usize| Rows::non_empty(TOPOLOGY_QUERIES[at], responses.get(at));
     let cluster = rows(0)?;
@@ -92,7 +94,8 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
     })
 }
 
-/// Returns the dnodes that are offline while being dropped. Their vnodes move only after they recover (recorded).
+/// Returns the dnodes that are offline while being dropped. Their vnodes move only after they
+/// recover (recorded).
 fn offline_dropping(rows: &Rows<'_>) -> Result<BTreeSet<String>, ResponseError> {
     let all = rows.strings("endpoint")?.into_iter().zip(rows.strings("status")?);
     let offline_dropping = all.filter(|(_, status)| *status == "dropping*");
@@ -126,8 +129,9 @@ fn members(rows: &Rows<'_>) -> Result<BTreeMap<String, TopologyMember>, Response
     Ok(members)
 }
 
-/// Returns the mnodes, keyed by the host of their dnode. An mnode without a dnode means that the dnode list was
-/// truncated, which taosAdapter does not signal (taosdata/taosadapter, `controller/rest/restful.go`).
+/// Returns the mnodes, keyed by the host of their dnode. An mnode without a dnode means that the
+/// dnode list was truncated, which taosAdapter does not signal (taosdata/taosadapter,
+/// `controller/rest/restful.go`).
 fn voters(
     rows: &Rows<'_>,
     members: &BTreeMap<String, TopologyMember>,
@@ -183,12 +187,14 @@ fn databases(rows: &Rows<'_>) -> Result<BTreeMap<String, ObservedDatabase>, Resp
     Ok(all.map(|(at, &name)| (name.to_owned(), database_at(at))).collect())
 }
 
-/// Parses a retention such as `3650d,3650d,3650d` into days. The last of the three tiers is the longest.
+/// Parses a retention such as `3650d,3650d,3650d` into days. The last of the three tiers is the
+/// longest.
 fn retention_days(retention: &str) -> Option<u32> {
     retention.rsplit(',').next()?.strip_suffix('d')?.parse().ok()
 }
 
-/// Describes the running transactions in start order, for example `drop-dnode` or `alter-db of history`.
+/// Describes the running transactions in start order, for example `drop-dnode` or
+/// `alter-db of history`.
 fn busy(rows: &Rows<'_>) -> Result<Vec<String>, ResponseError> {
     let (ids, changes) = (rows.ids("id")?, rows.strings("oper")?);
     let databases = rows.column("db", text_or_empty)?;
@@ -202,8 +208,9 @@ fn busy(rows: &Rows<'_>) -> Result<Vec<String>, ResponseError> {
     Ok(busy.into_iter().map(|(_, change)| change).collect())
 }
 
-/// Describes the vnodes that are not in sync, and returns the leaderless vgroups. A vnode that started before its dnode counts as
-/// not in sync, because vnodes briefly show their old status after a dnode restarts (recorded).
+/// Describes the vnodes that are not in sync, and returns the leaderless vgroups. A vnode that
+/// started before its dnode counts as not in sync, because vnodes briefly show their old status
+/// after a dnode restarts (recorded).
 fn out_of_sync(
     rows: &Rows<'_>,
     members: &BTreeMap<String, TopologyMember>,
@@ -241,7 +248,8 @@ fn out_of_sync(
     Ok((out_of_sync, leaderless.collect()))
 }
 
-/// Maps a dnode status to a [`MemberState`]. `dropping*` means that the dnode is being dropped and is offline.
+/// Maps a dnode status to a [`MemberState`]. `dropping*` means that the dnode is being dropped and
+/// is offline.
 pub fn state(status: &str) -> MemberState {
     match status {
         "ready" => MemberState::Running,

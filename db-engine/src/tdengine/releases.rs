@@ -1,15 +1,20 @@
-//! The differences between TDengine releases. Paths and pull requests refer to <https://github.com/taosdata/TDengine>.
+//! The differences between TDengine releases. Paths and pull requests refer to
+//! <https://github.com/taosdata/TDengine>.
 //!
-//! The images' entrypoints differ too, but tsinfra replaces them (see [`lifecycle`](crate::tdengine::lifecycle)):
-//! - `packaging/docker/bin/entrypoint.sh` at 80e229ce (3.3.6.6) outlives taosd and never restarts taosAdapter.
+//! The images' entrypoints differ too, but tsinfra replaces them (see
+//! [`lifecycle`](crate::tdengine::lifecycle)):
+//! - `packaging/docker/bin/entrypoint.sh` at 80e229ce (3.3.6.6) outlives taosd and never restarts
+//!   taosAdapter.
 //! - The same file at 0a31fff5 ends with a login, and exits if the cluster has no leader.
-//! - `packaging/docker/v3/tsdb/entrypoint.sh` at 17789461 exits together with taosd, and starts taosX.
+//! - `packaging/docker/v3/tsdb/entrypoint.sh` at 17789461 exits together with taosd, and starts
+//!   taosX.
 
 use crate::cluster::version_numbers;
 use crate::engine::Releases;
 use crate::tdengine::Tdengine;
 
-/// The behaviour of a range of TDengine releases, from version `since` up to the next entry in the release table.
+/// The behaviour of a range of TDengine releases, from version `since` up to the next entry in the
+/// release table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TdengineRelease {
     /// The first TDengine version in the range of releases.
@@ -18,7 +23,8 @@ pub struct TdengineRelease {
     pub repository: &'static str,
     /// Whether the mnodes store the global settings, so that only `ALTER ALL DNODES` changes them.
     pub stores_global_settings: bool,
-    /// Whether tsinfra sets `forceReadConfig`, without which a dnode keeps the local settings of its first start.
+    /// Whether tsinfra sets `forceReadConfig`, without which a dnode keeps the local settings of
+    /// its first start.
     pub forces_read_config: bool,
 }
 
@@ -27,8 +33,9 @@ const NEW_IMAGE: &str = "docker.io/tdengine/tsdb";
 
 /// The TDengine releases in which behaviour changed, oldest first.
 pub(super) const RELEASES: [TdengineRelease; 4] = [
-    // Up to 3.1.0.3, `ins_vnodes` lacks `start_time` and `restored`, which show that a restart is complete
-    // (`source/common/src/systable.c` at the tags ver-3.1.0.3 and ver-3.1.1.0). These releases ignore `forceReadConfig`.
+    // Up to 3.1.0.3, `ins_vnodes` lacks `start_time` and `restored`, which show that a restart is
+    // complete (`source/common/src/systable.c` at the tags ver-3.1.0.3 and ver-3.1.1.0). These
+    // releases ignore `forceReadConfig`.
     TdengineRelease {
         since: "3.1.1.0",
         repository: OLD_IMAGE,
@@ -42,7 +49,8 @@ pub(super) const RELEASES: [TdengineRelease; 4] = [
         stores_global_settings: true,
         forces_read_config: true,
     },
-    // The image is renamed (pull request 32346). The old name ends at 3.3.6.13 (pull request 35368).
+    // The image is renamed (pull request 32346). The old name ends at 3.3.6.13 (pull request
+    // 35368).
     TdengineRelease {
         since: "3.3.7.0",
         repository: NEW_IMAGE,
@@ -59,11 +67,13 @@ pub(super) const RELEASES: [TdengineRelease; 4] = [
 ];
 
 /// The newest TDengine release that tsinfra covers. The vendor documents its image in
-/// `docs/en/12-operations-and-tooling/02-operations/03-deployment/02-docker.md` at e43d1472. For 3.4, the system tables, the
-/// password rules and the handling of changed settings have not been checked.
+/// `docs/en/12-operations-and-tooling/02-operations/03-deployment/02-docker.md` at e43d1472. For
+/// 3.4, the system tables, the password rules and the handling of changed settings have not been
+/// checked.
 pub(super) const NEWEST: &str = "3.3.8.8";
 
-/// Returns the behaviour of a TDengine version. A version older than all known releases is treated as the oldest one.
+/// Returns the behaviour of a TDengine version. A version older than all known releases is treated
+/// as the oldest one.
 pub fn for_version(version: &str) -> &'static TdengineRelease {
     let mut numbers = version_numbers(version);
     numbers.resize(numbers.len().max(4), 0);
@@ -72,8 +82,8 @@ pub fn for_version(version: &str) -> &'static TdengineRelease {
 }
 
 impl Releases for Tdengine {
-    /// A dnode rejects messages from a dnode whose version differs in the first three numbers (`dmProcessRpcMsg` in
-    /// `source/dnode/mgmt/node_mgmt/src/dmTransport.c`).
+    /// A dnode rejects messages from a dnode whose version differs in the first three numbers
+    /// (`dmProcessRpcMsg` in `source/dnode/mgmt/node_mgmt/src/dmTransport.c`).
     fn versions_interoperate(&self, one: &str, other: &str) -> bool {
         let release = |version| version_numbers(version).into_iter().take(3).collect::<Vec<u64>>();
         release(one) == release(other)

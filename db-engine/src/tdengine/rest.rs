@@ -1,8 +1,10 @@
-//! Encodes and decodes the REST API of taosAdapter, for both the client and the mock server of the live tests.
+//! Encodes and decodes the REST API of taosAdapter, for both the client and the mock server of the
+//! live tests.
 //!
-//! All formats were recorded from taosAdapter 3.3.7.5. A request is one statement in plain text; a second statement is
-//! silently ignored. A response has rows, described by `column_meta`. A change returns one row with the single column
-//! `affected_rows`. Errors use HTTP 200 with `code` and `desc`, except for the adapter's own errors.
+//! All formats were recorded from taosAdapter 3.3.7.5. A request is one statement in plain text; a
+//! second statement is silently ignored. A response has rows, described by `column_meta`. A change
+//! returns one row with the single column `affected_rows`. Errors use HTTP 200 with `code` and
+//! `desc`, except for the adapter's own errors.
 
 use serde_json::{Map, Value, json};
 
@@ -12,18 +14,20 @@ pub const SQL: &str = "/rest/sql";
 
 const SUCCESS: i64 = 0;
 
-/// The error codes for a failed login: 849 for a dropped user, and 855 for a wrong password (recorded).
+/// The error codes for a failed login: 849 for a dropped user, and 855 for a wrong password
+/// (recorded).
 pub const LOGIN_DENIED: [i64; 2] = [849, 855];
 
 /// The code for "Sync leader is restoring": an mnode was elected but is not serving yet (recorded).
 pub const LEADER_IS_RESTORING: i64 = 2324;
 
-/// The name of the only result column that taosAdapter returns for a statement that changes the database.
+/// The name of the only result column that taosAdapter returns for a statement that changes the
+/// database.
 const AFFECTED: &str = "affected_rows";
 
-/// The codes that leave a statement's outcome unknown: no connection (11), nodes out of service (32), and continuing in
-/// the background (981, 983; `include/util/taoserror.h` of taosdata/TDengine at f06cf229). A change that timed out in
-/// this way completed later (recorded).
+/// The codes that leave a statement's outcome unknown: no connection (11), nodes out of service
+/// (32), and continuing in the background (981, 983; `include/util/taoserror.h` of
+/// taosdata/TDengine at f06cf229). A change that timed out in this way completed later (recorded).
 const UNKNOWN_OUTCOME: [i64; 4] = [11, 32, 981, 983];
 
 const QUERY_KEYWORDS: [&str; 3] = ["SELECT", "SHOW", "DESCRIBE"];
@@ -36,8 +40,8 @@ pub fn request(statement: &Statement) -> (&'static str, String) {
 /// Parses the response to any statement.
 ///
 /// # Errors
-/// [`MalformedResponse`] if the statement's outcome is unknown: the body is not JSON in a known format, or its code leaves
-/// the outcome open.
+/// [`MalformedResponse`] if the statement's outcome is unknown: the body is not JSON in a known
+/// format, or its code leaves the outcome open.
 pub fn parse(status: u16, body: &[u8]) -> Result<Answer, MalformedResponse> {
     let invalid = |reason| MalformedResponse::new(status, reason, body);
     let Ok(Value::Object(fields)) = serde_json::from_slice(body) else {
@@ -61,7 +65,8 @@ pub fn parse(status: u16, body: &[u8]) -> Result<Answer, MalformedResponse> {
     Ok(if table.columns == [AFFECTED] { Answer::Accepted } else { Answer::ResultTable(table) })
 }
 
-/// Returns the HTTP status and JSON body of a response. The adapter's own errors use 401 (unparsable credentials) or
+/// Returns the HTTP status and JSON body of a response. The adapter's own errors use 401
+/// (unparsable credentials) or
 /// 400. Everything else uses 200.
 pub fn render(response: &Answer) -> (u16, Value) {
     match response {
@@ -81,8 +86,8 @@ pub fn render(response: &Answer) -> (u16, Value) {
 /// Parses a POST request into its statement.
 ///
 /// # Errors
-/// The HTTP status and body that reject the request: plain text for an unknown path (404), code 4358 for an empty body,
-/// or code 4359 for one with only whitespace.
+/// The HTTP status and body that reject the request: plain text for an unknown path (404), code
+/// 4358 for an empty body, or code 4359 for one with only whitespace.
 pub fn parse_request(path: &str, body: &[u8]) -> Result<Statement, (u16, String)> {
     if path != SQL {
         return Err((404, "404 page not found".to_owned()));
@@ -104,7 +109,8 @@ pub fn parse_request(path: &str, body: &[u8]) -> Result<Statement, (u16, String)
     Ok(Statement::new(text, mode))
 }
 
-/// Renders a result table. Column types are inferred from the first row, which suffices because tsinfra ignores them.
+/// Renders a result table. Column types are inferred from the first row, which suffices because
+/// tsinfra ignores them.
 fn rows(columns: &[String], rows: &[Vec<Value>]) -> Value {
     let meta = |(at, name): (usize, &String)| match rows.first().and_then(|row| row.get(at)) {
         Some(Value::Number(_)) if name == AFFECTED => json!([name, "INT", 4]),
@@ -116,7 +122,8 @@ fn rows(columns: &[String], rows: &[Vec<Value>]) -> Value {
     json!({ "code": SUCCESS, "column_meta": meta, "data": rows, "rows": rows.len() })
 }
 
-/// Parses a result table. Returns `None` if the rows do not match the columns or the reported row count.
+/// Parses a result table. Returns `None` if the rows do not match the columns or the reported row
+/// count.
 fn table(fields: &Map<String, Value>) -> Option<ResultTable> {
     let name = |column: &Value| column.get(0)?.as_str().map(str::to_owned);
     let columns = fields.get("column_meta")?.as_array()?;

@@ -1,16 +1,19 @@
-//! TDengine settings: their environment variables, the immutable ones, and those that tsinfra manages.
+//! TDengine settings: their environment variables, the immutable ones, and those that tsinfra
+//! manages.
 //!
-//! taosd reads each setting from an environment variable that is derived from its name (`source/util/src/tenv.c` of
-//! taosdata/TDengine at f06cf229; observed on 3.3.7.5). It silently ignores unknown names.
+//! taosd reads each setting from an environment variable that is derived from its name
+//! (`source/util/src/tenv.c` of taosdata/TDengine at f06cf229; observed on 3.3.7.5). It silently
+//! ignores unknown names.
 
 use crate::engine::{EngineSettings, InvalidSetting, Unsupported};
 use crate::tdengine::{Tdengine, globals, releases};
 
-/// The setting names that `SHOW DNODE 1 VARIABLES` lists in 3.3.7.5, plus their former `s3…` names (taosdata/TDengine,
-/// `docs/en/14-reference/01-components/01-taosd.md`).
+/// The setting names that `SHOW DNODE 1 VARIABLES` lists in 3.3.7.5, plus their former `s3…` names
+/// (taosdata/TDengine, `docs/en/14-reference/01-components/01-taosd.md`).
 pub const KNOWN: &str = include_str!("settings.txt");
 
-/// taosAdapter's sample configuration marks `[ssl]` as an enterprise feature, and its open-source `main.go` serves only HTTP.
+/// taosAdapter's sample configuration marks `[ssl]` as an enterprise feature, and its open-source
+/// `main.go` serves only HTTP.
 const NO_TLS: &str = "the open-source TDengine and its taosAdapter have no TLS";
 const USE_GATEWAY: &str =
     "To encrypt client traffic, terminate TLS in a gateway in front of port 6041";
@@ -30,8 +33,8 @@ impl EngineSettings for Tdengine {
         Err(Unsupported::new(NO_TLS, format!("remove `tls`. {USE_GATEWAY}")))
     }
 
-    /// Matches taosAdapter's `ssl.*`, which `adapterSslEnable` would reach as `TAOS_ADAPTER_SSL_ENABLE`, and taosd's `enableTLS`
-    /// and `tls*Path`.
+    /// Matches taosAdapter's `ssl.*`, which `adapterSslEnable` would reach as
+    /// `TAOS_ADAPTER_SSL_ENABLE`, and taosd's `enableTLS` and `tls*Path`.
     fn is_unsupported_tls_setting(&self, setting: &str) -> bool {
         let name = setting.to_ascii_lowercase().replace(['.', '_', '-'], "");
         let name = ["taos", "adapter", "enable"]
@@ -69,7 +72,8 @@ impl EngineSettings for Tdengine {
     }
 }
 
-/// Returns the environment variable for a setting: `numOfCommitThreads` becomes `TAOS_NUM_OF_COMMIT_THREADS`.
+/// Returns the environment variable for a setting: `numOfCommitThreads` becomes
+/// `TAOS_NUM_OF_COMMIT_THREADS`.
 pub fn env_name(setting: &str) -> String {
     let mut name = "TAOS_".to_owned();
     for letter in setting.chars() {
@@ -81,28 +85,31 @@ pub fn env_name(setting: &str) -> String {
     name
 }
 
-/// Checks that a setting name reaches taosd unchanged: a lower-case letter followed by letters and digits.
+/// Checks that a setting name reaches taosd unchanged: a lower-case letter followed by letters and
+/// digits.
 ///
 /// # Errors
 /// The naming rule.
 pub fn check_setting_name(setting: &str) -> Result<(), InvalidSetting> {
     let is_valid = setting.starts_with(|first: char| first.is_ascii_lowercase())
         && setting.chars().all(|letter| letter.is_ascii_alphanumeric());
-    let rule = "TDengine setting names start with a lower-case letter and contain only letters and digits, as in \
-         `numOfCommitThreads`";
+    let rule = "TDengine setting names start with a lower-case letter and contain only letters \
+                and digits, as in `numOfCommitThreads`";
     if is_valid { Ok(()) } else { Err(InvalidSetting::new(rule)) }
 }
 
 /// The setting for the maximum number of vnodes on a dnode.
 pub const SUPPORT_VNODES: &str = "supportVnodes";
 
-/// Checks a [`SUPPORT_VNODES`] value for a storage dnode. taosd accepts 0 to 4096 (taosdata/TDengine,
-/// `docs/en/14-reference/01-components/01-taosd.md` at 01656841), but 0 disables storage.
+/// Checks a [`SUPPORT_VNODES`] value for a storage dnode. taosd accepts 0 to 4096
+/// (taosdata/TDengine, `docs/en/14-reference/01-components/01-taosd.md` at 01656841), but 0
+/// disables storage.
 ///
 /// # Errors
 /// The valid range.
 pub fn check_support_vnodes(value: &str) -> Result<(), InvalidSetting> {
-    let rule = "use a number from 1 to 4096. For a pool that stores no vnodes, set `role = \"compute\"` instead";
+    let rule = "use a number from 1 to 4096. For a pool that stores no vnodes, set `role = \
+                \"compute\"` instead";
     match value.parse::<u16>() {
         Ok(1..=4096) => Ok(()),
         _ => Err(InvalidSetting::new(rule)),
@@ -111,12 +118,14 @@ pub fn check_support_vnodes(value: &str) -> Result<(), InvalidSetting> {
 
 /// The settings that cannot change after bootstrap, each with the reason.
 ///
-/// The mnodes store the values that all dnodes must share. A dnode with a different value stays `offline`, with a note
-/// such as `timezone not match` (`source/dnode/mnode/impl/src/mndDnode.c` at f06cf229).
+/// The mnodes store the values that all dnodes must share. A dnode with a different value stays
+/// `offline`, with a note such as `timezone not match` (`source/dnode/mnode/impl/src/mndDnode.c` at
+/// f06cf229).
 pub const FIXED: &[(&str, &str)] = &[
     (
         "charset",
-        "existing strings are stored in the original charset, and a dnode with a different charset cannot join",
+        "existing strings are stored in the original charset, and a dnode with a different \
+         charset cannot join",
     ),
     ("locale", SHARED_REASON),
     ("timezone", SHARED_REASON),
@@ -126,17 +135,20 @@ pub const FIXED: &[(&str, &str)] = &[
     ("dataDir", "a dnode that starts with an empty directory loses its identity and its data"),
     (
         "firstEp",
-        "the first member of the new seed pool would start on an empty volume and bootstrap a separate cluster",
+        "the first member of the new seed pool would start on an empty volume and bootstrap a \
+         separate cluster",
     ),
     ("fqdn", "members identify a dnode by its original endpoint"),
     ("serverPort", "members identify a dnode by its original endpoint"),
 ];
 
-const SHARED_REASON: &str = "all dnodes must have the same value, so during a rolling restart the cluster would reject each restarted \
-     dnode. `ALTER ALL DNODES` changes the value on all dnodes at once";
+const SHARED_REASON: &str = "all dnodes must have the same value, so during a rolling restart the \
+                             cluster would reject each restarted dnode. `ALTER ALL DNODES` \
+                             changes the value on all dnodes at once";
 
-/// The settings that tsinfra manages, each with a hint for a user who sets it. The last entries are passed as environment
-/// variables like the other settings, but the image's entrypoint reads them, not taosd.
+/// The settings that tsinfra manages, each with a hint for a user who sets it. The last entries are
+/// passed as environment variables like the other settings, but the image's entrypoint reads them,
+/// not taosd.
 pub const RESERVED: &[(&str, &str)] = &[
     ("fqdn", "addresses are derived from the stack, cluster and pool names"),
     ("firstEp", SEED_HINT),

@@ -1,10 +1,12 @@
 //! The queries that tsinfra uses, with their result columns.
 //!
-//! The columns were recorded from TSDB-OSS 3.3.7.5. They vary between releases, so each is found by name.
+//! The columns were recorded from TSDB-OSS 3.3.7.5. They vary between releases, so each is found by
+//! name.
 
 pub use crate::statement::QuerySpec;
 
-/// The query for the ID that the cluster got at bootstrap, and for its edition (the `version` column).
+/// The query for the ID that the cluster got at bootstrap, and for its edition (the `version`
+/// column).
 pub const CLUSTER: QuerySpec = QuerySpec {
     text: "SELECT * FROM information_schema.ins_cluster",
     columns: &["id", "name", "uptime", "create_time", "version", "expire_time"],
@@ -78,7 +80,8 @@ pub const DATABASES: QuerySpec = QuerySpec {
     ],
 };
 
-/// The query for the running mnode transactions. While one is running, most other changes are refused.
+/// The query for the running mnode transactions. While one is running, most other changes are
+/// refused.
 pub const TRANSACTIONS: QuerySpec = QuerySpec {
     text: "SELECT * FROM performance_schema.perf_trans",
     columns: &[
@@ -95,7 +98,8 @@ pub const TRANSACTIONS: QuerySpec = QuerySpec {
     ],
 };
 
-/// The query for all vgroups. Each result row has columns for four vnodes; the fourth is used only during a move.
+/// The query for all vgroups. Each result row has columns for four vnodes; the fourth is used only
+/// during a move.
 pub const VGROUPS: QuerySpec = QuerySpec {
     text: "SELECT * FROM information_schema.ins_vgroups",
     columns: &[
@@ -139,7 +143,8 @@ pub const VNODES: QuerySpec = QuerySpec {
     ],
 };
 
-/// The query for each vgroup's disk usage in KiB. The value is the size of one replica, not the sum of all replicas.
+/// The query for each vgroup's disk usage in KiB. The value is the size of one replica, not the sum
+/// of all replicas.
 pub const DISK_USAGE: QuerySpec = QuerySpec {
     text: "SELECT * FROM information_schema.ins_disk_usage",
     columns: &[

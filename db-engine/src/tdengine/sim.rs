@@ -1,9 +1,11 @@
-//! A simulated TDengine cluster: its membership, transactions and responses. It is plain data and reads no clock.
+//! A simulated TDengine cluster: its membership, transactions and responses. It is plain data and
+//! reads no clock.
 //!
-//! The sandbox uses it directly, and the live tests use it behind a mock REST endpoint. Unless noted, the behaviour was
-//! recorded from TSDB-OSS 3.3.7.5; the caller's version string is only reported. Rows are not simulated. A change is
-//! acknowledged once its checks pass and then runs in simulated time, whereas the real server responds at the end.
-//! Every process exit is treated as graceful.
+//! The sandbox uses it directly, and the live tests use it behind a mock REST endpoint. Unless
+//! noted, the behaviour was recorded from TSDB-OSS 3.3.7.5; the caller's version string is only
+//! reported. Rows are not simulated. A change is acknowledged once its checks pass and then runs in
+//! simulated time, whereas the real server responds at the end. Every process exit is treated as
+//! graceful.
 
 mod changes;
 mod cluster;
@@ -39,14 +41,16 @@ use crate::topology::strip_port;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TdengineBootstrap {
-    /// The ID of the first simulated cluster. Each further bootstrap adds 1, whereas real TDengine picks random IDs.
+    /// The ID of the first simulated cluster. Each further bootstrap adds 1, whereas real TDengine
+    /// picks random IDs.
     pub cluster_id: i64,
     /// The release that every server reports.
     pub version: String,
-    /// Whether this is the enterprise edition. Its only simulated feature is vgroup splitting, modelled on the source
-    /// code.
+    /// Whether this is the enterprise edition. Its only simulated feature is vgroup splitting,
+    /// modelled on the source code.
     pub is_enterprise: bool,
-    /// The host of `firstEp`: the seed node, which bootstraps the cluster and which other nodes contact to join.
+    /// The host of `firstEp`: the seed node, which bootstraps the cluster and which other nodes
+    /// contact to join.
     #[serde(rename = "first")]
     pub seed: String,
 }
@@ -76,7 +80,8 @@ pub struct TdengineSim {
     /// The time at which each host's entrypoint next polls the seed node.
     #[serde(rename = "entries")]
     entrypoint_polls: BTreeSet<(u64, String)>,
-    /// The hosts whose entrypoint is waiting for the seed node to run, or for its cluster to accept changes.
+    /// The hosts whose entrypoint is waiting for the seed node to run, or for its cluster to accept
+    /// changes.
     waiting: BTreeSet<String>,
     /// The global settings in the environment of the first member.
     #[serde(rename = "first_settings", default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -98,10 +103,11 @@ impl TdengineSim {
 
     /// Handles the start of a member's container.
     ///
-    /// Under the vendor's entrypoint, an empty seed node bootstraps a cluster. Any other empty member waits for the
-    /// seed node, tries once to create its dnode, and then starts its server. A member with existing data resumes as
-    /// its old dnode, even if that was dropped. A container with a wrong password crash-loops until the password is
-    /// valid. The seed node's password replaces the vendor's default.
+    /// Under the vendor's entrypoint, an empty seed node bootstraps a cluster. Any other empty
+    /// member waits for the seed node, tries once to create its dnode, and then starts its server.
+    /// A member with existing data resumes as its old dnode, even if that was dropped. A container
+    /// with a wrong password crash-loops until the password is valid. The seed node's password
+    /// replaces the vendor's default.
     pub fn member_up(&mut self, process: &DnodeProcess, now_ms: u64) {
         self.finish_due(now_ms);
         let address = &process.address;
@@ -144,7 +150,8 @@ impl TdengineSim {
         self.hosts.entry(address.to_owned()).or_default().remove_dns_name();
     }
 
-    /// Handles the creation of a pod at `address`. The pod's DNS name starts to resolve after a delay.
+    /// Handles the creation of a pod at `address`. The pod's DNS name starts to resolve after a
+    /// delay.
     pub fn dns_restored(&mut self, address: &str, now_ms: u64) {
         let host = self.hosts.get_mut(address);
         if let Some(at) = host.and_then(|host| host.add_dns_name(now_ms)) {
@@ -152,8 +159,9 @@ impl TdengineSim {
         }
     }
 
-    /// True if the stopping pod at `address` must keep running until an mnode election ends. The pod keeps its DNS name
-    /// resolvable, because a leader that is elected while a peer's name does not resolve hangs.
+    /// True if the stopping pod at `address` must keep running until an mnode election ends. The
+    /// pod keeps its DNS name resolvable, because a leader that is elected while a peer's name does
+    /// not resolve hangs.
     pub fn needs_dns_name(&self, address: &str, delay: StopDelay, now_ms: u64) -> bool {
         let now = self.as_of(now_ms);
         let identity = now.hosts.get(address).and_then(Host::identity);
@@ -162,7 +170,8 @@ impl TdengineSim {
         })
     }
 
-    /// True if the cluster lists the dnode at `address` as `ready`, and that dnode uses the host's current data directory.
+    /// True if the cluster lists the dnode at `address` as `ready`, and that dnode uses the host's
+    /// current data directory.
     pub fn has_joined(&self, address: &str, now_ms: u64) -> bool {
         let now = self.as_of(now_ms);
         let Some(identity) = now.hosts.get(address).and_then(Host::identity) else { return false };
@@ -174,7 +183,8 @@ impl TdengineSim {
         dnode.is_some_and(|dnode| dnode.status(cluster.elected_ms, now_ms).0 == "ready")
     }
 
-    /// Returns whether the vendor's `taos-check` passes at `address`. It also passes on a dropped dnode.
+    /// Returns whether the vendor's `taos-check` passes at `address`. It also passes on a dropped
+    /// dnode.
     pub fn passes_check(&self, address: &str, now_ms: u64) -> bool {
         self.as_of(now_ms).hosts.get(address).is_some_and(|host| host.passes_check(now_ms))
     }
@@ -188,7 +198,8 @@ impl TdengineSim {
         self.clusters.last()?.password.as_deref()
     }
 
-    /// True if the taosAdapter at `address` accepts requests. The requests get a response only if the mnodes have a leader.
+    /// True if the taosAdapter at `address` accepts requests. The requests get a response only if
+    /// the mnodes have a leader.
     pub fn is_serving(&self, address: &str, now_ms: u64) -> bool {
         self.as_of(now_ms).hosts.get(address).is_some_and(|host| host.adapter_ms.is_some())
     }
@@ -200,8 +211,8 @@ impl TdengineSim {
         dnodes.any(|dnode| engine::host(&dnode.endpoint) == host)
     }
 
-    /// Returns whether the dnode at `address` was dropped but its process is still running. It can rejoin only with a
-    /// new data directory; a restart is not enough.
+    /// Returns whether the dnode at `address` was dropped but its process is still running. It can
+    /// rejoin only with a new data directory; a restart is not enough.
     pub fn is_removed(&self, address: &str, now_ms: u64) -> bool {
         let now = self.as_of(now_ms);
         let host = now.hosts.get(address).filter(|host| host.up);
@@ -211,7 +222,8 @@ impl TdengineSim {
         })
     }
 
-    /// True if a simulated operation needs only time to finish. Operations that wait for a member to start do not count.
+    /// True if a simulated operation needs only time to finish. Operations that wait for a member
+    /// to start do not count.
     pub fn has_pending_work(&self) -> bool {
         !self.entrypoint_polls.is_empty()
             || self.clusters.iter().any(|cluster| !cluster.events.is_empty())
@@ -229,7 +241,8 @@ impl TdengineSim {
                     .values()
                     .all(|transaction| transaction.ended)
                 {
-                    // An empty member waits until its predecessor is dropped, or until it can be registered.
+                    // An empty member waits until its predecessor is dropped, or until it can be
+                    // registered.
                     self.wake(at);
                 }
             } else if let Some((_, address)) = self.entrypoint_polls.pop_first() {
@@ -238,8 +251,9 @@ impl TdengineSim {
         }
     }
 
-    /// Returns the response of the taosAdapter at `recipient`, or `None` if it is not listening or gets no response. A
-    /// change that gets no response for lack of an mnode quorum runs when quorum returns.
+    /// Returns the response of the taosAdapter at `recipient`, or `None` if it is not listening or
+    /// gets no response. A change that gets no response for lack of an mnode quorum runs when
+    /// quorum returns.
     pub fn respond(
         &mut self,
         recipient: &str,
@@ -280,8 +294,8 @@ impl TdengineSim {
         Cow::Owned(later)
     }
 
-    /// Returns the time of the next simulated event and the index of its cluster. The index is `None` if the event is a container
-    /// entrypoint that polls the seed node.
+    /// Returns the time of the next simulated event and the index of its cluster. The index is
+    /// `None` if the event is a container entrypoint that polls the seed node.
     fn next_event(&self) -> Option<(u64, Option<usize>)> {
         let entry = self.entrypoint_polls.first().map(|(at, _)| (*at, None));
         let due = |(index, cluster): (usize, &TdengineCluster)| {
@@ -290,7 +304,8 @@ impl TdengineSim {
         self.clusters.iter().enumerate().filter_map(due).chain(entry).min()
     }
 
-    /// Returns the cluster that a host's taosAdapter reaches: the host's own if it has a leader, else the seed node's (recorded).
+    /// Returns the cluster that a host's taosAdapter reaches: the host's own if it has a leader,
+    /// else the seed node's (recorded).
     fn reachable_cluster(&self, address: &str) -> Option<usize> {
         let identities =
             [address, &self.bootstrap.seed].map(|host| self.hosts.get(host)?.identity());
@@ -315,7 +330,8 @@ impl TdengineSim {
         self.clusters[index].is_stuck = resolves_ms > now_ms;
     }
 
-    /// Returns the time from which the DNS names of all mnodes resolve, ignoring the mnode on `dnode`.
+    /// Returns the time from which the DNS names of all mnodes resolve, ignoring the mnode on
+    /// `dnode`.
     fn mnodes_resolve_ms(&self, index: usize, dnode: i64) -> u64 {
         let others = self.clusters[index].other_mnode_endpoints(dnode);
         let resolve_times =
@@ -362,7 +378,8 @@ impl TdengineSim {
         Ok(())
     }
 
-    /// True if a container's entrypoint can log in with the password in its environment. Always true before bootstrap.
+    /// True if a container's entrypoint can log in with the password in its environment. Always
+    /// true before bootstrap.
     fn can_log_in(&self, address: &str) -> bool {
         let host = self.hosts.get(address);
         let identity = [host, self.hosts.get(&self.bootstrap.seed)];
@@ -383,7 +400,8 @@ impl TdengineSim {
             self.waiting.insert(address.to_owned());
             return;
         }
-        // A restarting server waits until the names of all known mnodes resolve. Observed on 3.3.6.6 to 3.3.7.5.
+        // A restarting server waits until the names of all known mnodes resolve. Observed on
+        // 3.3.6.6 to 3.3.7.5.
         let resolve_ms =
             identity.map_or(0, |identity| self.mnodes_resolve_ms(identity.cluster, identity.dnode));
         if is_stopped && resolve_ms > now_ms {
@@ -419,7 +437,8 @@ impl TdengineSim {
                 self.waiting.insert(address.to_owned());
                 return;
             }
-            // The vendor's script ignores the result, so a conflicting transaction leaves the dnode uncreated.
+            // The vendor's script ignores the result, so a conflicting transaction leaves the dnode
+            // uncreated.
             let _ = self.change(cluster, TdengineChange::CreateDnode(endpoint(address)), now_ms);
             self.start(address, now_ms);
         }
@@ -451,14 +470,16 @@ impl TdengineSim {
         self.send_status(address, now_ms);
     }
 
-    /// Sends a running server's status message to the mnodes. A server with a new data directory becomes the dnode that
-    /// is registered at its endpoint, even if that dnode had data, which is then missing (`mndProcessStatusReq`).
+    /// Sends a running server's status message to the mnodes. A server with a new data directory
+    /// becomes the dnode that is registered at its endpoint, even if that dnode had data, which is
+    /// then missing (`mndProcessStatusReq`).
     fn send_status(&mut self, address: &str, now_ms: u64) {
         let seed = self.hosts.get(&self.bootstrap.seed).and_then(Host::identity);
         self.send_status_to(address, seed.map(|identity| identity.cluster), now_ms);
     }
 
-    /// Sends a server's status message to its mnodes. A server with a new data directory uses the cluster at index `contacted`.
+    /// Sends a server's status message to its mnodes. A server with a new data directory uses the
+    /// cluster at index `contacted`.
     fn send_status_to(&mut self, address: &str, contacted: Option<usize>, now_ms: u64) {
         let Some(host) = self.hosts.get_mut(address).filter(|host| host.taosd_ms.is_some()) else {
             return;

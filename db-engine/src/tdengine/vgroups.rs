@@ -9,7 +9,8 @@ use crate::rows::Rows;
 use crate::statement::{Answer, Statement};
 use crate::tdengine::shows::{DISK_USAGE, VGROUPS};
 
-/// The dnode and status columns of `ins_vgroups`, one pair per vnode. The last pair is used only while a vnode moves.
+/// The dnode and status columns of `ins_vgroups`, one pair per vnode. The last pair is used only
+/// while a vnode moves.
 const SLOTS: [(&str, &str); 4] = [
     ("v1_dnode", "v1_status"),
     ("v2_dnode", "v2_status"),
@@ -17,8 +18,8 @@ const SLOTS: [(&str, &str); 4] = [
     ("v4_dnode", "v4_status"),
 ];
 
-/// The `ins_disk_usage` columns that count towards a dnode's volume usage. Excludes `ss`, which is stored elsewhere, and
-/// `raw_data`, which is the uncompressed size.
+/// The `ins_disk_usage` columns that count towards a dnode's volume usage. Excludes `ss`, which is
+/// stored elsewhere, and `raw_data`, which is the uncompressed size.
 const ON_DISK: [&str; 6] = ["wal", "data1", "data2", "data3", "cache_rdb", "table_meta"];
 
 /// Returns the queries that read the vgroups and their sizes. Any dnode can run them.
@@ -26,18 +27,19 @@ pub fn replica_map_statements() -> Vec<Statement> {
     [VGROUPS, DISK_USAGE].map(|show| Statement::read(show.text)).into()
 }
 
-/// Parses the responses to [`replica_map_statements`], in order, for the members of a [`Topology`]. An empty result means that no
-/// vnodes exist.
+/// Parses the responses to [`replica_map_statements`], in order, for the members of a [`Topology`].
+/// An empty result means that no vnodes exist.
 ///
 /// # Errors
-/// [`ResponseError`] if a response is refused, missing or malformed, or if a vnode is on an unlisted dnode, which joined or left
-/// between the queries. The caller should retry.
+/// [`ResponseError`] if a response is refused, missing or malformed, or if a vnode is on an
+/// unlisted dnode, which joined or left between the queries. The caller should retry.
 pub fn read(responses: &[Answer], topology: &Topology) -> Result<ReplicaMap, ResponseError> {
     let sizes = sizes(&Rows::new(DISK_USAGE, responses.get(1))?)?;
     parse_replica_map(&Rows::new(VGROUPS, responses.first())?, &topology.members, &sizes)
 }
 
-/// Builds the map of replicas per member from the `ins_vgroups` rows, the members and each vgroup's replica size.
+/// Builds the map of replicas per member from the `ins_vgroups` rows, the members and each vgroup's
+/// replica size.
 ///
 /// # Errors
 /// See [`read`].
@@ -113,12 +115,13 @@ fn vnodes<'a>(rows: &Rows<'a>) -> Result<Vec<VnodeSlot<'a>>, ResponseError> {
     Ok(vnodes)
 }
 
-/// Returns the members that hold each stable vgroup: one with a fully restored leader and otherwise only followers. A
-/// moving vgroup has an extra vnode, at first `offline` or a `learner`, or has no leader (recorded).
+/// Returns the members that hold each stable vgroup: one with a fully restored leader and otherwise
+/// only followers. A moving vgroup has an extra vnode, at first `offline` or a `learner`, or has no
+/// leader (recorded).
 ///
 /// # Errors
-/// [`ResponseError`] if the response is malformed. A vnode on an unlisted dnode, which joined or left between the queries,
-/// only excludes its vgroup.
+/// [`ResponseError`] if the response is malformed. A vnode on an unlisted dnode, which joined or
+/// left between the queries, only excludes its vgroup.
 pub(super) fn stable(
     rows: &Rows<'_>,
     members: &BTreeMap<String, TopologyMember>,
@@ -145,7 +148,8 @@ pub(super) fn stable(
         .collect())
 }
 
-/// Returns the leaderless vgroups. `ins_vnodes` is not enough, because it omits a vgroup that has just moved.
+/// Returns the leaderless vgroups. `ins_vnodes` is not enough, because it omits a vgroup that has
+/// just moved.
 ///
 /// # Errors
 /// [`ResponseError`] if the response is malformed.
@@ -159,7 +163,8 @@ pub(super) fn leaderless(rows: &Rows<'_>) -> Result<Vec<i64>, ResponseError> {
     Ok((0..groups.len()).filter(|at| !with_leader.contains(at)).map(|at| groups[at]).collect())
 }
 
-/// Returns the vgroups whose only replica is on an unreachable dnode, by dnode address and database.
+/// Returns the vgroups whose only replica is on an unreachable dnode, by dnode address and
+/// database.
 ///
 /// # Errors
 /// [`ResponseError`] if the response is malformed.
@@ -182,18 +187,20 @@ pub(super) fn sole_replicas(
     Ok(by_member)
 }
 
-/// Returns whether a vnode status means leader. Trailing asterisks, which mark a recent election, are ignored: a new
-/// single-replica vgroup reports `leader**` for a while.
+/// Returns whether a vnode status means leader. Trailing asterisks, which mark a recent election,
+/// are ignored: a new single-replica vgroup reports `leader**` for a while.
 pub(super) fn is_leader(role: &str) -> bool {
     role.trim_end_matches('*') == "leader" || role == "assigned leader"
 }
 
-/// True if a dnode accepts vnodes, or if it still holds vnodes from before its capacity was set to 0.
+/// True if a dnode accepts vnodes, or if it still holds vnodes from before its capacity was set
+/// to 0.
 fn can_hold(member: &TopologyMember) -> bool {
     member.regions_max != Some(0) || member.regions > 0
 }
 
-/// Returns a dnode's role in rebalancing, which determines whether vnodes can move to the dnode and away from it.
+/// Returns a dnode's role in rebalancing, which determines whether vnodes can move to the dnode and
+/// away from it.
 fn move_role(member: &TopologyMember) -> MoveRole {
     match member.state {
         MemberState::Running if member.regions_max == Some(0) => MoveRole::Draining,

@@ -1,13 +1,15 @@
-//! The dnode workload: taosd and taosAdapter in the vendor's image, under tsinfra's start script ([`lifecycle`]).
+//! The dnode workload: taosd and taosAdapter in the vendor's image, under tsinfra's start script
+//! ([`lifecycle`]).
 //!
 //! It relies on this behaviour of the image (paths and commits in taosdata/TDengine):
-//! - `packaging/docker/Dockerfile` at 80e229ce: bash, coreutils and TDengine's binaries are on the path, and the user
-//!   is root.
-//! - `packaging/docker/bin/taos-check` at dc511788 takes no argument, and passes unless taosd is unavailable or
-//!   stopping. Since 3.4.1.0 it takes `startup` or `service` (`03-kubernetes.md` of the deployment manual at 4c1dc93f).
-//!   `service` needs an mnode quorum, so it would fail on all members at once.
-//! - taosd reads settings from environment variables ([`settings`](crate::tdengine::settings)), except for the global
-//!   settings of an existing cluster ([`globals`]).
+//! - `packaging/docker/Dockerfile` at 80e229ce: bash, coreutils and TDengine's binaries are on the
+//!   path, and the user is root.
+//! - `packaging/docker/bin/taos-check` at dc511788 takes no argument, and passes unless taosd is
+//!   unavailable or stopping. Since 3.4.1.0 it takes `startup` or `service` (`03-kubernetes.md` of
+//!   the deployment manual at 4c1dc93f). `service` needs an mnode quorum, so it would fail on all
+//!   members at once.
+//! - taosd reads settings from environment variables ([`settings`](crate::tdengine::settings)),
+//!   except for the global settings of an existing cluster ([`globals`]).
 
 mod import;
 
@@ -33,13 +35,15 @@ const PORTS: [Port; 2] =
 /// The environment variable for the seed node's endpoint (`firstEp`).
 pub const FIRST_ENDPOINT: &str = "TAOS_FIRST_EP";
 
-/// The environment variable for the ID of an existing cluster. If it is set, the start script never bootstraps.
+/// The environment variable for the ID of an existing cluster. If it is set, the start script never
+/// bootstraps.
 pub const CLUSTER_ID: &str = "TSINFRA_CLUSTER_ID";
 
 const DATA_DIR: &str = "/var/lib/taos";
 const LOG_DIR: &str = "/var/log/taos";
 
-/// The pod's termination grace period in seconds. A recorded shutdown took up to 6 s with only a few kilobytes of data.
+/// The pod's termination grace period in seconds. A recorded shutdown took up to 6 s with only a
+/// few kilobytes of data.
 const GRACE_SECONDS: i64 = 180;
 
 pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
@@ -53,7 +57,8 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         command: lifecycle::start_command(),
         env: env(cluster, pool),
         ports: PORTS.to_vec(),
-        // The script starts taosAdapter once taosd has replayed its write-ahead log. The vendor allows an hour for that.
+        // The script starts taosAdapter once taosd has replayed its write-ahead log. The vendor
+        // allows an hour for that.
         startup: Probe {
             check: ProbeCheck::Tcp(REST_PORT),
             period_seconds: 2,
@@ -83,7 +88,8 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
     .with_log_volume(pool, LOG_DIR)
 }
 
-/// Returns an exec probe. Each run starts a client process, so it needs a longer timeout than a TCP probe.
+/// Returns an exec probe. Each run starts a client process, so it needs a longer timeout than a TCP
+/// probe.
 fn exec_probe(command: Vec<String>, period_seconds: u32, failure_threshold: u32) -> Probe {
     Probe {
         check: ProbeCheck::Exec(command),
@@ -93,8 +99,9 @@ fn exec_probe(command: Vec<String>, period_seconds: u32, failure_threshold: u32)
     }
 }
 
-/// Returns a dnode's environment variables: `POD_NAME` first, because the dnode's address refers to it, then the rest by name.
-/// Reserved and invalid setting names are skipped; validation has already rejected them.
+/// Returns a dnode's environment variables: `POD_NAME` first, because the dnode's address refers to
+/// it, then the rest by name. Reserved and invalid setting names are skipped; validation has
+/// already rejected them.
 fn env(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, EnvValue)> {
     let mut settings: BTreeMap<&str, String> = defaults();
     let reserved = |name: &str| RESERVED.iter().any(|&(reserved, _)| reserved == name);
@@ -115,23 +122,25 @@ fn env(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, EnvValue)> {
     std::iter::once(("POD_NAME".to_owned(), EnvValue::PodName)).chain(env).collect()
 }
 
-/// True if tsinfra versions differ on whether the pod template has this environment variable. Examples are the switches of the
-/// vendor's entrypoint, and the global settings that tsinfra now sets with an SQL statement.
+/// True if tsinfra versions differ on whether the pod template has this environment variable.
+/// Examples are the switches of the vendor's entrypoint, and the global settings that tsinfra now
+/// sets with an SQL statement.
 pub(super) fn is_revised_variable(name: &str) -> bool {
     let setting = name.strip_prefix("TAOS_").unwrap_or_default().replace('_', "");
     [CLUSTER_ID, "TAOS_DISABLE_KEEPER", "TAOS_DISABLE_EXPLORER"].contains(&name)
         || globals::effect(&setting).is_some_and(globals::AlterEffect::is_alterable)
 }
 
-/// Returns the taosd defaults that a user may override. Reports to the vendor are off. The disk ID check is off too, because a
-/// volume may be reattached as a different device.
+/// Returns the taosd defaults that a user may override. Reports to the vendor are off. The disk ID
+/// check is off too, because a volume may be reattached as a different device.
 fn defaults() -> BTreeMap<&'static str, String> {
     ["telemetryReporting", "crashReporting", "diskIDCheckEnabled"]
         .map(|name| (name, "0".to_owned()))
         .into()
 }
 
-/// Returns the settings that identify a member and its cluster, and those that follow from its role.
+/// Returns the settings that identify a member and its cluster, and those that follow from its
+/// role.
 fn identity(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(&'static str, String)> {
     let mut all = vec![
         ("fqdn", format!("$(POD_NAME).{}", pool.domain)),
@@ -145,15 +154,16 @@ fn identity(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(&'static str, String
         all.push((SUPPORT_VNODES, "0".to_owned()));
     }
     if pool.role == Role::Compute {
-        // Run the queries from this member's taosAdapter on qnodes, except for the parts that must run next to the
-        // data.
+        // Run the queries from this member's taosAdapter on qnodes, except for the parts that must
+        // run next to the data.
         all.push(("queryPolicy", "2".to_owned()));
     }
     all
 }
 
-/// Returns the minimum memory limit for a role, in bytes. taosd and taosAdapter used 200 MB with a few small vnodes
-/// (measured). Under writes, each vnode uses another 256 MiB (its database's `BUFFER`).
+/// Returns the minimum memory limit for a role, in bytes. taosd and taosAdapter used 200 MB with a
+/// few small vnodes (measured). Under writes, each vnode uses another 256 MiB (its database's
+/// `BUFFER`).
 pub fn min_memory_bytes(role: Role) -> u64 {
     if role.stores_data() { 1 << 30 } else { 512 << 20 }
 }
@@ -181,8 +191,9 @@ impl ClientAccess for Tdengine {
 
     fn outside_advice(&self, protocol: ClientProtocol) -> Option<&'static str> {
         (protocol == ClientProtocol::Native).then_some(
-            "Clients outside Kubernetes must use REST or WebSocket (the `rest` port). The `native` port redirects \
-             clients to the dnodes' DNS names, which resolve only inside Kubernetes.",
+            "Clients outside Kubernetes must use REST or WebSocket (the `rest` port). The \
+             `native` port redirects clients to the dnodes' DNS names, which resolve only inside \
+             Kubernetes.",
         )
     }
 }

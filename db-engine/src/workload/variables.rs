@@ -6,10 +6,11 @@ const SETTING: &str =
     "the variable is a database setting. Set it in `settings`, so that tsinfra can check it";
 const MANAGED: &str =
     "remove the variable. tsinfra and the image's start scripts depend on its value";
-const MEMORY: &str = "tsinfra derives the JVM's memory from the pool's `resources`. For other JVM options, set `JAVA_TOOL_OPTIONS`";
+const MEMORY: &str = "tsinfra derives the JVM's memory from the pool's `resources`. For other JVM \
+                      options, set `JAVA_TOOL_OPTIONS`";
 
-/// Returns advice for a user who sets the variable `name`, or `None` if the engine does not depend on the variable. The variables
-/// of a pool's [`Workload`](super::Workload) are reserved too.
+/// Returns advice for a user who sets the variable `name`, or `None` if the engine does not depend
+/// on the variable. The variables of a pool's [`Workload`](super::Workload) are reserved too.
 pub fn why_reserved(engine: EngineKind, name: &str) -> Option<&'static str> {
     let starts_with = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
     let ends_with = |suffixes: &[&str]| suffixes.iter().any(|suffix| name.ends_with(suffix));

@@ -52,19 +52,19 @@ interruption or exit code 3, run `tsinfra apply stack.toml` again.";
 
 #[derive(Debug, Args)]
 pub(crate) struct ApplyOptions {
-    /// Path to a stack file, or to a plan saved by `plan --out`. A saved plan is applied without a confirmation
-    /// prompt
+    /// Path to a stack file, or to a plan saved by `plan --out`. A saved plan is applied without a
+    /// confirmation prompt
     #[arg(value_name = "STACK|PLAN", env = "TSINFRA_STACK", default_value = "stack.toml")]
     pub(crate) file: PathBuf,
     /// Skip the confirmation prompt
     #[arg(long)]
     pub(crate) auto_approve: bool,
-    /// Apply without a prompt if every step is of these kinds. Otherwise, change nothing and exit with code 2.
-    /// `tsinfra explain allow` lists the kinds
+    /// Apply without a prompt if every step is of these kinds. Otherwise, change nothing and exit
+    /// with code 2. `tsinfra explain allow` lists the kinds
     #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
     pub(crate) allow: Vec<StepKind>,
-    /// Start a restart or a data move only if it is expected to finish in this window: "[DAYS] FROM-TO ZONE", or
-    /// `stack` for the stack's `unattended.window`
+    /// Start a restart or a data move only if it is expected to finish in this window: "[DAYS]
+    /// FROM-TO ZONE", or `stack` for the stack's `unattended.window`
     #[arg(long, value_name = "WINDOW")]
     pub(crate) window: Option<WindowChoice>,
     /// Only update the stack's state to match the live objects
@@ -215,7 +215,8 @@ fn apply_saved_plan(
             "remove --refresh-only, or create a new plan with this option",
         ));
     }
-    // Report "nothing to do" only after checking that this is still true of the stack and the cluster.
+    // Report "nothing to do" only after checking that this is still true of the stack and the
+    // cluster.
     let is_idle = plan.is_idle();
     let sources_check = stale_sources::check(plan, &target.inputs, screen);
     if !is_idle {

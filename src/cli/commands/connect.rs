@@ -53,10 +53,12 @@ pub(crate) struct ConnectOptions {
     /// Forward only the Admin UI port
     #[arg(long)]
     pub(crate) ui: bool,
-    /// Local port for SQL, or for the Admin UI with --ui [default: the database's port, or any free port]
+    /// Local port for SQL, or for the Admin UI with --ui [default: the database's port, or any free
+    /// port]
     #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
-    /// Save the CA certificate, and for KaiwuDB the client certificate of user `root`, to this directory
+    /// Save the CA certificate, and for KaiwuDB the client certificate of user `root`, to this
+    /// directory
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(crate) certs: Option<PathBuf>,
 }
@@ -135,7 +137,8 @@ pub(crate) fn run(options: &ConnectOptions, env: &CommandEnv) -> Result<Exit, Co
     })
 }
 
-/// Returns the ports to forward: SQL and, if there is one, the Admin UI, unless the options select only one.
+/// Returns the ports to forward: SQL and, if there is one, the Admin UI, unless the options select
+/// only one.
 fn ports_to_forward(
     stack: &Stack,
     cluster: &Cluster,
@@ -176,7 +179,8 @@ async fn listen(
     })
 }
 
-/// Formats the local addresses. With `is_single`, the output is only the address, for use in scripts.
+/// Formats the local addresses. With `is_single`, the output is only the address, for use in
+/// scripts.
 fn format_addresses(
     cluster: &str,
     forwards: &[ForwardedPort],

@@ -21,7 +21,8 @@ Examples:
   # Destroy the stack, including a protected cluster
   tsinfra destroy stack.toml --consent cluster.history
 
-Warning: data loss. In storage tiers with `reclaim = \"delete\"`, this command deletes the PVCs, the
+Warning: data loss. In storage tiers with `reclaim = \"delete\"`, this command deletes the PVCs, \
+                                   the
 volumes and their data.
 
 In tiers with `reclaim = \"retain\"`, PVCs and volumes are kept, and a later apply reuses them. The

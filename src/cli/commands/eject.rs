@@ -47,7 +47,8 @@ pub(crate) struct EjectOptions {
 const ADVICE: &str = "\
 # Secrets and PVCs are not in this file, and remain in Kubernetes.
 # Selectors are immutable, so pods and PVC templates keep their tsinfra.dev labels.
-# The StatefulSets use OnDelete. After a change, delete one pod at a time, and wait until it serves.
+# The StatefulSets use OnDelete. After a change, delete one pod at a time, and wait until it \
+                      serves.
 # Before you lower `replicas`, remove the member from the database. Otherwise its data is lost.
 ";
 
@@ -92,7 +93,8 @@ pub(crate) fn run(options: &EjectOptions, env: &CommandEnv) -> Result<Exit, Comm
     })?
 }
 
-/// Returns the file to write. An existing file must start with `header`, as it does after an interrupted eject.
+/// Returns the file to write. An existing file must start with `header`, as it does after an
+/// interrupted eject.
 fn destination(path: &Path, header: &str) -> Result<PathBuf, CommandError> {
     let Ok(target) = fs::canonicalize(path) else { return Ok(path.to_owned()) };
     atomic_file::check_overwritable(path, target, "manifest file of this stack", |file| {

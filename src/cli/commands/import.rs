@@ -40,7 +40,8 @@ pub(crate) struct ImportOptions {
     /// The Secret with the database's `user` and `password` [default: the vendor's password]
     #[arg(long, value_name = "SECRET")]
     credentials: Option<String>,
-    /// The cluster's name in the stack, which also names its new client Service [default: the engine]
+    /// The cluster's name in the stack, which also names its new client Service [default: the
+    /// engine]
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
     /// Stack name [default: the directory name, followed by the file name unless it is stack.toml]

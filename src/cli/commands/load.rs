@@ -89,7 +89,8 @@ pub(crate) fn run(options: &LoadOptions, env: &CommandEnv) -> Result<Exit, Comma
         // `destroy` would not be enough, because it keeps the data in tiers that retain volumes.
         LoadError::HasData => CommandError::new(
             format!("the database of {address} already contains data"),
-            "`load` requires an empty database. To reset the sandbox, delete the `.tsinfra` directory",
+            "`load` requires an empty database. To reset the sandbox, delete the `.tsinfra` \
+             directory",
         ),
         LoadError::NoCapacity => CommandError::new(
             format!("{address} does not have enough capacity for {groups}"),

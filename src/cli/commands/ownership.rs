@@ -31,8 +31,8 @@ that cannot be updated to match the stack is refused.";
 pub(crate) struct AdoptOptions {
     #[command(flatten)]
     pub(crate) stack: StackArgument,
-    /// Objects to adopt: cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, or an object address from a plan
-    /// [default: all adoptable objects]
+    /// Objects to adopt: cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, or an object address
+    /// from a plan [default: all adoptable objects]
     #[arg(value_name = "ADDRESS")]
     pub(crate) addresses: Vec<Address>,
     #[command(flatten)]
@@ -56,8 +56,8 @@ pub(crate) struct ForgetOptions {
     /// Path to the stack file
     #[arg(value_name = "STACK")]
     pub(crate) stack: PathBuf,
-    /// Objects to stop managing: cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, or an object address from
-    /// a plan
+    /// Objects to stop managing: cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, or an object
+    /// address from a plan
     #[arg(value_name = "ADDRESS", required = true)]
     pub(crate) addresses: Vec<Address>,
     #[command(flatten)]

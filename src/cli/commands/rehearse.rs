@@ -89,7 +89,8 @@ pub(crate) fn run(options: &RehearseOptions, env: &CommandEnv) -> Result<Exit, C
     let forecast = forecast.map_err(|mismatch| {
         CommandError::new(
             mismatch,
-            "review the output of `tsinfra plan` instead. See docs/commands.md for what the sandbox simulates",
+            "review the output of `tsinfra plan` instead. See docs/commands.md for what the \
+             sandbox simulates",
         )
     })?;
     if options.json {

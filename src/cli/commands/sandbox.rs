@@ -55,14 +55,16 @@ pub(crate) struct SandboxOptions {
 /// The subcommands of `sandbox`.
 #[derive(Debug, Subcommand)]
 enum SandboxCommand {
-    /// Make a node, a zone, a member, a database or the backup repositories fail until you run `recover`
+    /// Make a node, a zone, a member, a database or the backup repositories fail until you run
+    /// `recover`
     Fail {
         /// Node name, zone, pod name, `cluster.NAME`, `repository` or `repository-data`
         name: String,
     },
     /// Clear a failure
     Recover {
-        /// Node name, zone, pod name, `cluster.NAME`, `repository` or `repository-data` [default: all failures]
+        /// Node name, zone, pod name, `cluster.NAME`, `repository` or `repository-data` [default:
+        /// all failures]
         name: Option<String>,
     },
     /// Mark a node as unschedulable
@@ -146,7 +148,8 @@ pub(crate) fn run(options: &SandboxOptions, env: &CommandEnv) -> Result<Exit, Co
             if !key
                 .is_some_and(|key| sandbox.modify_cluster(|cluster| cluster.delete_manually(&key)))
             {
-                let help = "use the address that plans show, such as `Service/plant/db` or `Node/worker-2`";
+                let help = "use the address that plans show, such as `Service/plant/db` or \
+                            `Node/worker-2`";
                 return Err(CommandError::new(
                     format!("object `{object}` does not exist in the sandbox"),
                     help,

@@ -49,7 +49,8 @@ pub(crate) struct StatusOptions {
     /// Exit with code 2 if the stack needs attention, or 0 if it does not
     #[arg(long)]
     pub(crate) detailed_exitcode: bool,
-    /// Show what would stop, and what would be lost, if this Kubernetes node or zone failed now (repeatable)
+    /// Show what would stop, and what would be lost, if this Kubernetes node or zone failed now
+    /// (repeatable)
     #[arg(long, value_name = "NODE|ZONE")]
     pub(crate) without: Vec<String>,
     /// Print the status as JSON

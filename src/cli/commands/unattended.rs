@@ -66,8 +66,8 @@ pub(crate) fn run(options: &UnattendedOptions, env: &CommandEnv) -> Result<Exit,
             notifier,
             is_scheduled: options.stack.name.is_some(),
         };
-        // The sandbox's clock stands still between commands, so the lock of a killed apply would never expire, and no schedule
-        // would become due.
+        // The sandbox's clock stands still between commands, so the lock of a killed apply would
+        // never expire, and no schedule would become due.
         if target == Target::Sandbox {
             run.wait_one_interval().await?;
         }

@@ -1,5 +1,5 @@
-//! Accepts familiar argument styles: Terraform's single dash (`-auto-approve`, `-out=FILE`, `-no-color`), kubectl's `-v
-//! 8`, and `help COMMAND`.
+//! Accepts familiar argument styles: Terraform's single dash (`-auto-approve`, `-out=FILE`,
+//! `-no-color`), kubectl's `-v 8`, and `help COMMAND`.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -8,8 +8,8 @@ use clap::{Arg, CommandFactory as _};
 
 use crate::cli::args::Arguments;
 
-/// Terraform options that tsinfra lacks. They are listed so that an error names the entire option instead of its first
-/// letter.
+/// Terraform options that tsinfra lacks. They are listed so that an error names the entire option
+/// instead of its first letter.
 const TERRAFORM_ONLY: [&str; 10] = [
     "backup",
     "chdir",
@@ -39,8 +39,8 @@ pub(crate) fn suggest_equivalent(args: &[OsString]) -> Option<&'static str> {
     })
 }
 
-/// Rewrites the arguments for clap, adding a second dash to long options. Otherwise `-no-color` would select the
-/// namespace `o-color`.
+/// Rewrites the arguments for clap, adding a second dash to long options. Otherwise `-no-color`
+/// would select the namespace `o-color`.
 pub(crate) fn normalize(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut command = Arguments::command();
     command.build();
@@ -89,14 +89,15 @@ fn rewrite_apply_destroy(mut args: Vec<OsString>) -> Vec<OsString> {
     args
 }
 
-/// Matches Terraform's `-no-color` and its common misspellings, such as `-nocolor` and `-no-colour`.
+/// Matches Terraform's `-no-color` and its common misspellings, such as `-nocolor` and
+/// `-no-colour`.
 fn is_no_color(name: &str) -> bool {
     let normalized = name.trim_start_matches('-').replace(['-', '_'], "").to_ascii_lowercase();
     matches!(normalized.as_str(), "nocolor" | "nocolour" | "nocolors" | "nocolours")
 }
 
-/// True if a single-dash argument has several characters and starts with a letter that is not a short option. The user must then
-/// have meant a long option.
+/// True if a single-dash argument has several characters and starts with a letter that is not a
+/// short option. The user must then have meant a long option.
 fn is_long(name: &str, short_flags: &BTreeSet<char>) -> bool {
     let first = name.chars().next().filter(char::is_ascii_alphabetic);
     name.len() > 1 && first.is_some_and(|first| !short_flags.contains(&first))
@@ -159,12 +160,14 @@ mod tests {
 
     #[test]
     fn only_long_options_gain_a_dash() {
-        let given = "tsinfra apply -help -auto-approve -no-color -target=cluster.a --json -nprod -n prod - -- -json";
+        let given = "tsinfra apply -help -auto-approve -no-color -target=cluster.a --json -nprod \
+                     -n prod - -- -json";
         let read = normalize(given.split(' ').map(OsString::from));
         let read: Vec<&str> = read.iter().filter_map(|arg| arg.to_str()).collect();
         assert_eq!(
             read.join(" "),
-            "tsinfra apply --help --auto-approve --color=never --target=cluster.a --json -nprod -n prod - -- -json"
+            "tsinfra apply --help --auto-approve --color=never --target=cluster.a --json -nprod \
+             -n prod - -- -json"
         );
     }
 }

@@ -7,7 +7,8 @@ use std::io::{
 use crate::cli::exit::CommandError;
 use crate::cli::output::screen::Screen;
 
-/// Prompts with `question`, and fails unless the user enters exactly `word`. `flag` is the option that skips the prompt.
+/// Prompts with `question`, and fails unless the user enters exactly `word`. `flag` is the option
+/// that skips the prompt.
 pub(crate) fn prompt(
     question: &str,
     word: &str,

@@ -12,7 +12,8 @@ use crate::language::encoding;
 
 pub(crate) const PLAN_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// Reads a file of at most `max_bytes` bytes. `help` is the hint shown if the path is missing or is a directory.
+/// Reads a file of at most `max_bytes` bytes. `help` is the hint shown if the path is missing or is
+/// a directory.
 pub(crate) fn bytes(path: &Path, max_bytes: u64, help: &str) -> Result<Vec<u8>, CommandError> {
     let display_path = path.display();
     let read_error = |error: std::io::Error| match error.kind() {
@@ -44,7 +45,8 @@ pub(crate) fn bytes(path: &Path, max_bytes: u64, help: &str) -> Result<Vec<u8>, 
     }
 }
 
-/// Returns the SHA-256 digest of a text, ignoring its encoding and line endings, which an editor or git may change.
+/// Returns the SHA-256 digest of a text, ignoring its encoding and line endings, which an editor or
+/// git may change.
 pub(crate) fn digest_of(bytes: &[u8]) -> String {
     let mut digest = Sha256::new();
     for line in without_bom(bytes).split_inclusive(|byte| *byte == b'\n') {

@@ -50,8 +50,8 @@ fn parse_assignment(text: &str) -> Result<(String, String), InvalidAssignment> {
 }
 
 impl InputOptions {
-    /// Returns all inputs, and the digest of each file and variable that they come from. `--set` overrides files, and
-    /// files override variables.
+    /// Returns all inputs, and the digest of each file and variable that they come from. `--set`
+    /// overrides files, and files override variables.
     pub(crate) fn collect(
         &self,
     ) -> Result<(Vec<ExternalInput>, BTreeMap<String, String>), CommandError> {
@@ -83,8 +83,8 @@ impl InputOptions {
         Ok((values, digests))
     }
 
-    /// Returns the first of these options that a saved plan was not created with. Older plans do not record their
-    /// sources, so they always match.
+    /// Returns the first of these options that a saved plan was not created with. Older plans do
+    /// not record their sources, so they always match.
     pub(crate) fn first_mismatch(&self, plan: &Plan) -> Option<String> {
         let Plan { basis, called, .. } = plan;
         let has_arg = |arg: &str| called.connection_args.iter().any(|given| given == arg);
@@ -103,7 +103,8 @@ impl InputOptions {
         mismatch.filter(|_| !basis.sources.is_empty())
     }
 
-    /// Returns these options as arguments for a suggested command. Values that overlap one of `secrets` are redacted.
+    /// Returns these options as arguments for a suggested command. Values that overlap one of
+    /// `secrets` are redacted.
     pub(crate) fn to_args<'a>(&'a self, secrets: &'a [&str]) -> impl Iterator<Item = String> + 'a {
         let files =
             self.inputs.iter().map(|file| ["--inputs".to_owned(), file.display().to_string()]);
@@ -153,8 +154,8 @@ fn parse_inputs_file(path: &Path, bytes: &[u8]) -> Result<Vec<ExternalInput>, Co
     Ok(values.collect())
 }
 
-/// Returns a value as inline TOML. A table with dotted keys or a header must be rebuilt, because its span covers only
-/// its name.
+/// Returns a value as inline TOML. A table with dotted keys or a header must be rebuilt, because
+/// its span covers only its name.
 fn inline_value(value: &Spanned<DeValue<'_>>, text: &str) -> String {
     let is_non_inline_table = |value: &Spanned<DeValue<'_>>| {
         value.get_ref().is_table() && !text[value.span()].starts_with('{')

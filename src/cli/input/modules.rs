@@ -1,4 +1,5 @@
-//! Fetches and caches remote modules from OCI registries and git repositories, at the digests that `tsinfra.lock` pins.
+//! Fetches and caches remote modules from OCI registries and git repositories, at the digests that
+//! `tsinfra.lock` pins.
 
 mod error;
 mod git;
@@ -39,8 +40,8 @@ impl ModuleCache {
         self.lock.borrow().is_some().then(|| self.directory.join(lock::FILE))
     }
 
-    /// Returns a module's directory, and downloads the module if it is not cached. Fails if the content differs from
-    /// the digest in the lock file.
+    /// Returns a module's directory, and downloads the module if it is not cached. Fails if the
+    /// content differs from the digest in the lock file.
     pub(crate) fn fetch(&self, remote: &RemoteModule) -> Result<PathBuf, FetchError> {
         let mut lock = self.lock.borrow_mut();
         let lock = match &mut *lock {
@@ -82,7 +83,8 @@ impl ModuleCache {
     }
 }
 
-/// Runs a download with a timeout on a separate thread, because the caller may already be inside a tokio runtime.
+/// Runs a download with a timeout on a separate thread, because the caller may already be inside a
+/// tokio runtime.
 fn run_with_timeout<T: Send>(
     fetch: impl Future<Output = Result<T, FetchError>> + Send,
 ) -> Result<T, FetchError> {

@@ -27,7 +27,8 @@ pub(crate) fn write(path: &Path, plan: &Plan) -> Result<(), CommandError> {
     atomic_file::replace(&target, text.as_bytes(), None).map_err(|e| write_error(&e))
 }
 
-/// Resolves symlinks in the path at which a plan will be saved. Fails if a file exists there and is not a plan.
+/// Resolves symlinks in the path at which a plan will be saved. Fails if a file exists there and is
+/// not a plan.
 fn resolve_output_path(path: &Path) -> Result<PathBuf, CommandError> {
     let Ok(target) = fs::canonicalize(path) else { return Ok(path.to_owned()) };
     let is_plan = |target: &Path| {

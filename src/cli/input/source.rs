@@ -24,13 +24,16 @@ use crate::stack::{Cluster, Stack, Target};
 /// A parsed stack, with the digests of its source files.
 #[derive(Debug)]
 pub(crate) struct StackSource {
-    /// The stack, with its cluster and namespace overridden by options such as `--context` and `--namespace`.
+    /// The stack, with its cluster and namespace overridden by options such as `--context` and
+    /// `--namespace`.
     pub(crate) stack: Stack,
     /// The SHA-256 digest of the stack and its modules, in hex.
     pub(crate) digest: String,
-    /// The SHA-256 digest of each file that the stack was built from, by path. An environment variable is listed as `$NAME`.
+    /// The SHA-256 digest of each file that the stack was built from, by path. An environment
+    /// variable is listed as `$NAME`.
     pub(crate) sources: BTreeMap<String, String>,
-    /// The stack's path and options such as `--context`, as the user typed them, to repeat in the commands that messages suggest.
+    /// The stack's path and options such as `--context`, as the user typed them, to repeat in the
+    /// commands that messages suggest.
     pub(crate) invocation: Invocation,
 }
 
@@ -41,7 +44,8 @@ pub(crate) enum StackOrPlan {
     Plan(Box<Plan>),
 }
 
-/// Reads a stack file, and applies the options that override its cluster and namespace, such as `--context`.
+/// Reads a stack file, and applies the options that override its cluster and namespace, such as
+/// `--context`.
 pub(crate) fn stack(path: &Path, target: &TargetOptions) -> Result<StackSource, CommandError> {
     let bytes = read_argument(path)?;
     if is_json(&bytes) {
@@ -87,7 +91,8 @@ pub(crate) fn read_argument(path: &Path) -> Result<Vec<u8>, CommandError> {
     Ok(bytes)
 }
 
-/// True if the content starts with `{`, and is therefore a saved plan in JSON rather than a stack in TOML.
+/// True if the content starts with `{`, and is therefore a saved plan in JSON rather than a stack
+/// in TOML.
 fn is_json(bytes: &[u8]) -> bool {
     without_bom(bytes).iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'{')
 }
@@ -126,11 +131,17 @@ fn parse_stack(
     let fetch = |remote: &RemoteModule| Ok(modules.fetch(remote)?);
     let context = ReadContext { dir: directory_of(path), read: &read, fetch: &fetch, inputs };
     let mut stack = language::read_bytes_with(&name, bytes, &context).map_err(|errors| {
-        if path.ends_with("module.toml") {CommandError::new(
-                format!("{name} is a module, not a stack. A module can only be checked with the inputs that a stack \
-                     passes to it"),
+        if path.ends_with("module.toml") {
+            CommandError::new(
+                format!(
+                    "{name} is a module, not a stack. A module can only be checked with the \
+                     inputs that a stack passes to it"
+                ),
                 "pass a stack file that uses this module",
-            )} else {CommandError::Stack(Box::new(errors))}
+            )
+        } else {
+            CommandError::Stack(Box::new(errors))
+        }
     })?;
     override_target(&mut stack.namespace, &mut stack.target, target)?;
     let invocation = Invocation {
@@ -187,7 +198,8 @@ pub(crate) fn read_module(path: &Path) -> Result<String, ModuleFileError> {
     encoding::decode(&bytes).map(Cow::into_owned).map_err(|_| ModuleFileError::NotUtf8(path.into()))
 }
 
-/// Converts the cluster, namespace and input options back to arguments, to repeat in the commands that messages suggest.
+/// Converts the cluster, namespace and input options back to arguments, to repeat in the commands
+/// that messages suggest.
 fn target_args(options: &TargetOptions, stack: &Stack) -> Vec<String> {
     let TargetOptions { sandbox, kubeconfig, context, namespace, inputs } = options;
     let flags = [

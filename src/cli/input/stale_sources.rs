@@ -20,7 +20,8 @@ use crate::language::modules::source::RemoteModule;
 use crate::plan::Plan;
 use crate::wording::escape_untrusted;
 
-/// Fails if a saved plan's files or inputs changed. A missing file only prints a note, as CI may apply on a different machine.
+/// Fails if a saved plan's files or inputs changed. A missing file only prints a note, as CI may
+/// apply on a different machine.
 pub(crate) fn check(
     plan: &Plan,
     inputs: &InputOptions,
@@ -58,7 +59,8 @@ pub(crate) fn check(
     }
 }
 
-/// True if a stack file and its modules together still have `digest`. Saved plans before format 1.15 have no per-file digests.
+/// True if a stack file and its modules together still have `digest`. Saved plans before format
+/// 1.15 have no per-file digests.
 fn has_digest(file: &Path, text: &[u8], digest: &str) -> bool {
     let directory = directory_of(file);
     let modules = ModuleCache::new(&directory);

@@ -1,4 +1,5 @@
-//! Parses the log verbosity: a repeated `-v`, kubectl's `-v=8`, or a Terraform-style level name in `$TSINFRA_LOG`.
+//! Parses the log verbosity: a repeated `-v`, kubectl's `-v=8`, or a Terraform-style level name in
+//! `$TSINFRA_LOG`.
 
 use std::ffi::OsStr;
 use std::str::FromStr;
@@ -41,7 +42,8 @@ impl FromStr for Verbosity {
     }
 }
 
-/// A parser for log levels. Its error shows whether the invalid value came from `-v` or from `$TSINFRA_LOG`.
+/// A parser for log levels. Its error shows whether the invalid value came from `-v` or from
+/// `$TSINFRA_LOG`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VerbosityParser;
 

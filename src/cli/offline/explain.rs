@@ -66,7 +66,8 @@ pub(crate) fn run(options: &ExplainOptions, env: &CommandEnv) -> Result<Exit, Co
     Ok(Exit::Success)
 }
 
-/// Returns the pages for the error codes, the topic and the keys that have this name, in that order.
+/// Returns the pages for the error codes, the topic and the keys that have this name, in that
+/// order.
 fn pages_for_name(entries: &[KeyEntry], name: &str) -> Vec<String> {
     let is_code = |word: &str| word.eq_ignore_ascii_case(name.trim_matches(['(', ')', '`']));
     let codes = ErrorCode::ALL.into_iter().filter(|code| is_code(code.word()));

@@ -34,7 +34,8 @@ pub(crate) struct FormatOptions {
     check: bool,
 }
 
-/// Formats files and prints the names of those that changed. An error in one file does not stop the others.
+/// Formats files and prints the names of those that changed. An error in one file does not stop the
+/// others.
 pub(crate) fn run(options: &FormatOptions, screen: &Screen) -> Result<Exit, CommandError> {
     let mut exit = Exit::Success;
     for file in &options.files {
@@ -67,21 +68,27 @@ fn format_file(file: &Path, is_check: bool, screen: &Screen) -> Result<bool, Com
             CommandError::new(format!("cannot format {display_path}: it is not valid TOML"), help)
         }
         FormatError::LookalikeChars(line) => CommandError::new(
-            format!("cannot format {display_path}: line {line} contains characters that are not valid in TOML"),
-            "replace curly quotes, full-width punctuation and similar characters with ASCII. Commands other than \
-             `fmt` accept the file as it is",
+            format!(
+                "cannot format {display_path}: line {line} contains characters that are not valid \
+                 in TOML"
+            ),
+            "replace curly quotes, full-width punctuation and similar characters with ASCII. \
+             Commands other than `fmt` accept the file as it is",
         ),
         FormatError::UnsupportedSyntax(line) => CommandError::new(
-            format!("cannot format {display_path}: line {line} uses TOML syntax that `fmt` does not support"),
-            "use TOML 1.0 syntax: write each inline table (`{ ... }`) on one line, without a trailing comma. Commands \
-             other than `fmt` accept the file as it is",
+            format!(
+                "cannot format {display_path}: line {line} uses TOML syntax that `fmt` does not \
+                 support"
+            ),
+            "use TOML 1.0 syntax: write each inline table (`{ ... }`) on one line, without a \
+             trailing comma. Commands other than `fmt` accept the file as it is",
         ),
         FormatError::ContentChanged => CommandError::without_help(format!(
             "cannot format {display_path}: formatting might change its meaning"
         )),
         FormatError::TooManyEntries => CommandError::without_help(format!(
-            "cannot format {display_path}: it has a list or table with more than {ENTRIES_MAX} entries, or too many large \
-             lists and tables"
+            "cannot format {display_path}: it has a list or table with more than {ENTRIES_MAX} \
+             entries, or too many large lists and tables"
         )),
     })?;
     let is_changed = formatted != text;

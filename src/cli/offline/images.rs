@@ -18,7 +18,8 @@ Examples:
   # Check that the registries have the images
   tsinfra images stack.toml --check
 
-`--check` connects from this machine, with the credentials that `docker login` stored. It exits with
+`--check` connects from this machine, with the credentials that `docker login` stored. It exits \
+                                   with
 code 2 if an image is missing, and with code 1 if a registry is unreachable or denies access.";
 
 /// The maximum length of a registry's error message, in characters.

@@ -56,8 +56,8 @@ pub(crate) struct InitOptions {
     /// Stack name [default: the directory name, followed by the file name unless it is stack.toml]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Leave the cluster unprotected. `destroy` then deletes it without --consent, and also deletes its CSI
-    /// volumes unless the StorageClass retains them
+    /// Leave the cluster unprotected. `destroy` then deletes it without --consent, and also deletes
+    /// its CSI volumes unless the StorageClass retains them
     #[arg(long)]
     throwaway: bool,
 }
@@ -151,8 +151,8 @@ pub(crate) fn create(file: &Path, text: &str) -> Result<(), CommandError> {
     })
 }
 
-/// Returns the name from `--name`, or derives one from the file's path. Two files with the same stack name manage the
-/// same objects.
+/// Returns the name from `--name`, or derives one from the file's path. Two files with the same
+/// stack name manage the same objects.
 pub(crate) fn stack_name(name: Option<&str>, file: &Path) -> Result<String, CommandError> {
     let name = name.map(str::to_owned).unwrap_or_else(|| {
         let path = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
@@ -169,7 +169,8 @@ pub(crate) fn stack_name(name: Option<&str>, file: &Path) -> Result<String, Comm
     Ok(name)
 }
 
-/// Prompts for a value; an empty line selects the default. Without a terminal, returns an error that names the option.
+/// Prompts for a value; an empty line selects the default. Without a terminal, returns an error
+/// that names the option.
 pub(crate) fn prompt<T, E: Display>(
     flag: &str,
     question: &str,
@@ -192,8 +193,8 @@ pub(crate) fn prompt<T, E: Display>(
     })
 }
 
-/// Reads the Nodes and StorageClasses of the kubeconfig's cluster. On failure the result is empty, and the stack gets
-/// placeholder names.
+/// Reads the Nodes and StorageClasses of the kubeconfig's cluster. On failure the result is empty,
+/// and the stack gets placeholder names.
 fn read_cluster(target: &TargetOptions, screen: &Screen) -> Observed {
     let TargetOptions { sandbox: false, kubeconfig, context, .. } = target else {
         return Observed::default();

@@ -1,4 +1,5 @@
-//! `tsinfra alerts` and `tsinfra dashboard`: print Prometheus rules and a Grafana dashboard, without contacting a cluster.
+//! `tsinfra alerts` and `tsinfra dashboard`: print Prometheus rules and a Grafana dashboard,
+//! without contacting a cluster.
 
 use clap::Args;
 use db_engine::cluster::EngineKind;
@@ -54,7 +55,8 @@ pub(crate) fn alerts(options: &AlertsOptions, env: &CommandEnv) -> Result<Exit, 
     if stack.clusters.values().all(|cluster| cluster.metrics.is_none()) {
         return Err(CommandError::new(
             "no cluster in the stack sets `metrics`, so Prometheus has nothing to alert on",
-            "add `metrics = { discovery = \"pod-monitor\" }` to a cluster. See `tsinfra explain cluster.metrics`",
+            "add `metrics = { discovery = \"pod-monitor\" }` to a cluster. See `tsinfra explain \
+             cluster.metrics`",
         ));
     }
     for cluster in stack.clusters.values() {
@@ -89,8 +91,10 @@ pub(crate) fn dashboard(
                 .filter(|first| engines.all(|engine| engine.as_str() == first.as_str()));
             only.ok_or_else(|| {
                 CommandError::new(
-                    "the stack does not use exactly one database engine, and a dashboard is for one engine",
-                    "choose the engine with `--engine iotdb`, `--engine tdengine` or `--engine kaiwudb`",
+                    "the stack does not use exactly one database engine, and a dashboard is for \
+                     one engine",
+                    "choose the engine with `--engine iotdb`, `--engine tdengine` or `--engine \
+                     kaiwudb`",
                 )
             })?
         }

@@ -70,12 +70,13 @@ pub(crate) fn run(options: &ShowOptions, env: &CommandEnv) -> Result<Exit, Comma
     Ok(Exit::Success)
 }
 
-/// Returns the stack with the object names of a first apply. Only the cluster can show whether an object predates a
-/// `[[moved]]` entry.
+/// Returns the stack with the object names of a first apply. Only the cluster can show whether an
+/// object predates a `[[moved]]` entry.
 pub(crate) fn with_initial_names(stack: &Stack, screen: &Screen) -> Stack {
     if !stack.moved.is_empty() || !stack.moved_modules.is_empty() {
         screen.note(
-            "Note: Names are for a first apply. Objects created before a [[moved]] entry keep their old names.",
+            "Note: Names are for a first apply. Objects created before a [[moved]] entry keep \
+             their old names.",
         );
     }
     names::with_initial_names(stack)

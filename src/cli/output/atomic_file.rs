@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::exit::CommandError;
 
-/// Replaces a file atomically; on failure, the old file is unchanged. Without `permissions`, only the user can read the
-/// new file.
+/// Replaces a file atomically; on failure, the old file is unchanged. Without `permissions`, only
+/// the user can read the new file.
 pub(crate) fn replace(
     target: &Path,
     text: &[u8],
@@ -24,8 +24,8 @@ pub(crate) fn replace(
     Ok(())
 }
 
-/// Checks that an existing file may be overwritten, which requires `is_own` to recognize the file as tsinfra's output. `target`
-/// is `path` with symlinks resolved, and is returned on success.
+/// Checks that an existing file may be overwritten, which requires `is_own` to recognize the file
+/// as tsinfra's output. `target` is `path` with symlinks resolved, and is returned on success.
 pub(crate) fn check_overwritable(
     path: &Path,
     target: PathBuf,

@@ -11,7 +11,8 @@ use crate::live::LiveWorld;
 use crate::observed::certificates::{CA_FILE, CLIENT_FILES};
 use crate::wording::with_causes;
 
-/// Writes the CA certificate, and for mutual TLS the root user's certificate and key, to a directory, readable only by their owner.
+/// Writes the CA certificate, and for mutual TLS the root user's certificate and key, to a
+/// directory, readable only by their owner.
 pub(crate) async fn write(
     live: &LiveWorld,
     secret: &ObjectKey,

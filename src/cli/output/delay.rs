@@ -6,8 +6,9 @@ use std::pin::pin;
 use crate::render::text::wrap;
 use crate::world::World;
 
-/// Awaits `work`, and calls `report` with each new reason why its requests are delayed. The reason is checked on every poll; no
-/// timer is needed, because a request wakes the calling task when a delay starts.
+/// Awaits `work`, and calls `report` with each new reason why its requests are delayed. The reason
+/// is checked on every poll; no timer is needed, because a request wakes the calling task when a
+/// delay starts.
 pub(crate) async fn report_delays<T>(
     world: &dyn World,
     work: impl Future<Output = T>,
@@ -36,7 +37,8 @@ mod tests {
     use super::*;
     use crate::sandbox::Sandbox;
 
-    /// A sandbox (simulated cluster) for which the test sets the reported reason why requests are delayed.
+    /// A sandbox (simulated cluster) for which the test sets the reported reason why requests are
+    /// delayed.
     struct DelayedWorld(Sandbox, Cell<Option<&'static str>>);
 
     #[async_trait::async_trait(?Send)]

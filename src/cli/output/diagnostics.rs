@@ -14,7 +14,8 @@ pub(crate) fn diagnostics(failure: &CommandError) -> Vec<Value> {
     }
 }
 
-/// Formats errors like `terraform validate -json`. Locations have byte offsets, and 1-based lines and columns.
+/// Formats errors like `terraform validate -json`. Locations have byte offsets, and 1-based lines
+/// and columns.
 pub(crate) fn errors_json(errors: &StackErrors) -> Value {
     report_json(stack_diagnostics(errors))
 }

@@ -77,8 +77,8 @@ fn write_error(path: &Path, error: &std::io::Error) -> CommandError {
     CommandError::without_help(format!("cannot write the HTML plan to {}: {error}", path.display()))
 }
 
-/// Resolves symlinks in the `--html` path. Only an empty file or an earlier HTML plan may be overwritten, because `--html
-/// stack.toml` is an easy typo.
+/// Resolves symlinks in the `--html` path. Only an empty file or an earlier HTML plan may be
+/// overwritten, because `--html stack.toml` is an easy typo.
 fn resolve_output_path(path: &Path) -> Result<PathBuf, CommandError> {
     let Ok(target) = fs::canonicalize(path) else {
         let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());

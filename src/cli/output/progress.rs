@@ -21,13 +21,15 @@ const TICK_INTERVAL: Duration = Duration::from_millis(120);
 /// How often plain output repeats a waiting step's message if the message has not changed.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How often plain output repeats a waiting step's message if only the numbers in the message have changed.
+/// How often plain output repeats a waiting step's message if only the numbers in the message have
+/// changed.
 const COUNTER_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The terminal columns that a progress bar reserves for its spinner, elapsed time and ellipsis.
 const BAR_MARGIN: usize = 12;
 
-/// The maximum number of progress bars. Each bar uses a thread, and hundreds of steps may be waiting.
+/// The maximum number of progress bars. Each bar uses a thread, and hundreds of steps may be
+/// waiting.
 const BARS_MAX: usize = 16;
 
 /// The progress bar of a running step.
@@ -40,7 +42,8 @@ pub(crate) struct StepBar {
 pub(crate) enum ProgressDisplay<'a> {
     /// One JSON object per line.
     Json(&'a Screen),
-    /// One line per event. A waiting step's unchanged message is repeated every minute, to show that the apply is still running.
+    /// One line per event. A waiting step's unchanged message is repeated every minute, to show
+    /// that the apply is still running.
     Lines(&'a Screen, RefCell<BTreeMap<StepId, (StepEventKind, Duration)>>),
     /// A spinner for each running step. Finished steps scroll away above the spinners.
     Bars(Screen, MultiProgress, RefCell<BTreeMap<StepId, StepBar>>),
@@ -58,7 +61,8 @@ impl<'a> ProgressDisplay<'a> {
         }
     }
 
-    /// Reports which process holds the stack's lock while tsinfra waits, or held the lock before tsinfra took it over.
+    /// Reports which process holds the stack's lock while tsinfra waits, or held the lock before
+    /// tsinfra took it over.
     pub(crate) fn report_lock(&self, event: &LockEvent) {
         let (text, value) = match event {
             LockEvent::Waiting(lock) => (outcome::lock_wait(lock), json::lock_wait(lock)),
@@ -124,7 +128,8 @@ fn print_above(multi_bar: &MultiProgress, text: &str) {
     let _ = multi_bar.println(text);
 }
 
-/// Returns the line width, at most the terminal's. A terminal would wrap longer lines in the middle of a word.
+/// Returns the line width, at most the terminal's. A terminal would wrap longer lines in the middle
+/// of a word.
 fn width() -> usize {
     let terminal = terminal_size::terminal_size_of(std::io::stdout());
     terminal.map_or(WIDTH, |(columns, _)| usize::from(columns.0).min(WIDTH))
@@ -141,7 +146,8 @@ fn is_logging_to_terminal(screen: &Screen) -> bool {
     screen.detail > LogLevel::Off && std::io::stderr().is_terminal()
 }
 
-/// True if a step's event is new or is due to be printed again. In that case, the event is also recorded in `printed`.
+/// True if a step's event is new or is due to be printed again. In that case, the event is also
+/// recorded in `printed`.
 fn is_due(printed: &mut BTreeMap<StepId, (StepEventKind, Duration)>, event: &StepEvent) -> bool {
     let is_repeat = printed.get(&event.step).is_some_and(|(kind, at)| {
         let elapsed = event.at.saturating_sub(*at);

@@ -24,7 +24,8 @@ pub(crate) struct Screen {
 }
 
 impl Screen {
-    /// Creates the output settings. With `auto`, a stream uses color if it is a terminal and NO_COLOR is unset (no-color.org).
+    /// Creates the output settings. With `auto`, a stream uses color if it is a terminal and
+    /// NO_COLOR is unset (no-color.org).
     pub(crate) fn new(choice: ColorChoice, json: bool) -> Self {
         let use_color = |terminal: bool| match choice {
             ColorChoice::Always => true,
@@ -38,7 +39,8 @@ impl Screen {
         Self { paint: Paint { colour: color }, stderr_color, json, detail: LogLevel::Off }
     }
 
-    /// Writes to standard output. A closed pipe is ignored, because a running apply must not stop for it.
+    /// Writes to standard output. A closed pipe is ignored, because a running apply must not stop
+    /// for it.
     pub(crate) fn print(&self, text: &str) {
         let mut out = io::stdout().lock();
         let written = out.write_all(text.as_bytes()).and_then(|()| out.flush());

@@ -1,4 +1,5 @@
-//! Displays the progress of `tsinfra rehearse` on standard error: a progress bar on a terminal, and periodic lines elsewhere.
+//! Displays the progress of `tsinfra rehearse` on standard error: a progress bar on a terminal, and
+//! periodic lines elsewhere.
 
 use std::io::IsTerminal;
 use std::sync::Mutex;
@@ -14,7 +15,8 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) enum TrialProgress {
     Bar(ProgressBar),
-    /// Progress as plain lines. The fields are the time at which the rehearsal started and the time of the last printed line.
+    /// Progress as plain lines. The fields are the time at which the rehearsal started and the time
+    /// of the last printed line.
     Lines(Instant, Mutex<Instant>),
 }
 

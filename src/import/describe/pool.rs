@@ -14,7 +14,8 @@ use crate::names::{self, claim_name};
 use crate::observed::LiveObject;
 use crate::plan::actions::expansion::bytes;
 
-/// The `subPath` of the directories that tsinfra's pod templates mount besides the data and the logs.
+/// The `subPath` of the directories that tsinfra's pod templates mount besides the data and the
+/// logs.
 const OTHER_DIRECTORIES: [(&str, &str); 1] = [("/iotdb/ext", "ext")];
 
 pub(super) fn table(
@@ -107,7 +108,8 @@ fn paths(pool: &FoundPool<'_>) -> BTreeMap<String, String> {
     pool.volumes.paths.clone().into_iter().chain(others).collect()
 }
 
-/// Returns the pool's `resources`. The memory limit is at least the engine's minimum, because tsinfra sizes the process by it.
+/// Returns the pool's `resources`. The memory limit is at least the engine's minimum, because
+/// tsinfra sizes the process by it.
 fn resources(pool: &FoundPool<'_>) -> Option<Value> {
     let least = driver(pool.set.engine).min_memory_bytes(pool.config.role);
     let amounts = |bound: &str| {

@@ -1,4 +1,5 @@
-//! The cluster's own keys and its settings. The values that the database reports override those in the pod templates.
+//! The cluster's own keys and its settings. The values that the database reports override those in
+//! the pod templates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,8 @@ use crate::observed::foreign;
 
 const TIME_ZONE: &str = "timezone";
 
-/// Returns the keys without which a member could not start, or would start as part of a different cluster.
+/// Returns the keys without which a member could not start, or would start as part of a different
+/// cluster.
 pub(super) fn required(cluster: &FoundCluster<'_>) -> Result<Value, Unsupported> {
     let (kind, topology) = (cluster.database.engine, &cluster.topology);
     let (engine, info) = (driver(kind), driver(kind).info());
@@ -99,7 +101,8 @@ pub(super) fn required(cluster: &FoundCluster<'_>) -> Result<Value, Unsupported>
     }))
 }
 
-/// Returns the value of a setting that the database stores itself. It ignores the pod template's value after its first start.
+/// Returns the value of a setting that the database stores itself. It ignores the pod template's
+/// value after its first start.
 fn stored<'a>(cluster: &'a FoundCluster<'_>, name: &str) -> Option<&'a String> {
     driver(cluster.database.engine).setting_statement(&cluster.topology.version, name)?;
     cluster
@@ -114,7 +117,8 @@ fn is_fixed(cluster: &FoundCluster<'_>, name: &str) -> bool {
     driver(cluster.database.engine).info().fixed_settings.iter().any(|(fixed, _)| *fixed == name)
 }
 
-/// Returns the settings that pass `is_wanted`, if all pools that have a setting have the same value.
+/// Returns the settings that pass `is_wanted`, if all pools that have a setting have the same
+/// value.
 fn shared<'a>(
     cluster: &'a FoundCluster<'_>,
     is_wanted: impl Fn(&str) -> bool,
@@ -145,7 +149,10 @@ pub(super) fn optional(cluster: &FoundCluster<'_>) -> CarryOver {
         for (name, value) in pool.config.settings.iter().filter(|(name, _)| !is_covered(name)) {
             let keys = json!({ "settings": { name: stored(cluster, name).unwrap_or(value) } });
             if looks_secret(name, value) {
-                secret.insert(format!("setting {name}: its value looks secret. Put it in a Secret, and add `{name} = {{ secret = \"NAME\", key = \"KEY\" }}` to `settings`"));
+                secret.insert(format!(
+                    "setting {name}: its value looks secret. Put it in a Secret, and add `{name} \
+                     = {{ secret = \"NAME\", key = \"KEY\" }}` to `settings`"
+                ));
             } else if everywhere.contains_key(name.as_str()) {
                 parts.insert(
                     format!("setting {name}"),

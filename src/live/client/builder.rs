@@ -1,5 +1,5 @@
-//! Builds the API server client from components of the `kube` crate, to support proxies, rotating credentials, and server
-//! certificates that are trusted without their CA.
+//! Builds the API server client from components of the `kube` crate, to support proxies, rotating
+//! credentials, and server certificates that are trusted without their CA.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -35,11 +35,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// An HTTP client with its connection pool.
 type HttpSender = BoxCloneService<Request<Body>, Response<Incoming>, BoxError>;
 
-/// A function that creates a connection pool from a configuration. A changed client certificate or CA needs a new pool.
+/// A function that creates a connection pool from a configuration. A changed client certificate or
+/// CA needs a new pool.
 type PoolFactory = Box<dyn Fn(&Config) -> Result<HttpSender, Error> + Send + Sync>;
 
-/// Builds a client, optionally through a proxy. The client retries a request only after refreshing rejected
-/// credentials. It has no request timeout, because watches and port-forwards must stay open; callers add their own.
+/// Builds a client, optionally through a proxy. The client retries a request only after refreshing
+/// rejected credentials. It has no request timeout, because watches and port-forwards must stay
+/// open; callers add their own.
 pub(crate) fn build(
     mut config: Config,
     proxy: Option<Intercept>,
@@ -74,7 +76,8 @@ struct AuthenticatedSender {
 }
 
 impl AuthenticatedSender {
-    /// Sends a request, and reports an expired client certificate if the server rejects the request or the TLS handshake.
+    /// Sends a request, and reports an expired client certificate if the server rejects the request
+    /// or the TLS handshake.
     async fn send_explained(
         &self,
         request: Request<Body>,
@@ -122,12 +125,14 @@ impl AuthenticatedSender {
         self.trace.send_logged(request, self.sender(Some(&snapshot.identity))).await
     }
 
-    /// Returns the connection pool for the certificates in `identity`. The server authenticates a request by its connection's
-    /// certificate, so a new certificate needs a new pool. Connections that are in use finish normally.
+    /// Returns the connection pool for the certificates in `identity`. The server authenticates a
+    /// request by its connection's certificate, so a new certificate needs a new pool. Connections
+    /// that are in use finish normally.
     fn sender(&self, identity: Option<&TlsIdentity>) -> HttpSender {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(identity) = identity.filter(|identity| **identity != current.0) {
-            // Keep the old pool if the identity is unusable, for example because a file is partly written.
+            // Keep the old pool if the identity is unusable, for example because a file is partly
+            // written.
             if let Ok(sender) = (self.connect)(&identity.apply_to(&self.config)) {
                 current.1 = sender;
             }
@@ -192,8 +197,9 @@ fn tls(config: &Config) -> Result<ClientConfig, Error> {
     Ok(tls)
 }
 
-/// Returns the kubeconfig's CA certificates, or else the system's on Linux. Returns `None` if verification is disabled or no list
-/// is available; on other platforms, the system's verifier uses more than a list of certificates.
+/// Returns the kubeconfig's CA certificates, or else the system's on Linux. Returns `None` if
+/// verification is disabled or no list is available; on other platforms, the system's verifier uses
+/// more than a list of certificates.
 fn trusted_certificates(config: &Config) -> Option<Vec<CertificateDer<'static>>> {
     match &config.root_cert {
         _ if config.accept_invalid_certs => None,
@@ -205,7 +211,8 @@ fn trusted_certificates(config: &Config) -> Option<Vec<CertificateDer<'static>>>
     }
 }
 
-/// Selects the name that the API server's certificate must match: `tls-server-name` if set, otherwise the URL's host.
+/// Selects the name that the API server's certificate must match: `tls-server-name` if set,
+/// otherwise the URL's host.
 fn server_name(config: &Config) -> Result<Arc<dyn ResolveServerName + Send + Sync>, Error> {
     let Some(name) = &config.tls_server_name else {
         return Ok(Arc::new(DefaultServerNameResolver::default()));

@@ -12,8 +12,8 @@ use crate::world::ReadError;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LiveOptions {
-    /// The path of the kubeconfig. If unset, tsinfra tries `$KUBECONFIG`, then `~/.kube/config`, and then the service account of
-    /// the pod that it runs in.
+    /// The path of the kubeconfig. If unset, tsinfra tries `$KUBECONFIG`, then `~/.kube/config`,
+    /// and then the service account of the pod that it runs in.
     pub kubeconfig: Option<PathBuf>,
     /// The kubeconfig context. The default is the current context.
     pub context: Option<String>,
@@ -30,7 +30,8 @@ enum ConfigSource {
     Pod(Box<Config>),
 }
 
-/// Selects the Kubernetes cluster to use, from a kubeconfig context or from the in-cluster configuration of a pod.
+/// Selects the Kubernetes cluster to use, from a kubeconfig context or from the in-cluster
+/// configuration of a pod.
 pub(crate) fn select_cluster(options: &LiveOptions) -> Result<SelectedCluster, ReadError> {
     match kubeconfig::read(options.kubeconfig.as_deref()) {
         Ok(kubeconfig) => from_file(kubeconfig::normalize(kubeconfig), options.context.as_deref()),
@@ -126,8 +127,9 @@ fn from_file(
     })
 }
 
-/// Returns a kubeconfig impersonation key, such as `as-groups`, that is invalid because `as` is unset. kubectl has the same check
-/// (`validateAuthInfo` in `tools/clientcmd/validation.go` of client-go).
+/// Returns a kubeconfig impersonation key, such as `as-groups`, that is invalid because `as` is
+/// unset. kubectl has the same check (`validateAuthInfo` in `tools/clientcmd/validation.go` of
+/// client-go).
 fn impersonation_key_without_user(user: &AuthInfo) -> Option<&'static str> {
     let has_groups = user.impersonate_groups.as_ref().is_some_and(|groups| !groups.is_empty());
     let has_extra = user.impersonate_user_extra.as_ref().is_some_and(|extra| !extra.is_empty());
@@ -150,7 +152,8 @@ fn without_userinfo(server: &str) -> String {
     }
 }
 
-/// Describes a kubeconfig error. YAML errors are omitted, because they quote lines that may contain a token.
+/// Describes a kubeconfig error. YAML errors are omitted, because they quote lines that may contain
+/// a token.
 fn kubeconfig_error(error: &KubeconfigError) -> ReadError {
     use KubeconfigError as E;
     config_error(match error {
@@ -161,10 +164,9 @@ fn kubeconfig_error(error: &KubeconfigError) -> ReadError {
         E::FindPath => {
             "cannot find the home directory; specify a kubeconfig with --kubeconfig".to_owned()
         }
-        E::Parse(_) => {
-            "the file is not valid kubeconfig YAML; run `kubectl config view` to locate the error"
-                .to_owned()
-        }
+        E::Parse(_) => "the file is not valid kubeconfig YAML; run `kubectl config view` to \
+                        locate the error"
+            .to_owned(),
         E::ParseCertificates(_) => "the certificates are not in PEM format".to_owned(),
         E::LoadCertificateAuthority(error) => {
             format!("cannot load the certificate authority: {error}")
@@ -179,7 +181,9 @@ fn client_error(error: &kube::Error) -> ReadError {
     config_error(match error {
         kube::Error::ProxyProtocolDisabled { .. }
         | kube::Error::ProxyProtocolUnsupported { .. } => {
-            "unsupported proxy protocol in `proxy-url` or $HTTPS_PROXY; use `http://` or `socks5://`".to_owned()
+            "unsupported proxy protocol in `proxy-url` or $HTTPS_PROXY; use `http://` or \
+             `socks5://`"
+                .to_owned()
         }
         kube::Error::InferKubeconfig(error) => return kubeconfig_error(error),
         kube::Error::RustlsTls(error) => format!("cannot use the TLS certificates: {error}"),

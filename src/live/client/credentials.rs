@@ -1,5 +1,5 @@
-//! Kubernetes credentials that rotate while a command runs: token and certificate files, and the output of a credential
-//! plugin.
+//! Kubernetes credentials that rotate while a command runs: token and certificate files, and the
+//! output of a credential plugin.
 
 mod plugin;
 
@@ -22,12 +22,12 @@ use tokio::sync::{Mutex as AsyncMutex, oneshot};
 /// How often token and certificate files are reloaded, as in kubectl.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How long before expiry credentials are renewed. Credentials that last less than twice as long are renewed after half
-/// of their lifetime.
+/// How long before expiry credentials are renewed. Credentials that last less than twice as long
+/// are renewed after half of their lifetime.
 const RENEW_BEFORE: Duration = Duration::from_secs(60);
 
-/// The minimum time for which a credential plugin's result or failure is reused. Reading a cluster takes many requests, and each
-/// run of the plugin may prompt the user to log in.
+/// The minimum time for which a credential plugin's result or failure is reused. Reading a cluster
+/// takes many requests, and each run of the plugin may prompt the user to log in.
 const MIN_PLUGIN_INTERVAL: Duration = Duration::from_secs(10);
 
 enum CredentialSource {
@@ -64,7 +64,8 @@ pub(crate) struct CredentialSnapshot {
 pub(crate) struct KubeCredentials {
     source: CredentialSource,
     cached: Mutex<CredentialSnapshot>,
-    /// The mutex that allows one credential renewal at a time. Its value is the time and error of the last failed renewal.
+    /// The mutex that allows one credential renewal at a time. Its value is the time and error of
+    /// the last failed renewal.
     renewal: AsyncMutex<Option<(Instant, CredentialError)>>,
 }
 
@@ -91,8 +92,9 @@ impl From<AuthError> for CredentialError {
 }
 
 impl KubeCredentials {
-    /// Moves token files, certificate files and the credential plugin out of `config`, because kube's client would run the plugin
-    /// several times and prompt the user each time. If several sources are set, kubectl's precedence applies.
+    /// Moves token files, certificate files and the credential plugin out of `config`, because
+    /// kube's client would run the plugin several times and prompt the user each time. If several
+    /// sources are set, kubectl's precedence applies.
     pub(crate) fn take_from_config(config: &mut Config) -> Result<Option<Arc<Self>>, AuthError> {
         let user = &mut config.auth_info;
         let has_password = user.username.is_some() && user.password.is_some();
@@ -132,12 +134,14 @@ impl KubeCredentials {
         *self.cached.lock().unwrap_or_else(PoisonError::into_inner) = cached.clone();
     }
 
-    /// Returns the client certificate and CA bundle for the first connection. Call this before any request can renew them.
+    /// Returns the client certificate and CA bundle for the first connection. Call this before any
+    /// request can renew them.
     pub(crate) fn initial_identity(&self) -> TlsIdentity {
         self.cached().identity
     }
 
-    /// Returns valid credentials. Renewal runs in the background unless the cached credentials have expired.
+    /// Returns valid credentials. Renewal runs in the background unless the cached credentials have
+    /// expired.
     pub(crate) async fn current(self: &Arc<Self>) -> Result<CredentialSnapshot, CredentialError> {
         let cached = self.cached();
         if !cached.is_due() {
@@ -152,9 +156,10 @@ impl KubeCredentials {
         Ok(cached)
     }
 
-    /// Returns a replacement for credentials that the server rejected, or `None` if there is none. A credential plugin runs again
-    /// only if the server accepted the credentials earlier, which means that they expired. Credentials that never worked
-    /// therefore cause no second login prompt.
+    /// Returns a replacement for credentials that the server rejected, or `None` if there is none.
+    /// A credential plugin runs again only if the server accepted the credentials earlier, which
+    /// means that they expired. Credentials that never worked therefore cause no second login
+    /// prompt.
     pub(crate) async fn replace_rejected(
         self: &Arc<Self>,
         rejected: &CredentialSnapshot,
@@ -175,7 +180,8 @@ impl KubeCredentials {
         self: &Arc<Self>,
         rejected: Option<CredentialSnapshot>,
     ) -> Result<CredentialSnapshot, CredentialError> {
-        // The caller may time out while the user answers a prompt. A separate task still caches the result.
+        // The caller may time out while the user answers a prompt. A separate task still caches the
+        // result.
         let result = tokio::spawn(Arc::clone(self).renew(rejected)).await;
         result.map_err(|error| AuthError::AuthExec(error.to_string()))?
     }
@@ -204,7 +210,8 @@ impl KubeCredentials {
                 }
                 cached = next;
             }
-            // The files may be deleted after they were first read (kubernetes/kubernetes, issue 68164).
+            // The files may be deleted after they were first read (kubernetes/kubernetes, issue
+            // 68164).
             Err(_) if is_file_source => cached.renew_at = Some(Instant::now() + RELOAD_INTERVAL),
             Err(error) => {
                 let failure = CredentialError::from(error);
@@ -220,8 +227,8 @@ impl KubeCredentials {
         Ok(cached)
     }
 
-    /// Reads the credential files, or runs the credential plugin, on a dedicated thread. On a tokio thread, a plugin's unanswered
-    /// prompt would prevent a finished command from exiting.
+    /// Reads the credential files, or runs the credential plugin, on a dedicated thread. On a tokio
+    /// thread, a plugin's unanswered prompt would prevent a finished command from exiting.
     async fn read(self: &Arc<Self>) -> Result<CredentialSnapshot, AuthError> {
         let (sender, receiver) = oneshot::channel();
         let credentials = Arc::clone(self);
@@ -244,7 +251,8 @@ impl CredentialSnapshot {
         })
     }
 
-    /// Sets when the credentials expire and when to renew them, given that they are valid for `remaining`.
+    /// Sets when the credentials expire and when to renew them, given that they are valid for
+    /// `remaining`.
     fn valid_for(self, remaining: Duration) -> Self {
         let now = Instant::now();
         let renew = (remaining - RENEW_BEFORE.min(remaining / 2)).max(MIN_PLUGIN_INTERVAL);
@@ -266,7 +274,8 @@ impl CredentialSnapshot {
 }
 
 impl TlsIdentity {
-    /// Uses the client certificate or CA bundle from `previous` if the corresponding file is currently unreadable.
+    /// Uses the client certificate or CA bundle from `previous` if the corresponding file is
+    /// currently unreadable.
     fn or_previous(self, previous: &Self) -> Self {
         let certificate = self.certificate.or_else(|| previous.certificate.clone());
         let ca_bundle = self.ca_bundle.or_else(|| previous.ca_bundle.clone());
@@ -321,7 +330,8 @@ impl CredentialFiles {
     }
 }
 
-/// Returns the paths of the client certificate and key, or `None` if either is unset or embedded in the kubeconfig.
+/// Returns the paths of the client certificate and key, or `None` if either is unset or embedded in
+/// the kubeconfig.
 fn certificate_paths(user: &AuthInfo) -> Option<(PathBuf, PathBuf)> {
     if user.client_certificate_data.is_some() || user.client_key_data.is_some() {
         return None;
@@ -343,7 +353,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns credentials that are due for renewal, with a credential plugin that takes `seconds` to run.
+    /// Returns credentials that are due for renewal, with a credential plugin that takes `seconds`
+    /// to run.
     fn due_for_renewal(valid_for: Duration, seconds: u64) -> Arc<KubeCredentials> {
         let script = format!("sleep {seconds}; echo '{{\"status\": {{\"token\": \"new\"}}}}'");
         let plugin = json!({ "command": "sh", "args": ["-c", script], "interactiveMode": "Never" });
@@ -365,7 +376,8 @@ mod tests {
         header.to_str().expect("text").to_owned()
     }
 
-    /// While a credential plugin is running in the background, requests continue and the process can exit.
+    /// While a credential plugin is running in the background, requests continue and the process
+    /// can exit.
     #[test]
     fn valid_credentials_are_used_during_renewal() {
         const PLUGIN_SECONDS: u64 = 20;

@@ -34,8 +34,8 @@ pub(crate) enum ApiError {
     Status(Box<Status>),
 }
 
-/// Parses an error response into a `Status` with the HTTP status code. If the body is not a Kubernetes `Status`, such as JSON
-/// from a gateway, only its `message` field is used.
+/// Parses an error response into a `Status` with the HTTP status code. If the body is not a
+/// Kubernetes `Status`, such as JSON from a gateway, only its `message` field is used.
 pub(crate) fn parse_status(code: u16, body: &Value) -> Box<Status> {
     let mut status = Status::deserialize(body).unwrap_or_else(|_| {
         let message = body.get("message").and_then(Value::as_str);
@@ -53,7 +53,8 @@ pub(crate) fn causes(status: &Status) -> &[StatusCause] {
 }
 
 impl ApiError {
-    /// Converts an error of the `kube` crate, for requests that use kube's client directly, such as exec and port-forward.
+    /// Converts an error of the `kube` crate, for requests that use kube's client directly, such as
+    /// exec and port-forward.
     pub(crate) fn from_kube(server: &str, error: &kube::Error) -> Self {
         match error {
             kube::Error::Api(status) => Self::Status(status.clone()),
@@ -65,7 +66,8 @@ impl ApiError {
         matches!(self, Self::Status(status) if status.code == 404)
     }
 
-    /// Returns whether the server responded with 409 Conflict, as when the object changed after it was read.
+    /// Returns whether the server responded with 409 Conflict, as when the object changed after it
+    /// was read.
     pub(crate) fn is_conflict(&self) -> bool {
         matches!(self, Self::Status(status) if status.code == 409)
     }
@@ -76,8 +78,9 @@ impl ApiError {
         status.code == 404 && missing == Some(Kind::Namespace.plural())
     }
 
-    /// True if RBAC or another authorizer denied the request. An admission plugin's denial differs only in its message
-    /// (`NewForbidden` in `apimachinery/pkg/api/errors/errors.go` of Kubernetes 1.36.3 creates both).
+    /// True if RBAC or another authorizer denied the request. An admission plugin's denial differs
+    /// only in its message (`NewForbidden` in `apimachinery/pkg/api/errors/errors.go` of Kubernetes
+    /// 1.36.3 creates both).
     pub(crate) fn is_permission_denied(&self) -> bool {
         let Self::Status(status) = self else { return false };
         status.code == 403
@@ -109,7 +112,8 @@ impl ApiError {
         ReadError { operation: operation.into(), cause: self.explain(attributes) }
     }
 
-    /// Converts the API error to `WriteError::Denied`, which means that the write definitely did not take effect.
+    /// Converts the API error to `WriteError::Denied`, which means that the write definitely did
+    /// not take effect.
     pub(crate) fn to_denied(
         &self,
         operation: &str,
@@ -123,8 +127,8 @@ impl ApiError {
         match self {
             Self::Transport(transport) => transport.message.clone(),
             Self::Status(status) if status.code == 401 => {
-                "the server rejected the credentials in the kubeconfig; log in again, or select different credentials \
-                 with --kubeconfig or --context"
+                "the server rejected the credentials in the kubeconfig; log in again, or select \
+                 different credentials with --kubeconfig or --context"
                     .to_owned()
             }
             Self::Status(status) if self.is_permission_denied() => {
@@ -161,8 +165,8 @@ impl<'a> RequestAttributes<'a> {
             None => "ClusterRole".to_owned(),
         };
         format!(
-            "ask an administrator for a {role} that allows {self} (`tsinfra rbac` prints all the permissions that a \
-             stack needs)"
+            "ask an administrator for a {role} that allows {self} (`tsinfra rbac` prints all the \
+             permissions that a stack needs)"
         )
     }
 }
@@ -174,7 +178,8 @@ impl fmt::Display for RequestAttributes<'_> {
     }
 }
 
-/// Describes an error of kube's client that produced no response. The message never contains credentials.
+/// Describes an error of kube's client that produced no response. The message never contains
+/// credentials.
 pub(crate) fn transport_error(server: &str, error: &kube::Error) -> TransportError {
     if let kube::Error::Auth(auth) = error {
         return TransportError { message: auth_message(auth), sent: false, is_transient: false };
@@ -189,14 +194,15 @@ pub(crate) fn transport_error(server: &str, error: &kube::Error) -> TransportErr
     let root = root_cause(error);
     if root.contains("certificate") {
         let message = format!(
-            "TLS verification failed for {server}: {root}; check `certificate-authority-data` and `server` in the \
-             kubeconfig"
+            "TLS verification failed for {server}: {root}; check `certificate-authority-data` and \
+             `server` in the kubeconfig"
         );
         return TransportError { message, sent: false, is_transient: false };
     }
     let message = if connecting {
         format!(
-            "cannot connect to {server}: {root}; check that the context is correct and the server is running"
+            "cannot connect to {server}: {root}; check that the context is correct and the server \
+             is running"
         )
     } else {
         format!("lost the connection to {server}: {root}")
@@ -204,22 +210,24 @@ pub(crate) fn transport_error(server: &str, error: &kube::Error) -> TransportErr
     TransportError { message, sent: !connecting, is_transient: true }
 }
 
-/// Describes an authentication error. A plugin's command line and output are omitted, because they may contain a token.
+/// Describes an authentication error. A plugin's command line and output are omitted, because they
+/// may contain a token.
 fn auth_message(error: &AuthError) -> String {
     match error {
         AuthError::AuthExecStart(error) => {
             format!("cannot start the kubeconfig's credential plugin: {error}")
         }
         AuthError::AuthExecRun { out, .. } => format!(
-            "the kubeconfig's credential plugin failed ({}); run `kubectl get namespaces` to see its output",
+            "the kubeconfig's credential plugin failed ({}); run `kubectl get namespaces` to see \
+             its output",
             out.status
         ),
         AuthError::ReadTokenFile(error, path) => {
             format!("cannot read the token file {}: {error}", path.display())
         }
-        AuthError::ExecPluginFailed => {
-            "the kubeconfig's credential plugin returned neither a token nor a client certificate and key".to_owned()
-        }
+        AuthError::ExecPluginFailed => "the kubeconfig's credential plugin returned neither a \
+                                        token nor a client certificate and key"
+            .to_owned(),
         AuthError::MissingCommand => {
             "the kubeconfig's credential plugin has no `command`".to_owned()
         }
@@ -269,7 +277,8 @@ impl ExpiredClientCertificate {
         };
         let der = CertificateDer::from_pem_slice(&pem).ok()?;
         let certificate = EndEntityCert::try_from(&der).ok()?;
-        // webpki exposes the expiry time only in this error, and checks the time before it looks for an issuer.
+        // webpki exposes the expiry time only in this error, and checks the time before it looks
+        // for an issuer.
         let usage = KeyUsage::client_auth();
         match certificate.verify_for_usage(&[], &[], &[], UnixTime::now(), usage, None, None) {
             Err(webpki::Error::CertExpired { not_after, .. }) => {
@@ -290,7 +299,8 @@ mod tests {
     fn permission_error_names_role() {
         let body = json!({
             "kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403,
-            "message": "nodes is forbidden: User \"operator\" cannot list resource \"nodes\" in API group \"\" at the cluster scope",
+            "message": "nodes is forbidden: User \"operator\" cannot list resource \"nodes\" in \
+                 API group \"\" at the cluster scope",
         });
         let error = ApiError::Status(parse_status(403, &body));
         let attributes =

@@ -1,4 +1,5 @@
-//! Finds and reads kubeconfigs as kubectl does. `$KUBECONFIG` may list several files, some of them missing or empty.
+//! Finds and reads kubeconfigs as kubectl does. `$KUBECONFIG` may list several files, some of them
+//! missing or empty.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +8,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// Reads the kubeconfig at `path`. The default is `$KUBECONFIG`, then the file in the home directory.
+/// Reads the kubeconfig at `path`. The default is `$KUBECONFIG`, then the file in the home
+/// directory.
 pub(crate) fn read(path: Option<&Path>) -> Result<Kubeconfig, KubeconfigError> {
     let env_paths = std::env::var_os("KUBECONFIG").filter(|paths| !paths.is_empty());
     match (path, env_paths) {
@@ -22,7 +24,8 @@ pub fn current_context(path: Option<&Path>) -> Option<String> {
     read(path).ok()?.current_context.filter(|name| !name.is_empty())
 }
 
-/// Merges kubeconfigs; the first definition of a cluster, user or context wins. Missing files are skipped unless all are missing.
+/// Merges kubeconfigs; the first definition of a cluster, user or context wins. Missing files are
+/// skipped unless all are missing.
 fn merged(paths: &[PathBuf]) -> Result<Kubeconfig, KubeconfigError> {
     let mut merged: Option<Kubeconfig> = None;
     let mut missing = None;
@@ -45,8 +48,8 @@ fn merged(paths: &[PathBuf]) -> Result<Kubeconfig, KubeconfigError> {
     }
 }
 
-/// Normalizes a kubeconfig as kubectl does. Empty values (`certificate-authority-data: ""` from a template) count as
-/// unset. A server without a scheme uses plain HTTP, as `kubectl proxy` does.
+/// Normalizes a kubeconfig as kubectl does. Empty values (`certificate-authority-data: ""` from a
+/// template) count as unset. A server without a scheme uses plain HTTP, as `kubectl proxy` does.
 pub(crate) fn normalize(mut kubeconfig: Kubeconfig) -> Kubeconfig {
     for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
         remove_empty_values(cluster);
@@ -60,8 +63,9 @@ pub(crate) fn normalize(mut kubeconfig: Kubeconfig) -> Kubeconfig {
     kubeconfig
 }
 
-/// Removes all credentials and keeps the impersonation settings, for a connection without TLS. kubectl also reads
-/// credentials only for TLS (`ClientConfig` in `tools/clientcmd/client_config.go` of client-go 0.36.3).
+/// Removes all credentials and keeps the impersonation settings, for a connection without TLS.
+/// kubectl also reads credentials only for TLS (`ClientConfig` in
+/// `tools/clientcmd/client_config.go` of client-go 0.36.3).
 pub(crate) fn without_credentials(user: AuthInfo) -> AuthInfo {
     AuthInfo {
         impersonate: user.impersonate,
@@ -96,8 +100,8 @@ mod tests {
 
     #[test]
     fn normalizes_like_kubectl() {
-        let text = "{clusters: [{name: a, cluster: {server: 'localhost:8001', tls-server-name: ''}}, \
-                    {name: b, cluster: {server: 'https://b/', certificate-authority: /etc/}}]}";
+        let text = "{clusters: [{name: a, cluster: {server: 'localhost:8001', tls-server-name: \
+             ''}}, {name: b, cluster: {server: 'https://b/', certificate-authority: /etc/}}]}";
         let read = normalize(Kubeconfig::from_yaml(text).expect("YAML"));
         let clusters: Vec<_> =
             read.clusters.into_iter().filter_map(|named| named.cluster).collect();
@@ -110,7 +114,8 @@ mod tests {
         assert!(left.into_iter().all(|left| left == (&None, &None)));
     }
 
-    /// The current context survives merging with a missing kubeconfig, or with a kubeconfig whose last context was deleted.
+    /// The current context survives merging with a missing kubeconfig, or with a kubeconfig whose
+    /// last context was deleted.
     #[test]
     fn empty_files_keep_current_context() {
         let directory = tempfile::tempdir().expect("a directory");

@@ -3,8 +3,8 @@
 use hyper::Uri;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 
-/// Returns the kubeconfig's proxy (`configured`), or else `$HTTPS_PROXY` (`$HTTP_PROXY` for plain HTTP). The variables do not
-/// apply to loopback addresses or to hosts in `$NO_PROXY`.
+/// Returns the kubeconfig's proxy (`configured`), or else `$HTTPS_PROXY` (`$HTTP_PROXY` for plain
+/// HTTP). The variables do not apply to loopback addresses or to hosts in `$NO_PROXY`.
 pub(crate) fn for_server(
     server: &Uri,
     configured: Option<&str>,
@@ -36,8 +36,8 @@ pub(crate) fn for_server(
     matcher.intercept(server)
 }
 
-/// Converts a `$NO_PROXY` entry to the syntax of hyper's proxy matcher: `*.plant.local` becomes `.plant.local`. Returns `None` if
-/// the entry names a port other than `port`.
+/// Converts a `$NO_PROXY` entry to the syntax of hyper's proxy matcher: `*.plant.local` becomes
+/// `.plant.local`. Returns `None` if the entry names a port other than `port`.
 fn no_proxy_entry(entry: &str, port: u16) -> Option<&str> {
     let (host, entry_port) = match entry.rsplit_once(':') {
         Some((host, entry_port)) if !host.contains(':') || host.ends_with(']') => {

@@ -1,5 +1,5 @@
-//! Redacts the debug log: passwords, tokens, private keys, the contents of Secrets, and the arguments and environment
-//! of containers.
+//! Redacts the debug log: passwords, tokens, private keys, the contents of Secrets, and the
+//! arguments and environment of containers.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,12 +23,14 @@ const SENSITIVE_WORDS: [&str; 10] = [
     "privatekey",
 ];
 
-/// The fields that hold the command lines of containers and probes. Like environment variables, these values are always redacted,
-/// because tsinfra also reads other users' pods, which can have secrets under any name.
+/// The fields that hold the command lines of containers and probes. Like environment variables,
+/// these values are always redacted, because tsinfra also reads other users' pods, which can have
+/// secrets under any name.
 const COMMAND_FIELDS: [&str; 2] = ["args", "command"];
 const VARIABLE_FIELDS: [&str; 2] = ["env", "httpHeaders"];
 
-/// The minimum length of a secret that is searched for and redacted in logged text. Shorter strings would match ordinary words.
+/// The minimum length of a secret that is searched for and redacted in logged text. Shorter strings
+/// would match ordinary words.
 const MIN_SECRET_LEN: usize = 4;
 
 pub(crate) fn header(name: &HeaderName, value: &HeaderValue) -> String {
@@ -42,7 +44,8 @@ pub(crate) fn header(name: &HeaderName, value: &HeaderValue) -> String {
     }
 }
 
-/// Returns the secrets in a request's headers, in every encoding in which a response might echo them.
+/// Returns the secrets in a request's headers, in every encoding in which a response might echo
+/// them.
 pub(crate) fn secrets(headers: &HeaderMap) -> Vec<String> {
     let mut secrets = Vec::new();
     let secret =
@@ -73,7 +76,8 @@ pub(crate) fn text(text: &str, secrets: &[String]) -> String {
     secrets.iter().fold(strip_url_credentials(text), |text, secret| text.replace(secret, HIDDEN))
 }
 
-/// Redacts an HTTP body: the strings in `secrets`, fields with sensitive names, Secret data, and container arguments and `env`.
+/// Redacts an HTTP body: the strings in `secrets`, fields with sensitive names, Secret data, and
+/// container arguments and `env`.
 pub(crate) fn body(body: &[u8], secrets: &[String]) -> String {
     let redacted = match serde_json::from_slice::<Value>(body) {
         Ok(mut value) => {
@@ -119,7 +123,8 @@ fn redact_value(value: &mut Value, is_in_secret: bool) {
     }
 }
 
-/// Redacts the values in an `env` or `httpHeaders` list, but keeps the names and `valueFrom` references.
+/// Redacts the values in an `env` or `httpHeaders` list, but keeps the names and `valueFrom`
+/// references.
 fn redact_variables(variables: &mut Value) {
     let variables = variables.as_array_mut().into_iter().flatten();
     variables.filter_map(|variable| variable.get_mut("value")).for_each(redact_all);
@@ -159,8 +164,9 @@ fn redact_lines(text: &str) -> String {
     redacted.collect::<Vec<_>>().join("\n")
 }
 
-/// Redacts a command line from its first secret argument, such as `-Dstore.password=...` or `--token ...`, to the end of the
-/// line. Where the argument really ends depends on the program that parses the line.
+/// Redacts a command line from its first secret argument, such as `-Dstore.password=...` or
+/// `--token ...`, to the end of the line. Where the argument really ends depends on the program
+/// that parses the line.
 fn redact_command_line(line: &str) -> String {
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     for (at, separator) in
@@ -176,7 +182,8 @@ fn redact_command_line(line: &str) -> String {
     line.to_owned()
 }
 
-/// True if the text before a line's `=` or `:` is a single name that suggests a secret, such as `password`.
+/// True if the text before a line's `=` or `:` is a single name that suggests a secret, such as
+/// `password`.
 fn is_setting(before: &str) -> bool {
     let name = before.trim().trim_start_matches("export ").trim_start_matches("- ");
     let name = name.trim_matches(['"', '\'']);
@@ -184,7 +191,8 @@ fn is_setting(before: &str) -> bool {
     name.chars().all(is_name) && is_secret(name)
 }
 
-/// True if a name suggests a secret, such as `token`. False for names of references, such as `secretName`.
+/// True if a name suggests a secret, such as `token`. False for names of references, such as
+/// `secretName`.
 fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace(['-', '_', '.'], "");
     SENSITIVE_WORDS.iter().any(|token| name.contains(token)) && !name.ends_with("name")

@@ -1,5 +1,5 @@
-//! Sends API requests as plain JSON, with timeouts and retries. Typed structs would drop fields that newer Kubernetes
-//! versions add.
+//! Sends API requests as plain JSON, with timeouts and retries. Typed structs would drop fields
+//! that newer Kubernetes versions add.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
@@ -35,7 +35,8 @@ const THROTTLED_ATTEMPTS: u32 = 5;
 const THROTTLED_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delays before each retry of a read that failed with a transient error.
 const READ_RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(1)];
-/// A read that takes longer than this to fail is not retried, because the user has already waited long enough.
+/// A read that takes longer than this to fail is not retried, because the user has already waited
+/// long enough.
 const SLOW_FAILURE: Duration = Duration::from_secs(5);
 
 /// A client for one API server, with the state that its requests share.
@@ -157,7 +158,8 @@ impl ApiClient {
         Self { trace, ..self }
     }
 
-    /// Returns a client that sends no request after `time` has passed. Requests in flight still complete.
+    /// Returns a client that sends no request after `time` has passed. Requests in flight still
+    /// complete.
     pub(crate) fn with_deadline(&self, time: Duration) -> Self {
         Self { deadline: Some(Instant::now() + time), ..self.clone() }
     }
@@ -167,7 +169,8 @@ impl ApiClient {
         self.deadline.is_some_and(|until| Instant::now() + pause > until)
     }
 
-    /// Sleeps for the backoff delay of retry number `attempt`, and reports `reason` to the user meanwhile.
+    /// Sleeps for the backoff delay of retry number `attempt`, and reports `reason` to the user
+    /// meanwhile.
     pub(crate) async fn back_off(&self, attempt: u32, reason: &str) {
         let _notice = self.retries.register(reason.to_owned());
         self.back_off_silently(attempt).await;
@@ -178,8 +181,8 @@ impl ApiClient {
         sleep(self.retries.backoff_delay(attempt)).await;
     }
 
-    /// Sends a request, and retries while the server throttles it (429, or 503 with `Retry-After`). This is safe for
-    /// writes, because the server did not process the request.
+    /// Sends a request, and retries while the server throttles it (429, or 503 with `Retry-After`).
+    /// This is safe for writes, because the server did not process the request.
     pub(crate) async fn send(&self, request: &ApiRequest) -> Result<Value, ApiError> {
         self.send_with_retries(request).await?.decode()
     }
@@ -220,7 +223,8 @@ impl ApiClient {
             }
             attempts += 1;
             let _notice = self.retries.register(format!(
-                "{} is busy (HTTP {}); retrying {} in {}s (attempt {attempts} of {THROTTLED_ATTEMPTS})",
+                "{} is busy (HTTP {}); retrying {} in {}s (attempt {attempts} of \
+                 {THROTTLED_ATTEMPTS})",
                 self.server,
                 reply.code,
                 request.describe(),
@@ -332,9 +336,9 @@ impl RawResponse {
             return Err(ApiError::Status(parse_status(self.code, &body)));
         }
         serde_json::from_slice::<Option<T>>(&self.body).ok().flatten().ok_or_else(|| {
-            let message =
-                "the response is not JSON; check that the server is a Kubernetes API server"
-                    .to_owned();
+            let message = "the response is not JSON; check that the server is a Kubernetes API \
+                           server"
+                .to_owned();
             ApiError::Transport(TransportError { message, sent: true, is_transient: false })
         })
     }
@@ -421,7 +425,8 @@ mod tests {
         tokio::task::LocalSet::new().run_until(run).await;
     }
 
-    /// No request is sent after the deadline: a write must end before another process can consider the stack's lock expired.
+    /// No request is sent after the deadline: a write must end before another process can consider
+    /// the stack's lock expired.
     #[tokio::test]
     async fn nothing_is_sent_after_the_deadline() {
         let run = async {
@@ -446,7 +451,8 @@ mod tests {
         tokio::task::LocalSet::new().run_until(run).await;
     }
 
-    /// A request that times out may have taken effect. The timeout must not exceed the value that the stack's lock assumes.
+    /// A request that times out may have taken effect. The timeout must not exceed the value that
+    /// the stack's lock assumes.
     #[tokio::test]
     async fn timeout_has_unknown_outcome() {
         assert!(REQUEST_TIMEOUT <= crate::lock::REQUEST_TIMEOUT);

@@ -13,7 +13,8 @@ const BACKOFF_BASE: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 pub(crate) struct Retries {
-    /// The state of the [`splitmix`] random number generator, which is good enough for retry jitter.
+    /// The state of the [`splitmix`] random number generator, which is good enough for retry
+    /// jitter.
     rng_state: AtomicU64,
     /// The reasons for pending retries, by sequence number.
     pending: Mutex<BTreeMap<u64, String>>,
@@ -27,7 +28,8 @@ impl Retries {
         Self { rng_state, pending: Mutex::default(), next_id }
     }
 
-    /// Adds up to 50% of jitter to `pause`, so that clients with the same `Retry-After` do not all retry at once.
+    /// Adds up to 50% of jitter to `pause`, so that clients with the same `Retry-After` do not all
+    /// retry at once.
     pub(crate) fn with_jitter(&self, pause: Duration) -> Duration {
         let mut state = self.rng_state.fetch_add(STATE_INCREMENT, Ordering::Relaxed);
         let fraction = u32::try_from(splitmix(&mut state) >> 48).unwrap_or(0);
@@ -53,7 +55,8 @@ impl Retries {
     }
 }
 
-/// A guard that keeps the reason for a pending retry visible to the user, until the guard is dropped.
+/// A guard that keeps the reason for a pending retry visible to the user, until the guard is
+/// dropped.
 pub(crate) struct RetryGuard<'a> {
     retries: &'a Retries,
     id: u64,

@@ -43,7 +43,8 @@ pub(crate) fn variant_name(error: &WriteError) -> &'static str {
     }
 }
 
-/// Starts a fake API server that sends the responses in `script` in order. Must be called inside a `LocalSet`.
+/// Starts a fake API server that sends the responses in `script` in order. Must be called inside a
+/// `LocalSet`.
 pub(crate) async fn server(script: Vec<ScriptedResponse>) -> (ApiClient, RequestLog) {
     let script: RefCell<VecDeque<ScriptedResponse>> = RefCell::new(script.into_iter().collect());
     start(Rc::new(move |_: &ReceivedRequest| script.borrow_mut().pop_front())).await
@@ -61,8 +62,9 @@ pub(crate) async fn recording_server(script: Vec<ScriptedResponse>) -> (ApiClien
     (start(Rc::new(handler)).await.0, bodies)
 }
 
-/// Starts a fake API server with one object, and simulates a competing writer. For each update, the object's version changes
-/// right after each of the first `writes` reads. An update with an outdated version gets a conflict.
+/// Starts a fake API server with one object, and simulates a competing writer. For each update, the
+/// object's version changes right after each of the first `writes` reads. An update with an
+/// outdated version gets a conflict.
 pub(crate) async fn conflicting_server(object: Value, writes: u32) -> (ApiClient, RequestLog) {
     let (version, writes_left) = (Cell::new(0_u64), Cell::new(writes));
     let handler = move |request: &ReceivedRequest| {

@@ -1,5 +1,5 @@
-//! The debug log of requests to Kubernetes and the databases: one line per request, optionally with headers and bodies.
-//! Secrets are redacted.
+//! The debug log of requests to Kubernetes and the databases: one line per request, optionally with
+//! headers and bodies. Secrets are redacted.
 
 use std::fmt::Display;
 use std::time::Instant;
@@ -89,7 +89,8 @@ impl Trace {
         Ok(Response::from_parts(parts, body))
     }
 
-    /// Starts a log entry for a request. Secrets in its headers are also redacted from the response.
+    /// Starts a log entry for a request. Secrets in its headers are also redacted from the
+    /// response.
     pub(crate) fn start_entry(self, summary: String, headers: &HeaderMap, body: &[u8]) -> LogEntry {
         let mut entry = self.start_bare_entry(summary, headers);
         if self.detail > LogLevel::Off {
@@ -98,7 +99,8 @@ impl Trace {
         entry
     }
 
-    /// Starts a log entry without headers or a body. The headers in `secret` only supply the values to redact.
+    /// Starts a log entry without headers or a body. The headers in `secret` only supply the values
+    /// to redact.
     pub(crate) fn start_bare_entry(self, summary: String, secret: &HeaderMap) -> LogEntry {
         let mut entry = LogEntry {
             trace: self,
@@ -160,7 +162,8 @@ impl LogEntry {
         ));
     }
 
-    /// Formats the headers and body of a request or response, omitting the parts that the log level excludes.
+    /// Formats the headers and body of a request or response, omitting the parts that the log level
+    /// excludes.
     fn format_message(&self, mark: char, headers: &HeaderMap, body: &[u8]) -> String {
         let mut formatted = String::new();
         if self.trace.detail >= LogLevel::Headers {

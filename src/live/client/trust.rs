@@ -1,8 +1,10 @@
-//! Verifies the API server's certificate. It must be signed by a CA in the kubeconfig, or be listed there itself.
+//! Verifies the API server's certificate. It must be signed by a CA in the kubeconfig, or be listed
+//! there itself.
 //!
-//! Gateways often have a self-signed CA certificate, and users often list a server's certificate instead of its CA.
-//! kubectl accepts both, because Go treats a certificate in the pool as a complete chain (`crypto/x509`,
-//! `Certificate.Verify`: `opts.Roots.contains(c)`). webpki requires a separate CA.
+//! Gateways often have a self-signed CA certificate, and users often list a server's certificate
+//! instead of its CA. kubectl accepts both, because Go treats a certificate in the pool as a
+//! complete chain (`crypto/x509`, `Certificate.Verify`: `opts.Roots.contains(c)`). webpki requires
+//! a separate CA.
 
 use std::sync::Arc;
 
@@ -21,7 +23,8 @@ pub(crate) struct KubeconfigVerifier {
 }
 
 impl KubeconfigVerifier {
-    /// Creates a verifier that trusts `listed`. As in kubectl, invalid certificates are ignored if at least one is valid.
+    /// Creates a verifier that trusts `listed`. As in kubectl, invalid certificates are ignored if
+    /// at least one is valid.
     pub(crate) fn new(
         listed: Vec<CertificateDer<'static>>,
         provider: &Arc<CryptoProvider>,
@@ -76,9 +79,10 @@ impl ServerCertVerifier for KubeconfigVerifier {
     }
 }
 
-/// True if a certificate is currently valid for a server, regardless of its issuer. With no trust anchors, webpki returns
-/// `UnknownIssuer` or `CaUsedAsEndEntity` only after the dates have passed its check. webpki does not check a CA certificate's
-/// usage, which is harmless: the holder of a CA key could sign a certificate for any usage.
+/// True if a certificate is currently valid for a server, regardless of its issuer. With no trust
+/// anchors, webpki returns `UnknownIssuer` or `CaUsedAsEndEntity` only after the dates have passed
+/// its check. webpki does not check a CA certificate's usage, which is harmless: the holder of a CA
+/// key could sign a certificate for any usage.
 fn is_valid(certificate: &CertificateDer<'_>, now: UnixTime) -> bool {
     let Ok(certificate) = EndEntityCert::try_from(certificate) else { return false };
     let usage = KeyUsage::server_auth();
@@ -116,7 +120,8 @@ mod tests {
         params.self_signed(&key()).expect("a certificate")
     }
 
-    /// Verifies the server certificate `presented` against `trusted` on `day`, and returns the result as text.
+    /// Verifies the server certificate `presented` against `trusted` on `day`, and returns the
+    /// result as text.
     fn verify(trusted: &[&Certificate], presented: &Certificate, name: &str, day: u64) -> String {
         let listed = trusted.iter().map(|certificate| certificate.der().clone()).collect();
         let trust =

@@ -1,10 +1,11 @@
 //! Parses the API server's `Warning` response headers.
 
-/// The `Warning` header's code for "miscellaneous persistent warning", the only code that an API server uses.
+/// The `Warning` header's code for "miscellaneous persistent warning", the only code that an API
+/// server uses.
 const WARN_CODE: &str = "299 ";
 
-/// Returns the messages in a header, which is a comma-separated list of `299 - "text"`. The optional quoted date after
-/// a message is ignored.
+/// Returns the messages in a header, which is a comma-separated list of `299 - "text"`. The
+/// optional quoted date after a message is ignored.
 pub(crate) fn parse_messages(header: &[u8]) -> Vec<String> {
     let header = String::from_utf8_lossy(header);
     let mut rest = header.as_ref();

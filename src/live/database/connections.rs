@@ -1,4 +1,5 @@
-//! The connections to one member: one per protocol, opened on demand and reused for later statements.
+//! The connections to one member: one per protocol, opened on demand and reused for later
+//! statements.
 
 use db_engine::engine::{GrpcCall, Request};
 use db_engine::statement::{Answer, Mode};
@@ -15,7 +16,8 @@ use super::transport::MemberChannel;
 /// The HTTP, SQL and gRPC connections to one database pod. Each connection uses a separate stream.
 pub(super) struct MemberConnections<'a> {
     http: Option<HttpConnection>,
-    /// The SQL connection, or the database's rejection of the login. The rejection is kept so that the login is not retried.
+    /// The SQL connection, or the database's rejection of the login. The rejection is kept so that
+    /// the login is not retried.
     sql: Option<Result<SqlConnection, Answer>>,
     grpc: Option<GrpcConnection>,
     channel: MemberChannel<'a>,
@@ -30,7 +32,8 @@ impl<'a> MemberConnections<'a> {
         Self { http: Some(http), ..Self::new(channel) }
     }
 
-    /// Closes the connections. If only an HTTP connection is open, returns it instead, for reuse by the next status query.
+    /// Closes the connections. If only an HTTP connection is open, returns it instead, for reuse by
+    /// the next status query.
     pub(super) fn into_idle(self) -> Option<IdleConnection> {
         let http = self.http.filter(|_| self.sql.is_none() && self.grpc.is_none())?;
         Some(IdleConnection { http, forwards: self.channel.forwards })
@@ -84,7 +87,8 @@ impl<'a> MemberConnections<'a> {
         answer
     }
 
-    /// Closes the SQL connection so that different credentials can be tried. A SQL connection is bound to one login.
+    /// Closes the SQL connection so that different credentials can be tried. A SQL connection is
+    /// bound to one login.
     pub(super) fn log_out(&mut self) {
         self.sql = None;
     }

@@ -1,6 +1,7 @@
-//! Tests the KaiwuDB client against a real server: `TSINFRA_KAIWUDB_URL=http://host:26257 cargo test --lib endpoint`.
-//! For a TLS cluster, set `TSINFRA_KAIWUDB_CERTS` to the directory with `ca.crt`, `client.root.crt` and
-//! `client.root.key`. The test changes one cluster setting and then restores it.
+//! Tests the KaiwuDB client against a real server: `TSINFRA_KAIWUDB_URL=http://host:26257 cargo
+//! test --lib
+//! endpoint`. For a TLS cluster, set `TSINFRA_KAIWUDB_CERTS` to the directory with `ca.crt`, `client.root.crt` and `client.root.key`.
+//! The test changes one cluster setting and then restores it.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -57,7 +58,8 @@ impl Endpoint {
         assert_eq!(result.expect("a response"), Answer::Accepted, "{text}");
     }
 
-    /// Sets the cluster setting `server.time_until_store_dead` with the statements that a plan would use, and verifies the value.
+    /// Sets the cluster setting `server.time_until_store_dead` with the statements that a plan
+    /// would use, and verifies the value.
     async fn set(&self, value: &str) {
         let desired = BTreeMap::from([(SETTING.to_owned(), value.to_owned())]);
         for change in settings::pending_changes("KaiwuDB", &desired, &self.topology().await)

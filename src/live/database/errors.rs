@@ -14,7 +14,8 @@ use crate::wording::with_causes;
 /// The timeout for all statements to one member.
 pub(super) const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time for each further query, after the first has used up [`MEMBER_TIMEOUT`]. IoTDB returns 10,000 rows faster.
+/// The time for each further query, after the first has used up [`MEMBER_TIMEOUT`]. IoTDB returns
+/// 10,000 rows faster.
 pub(super) const PER_STATEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) const MEMBERS_MAX: usize = 3;

@@ -1,4 +1,5 @@
-//! Sends a change to a database at most once, after checking that the member responds and that its cluster has quorum.
+//! Sends a change to a database at most once, after checking that the member responds and that its
+//! cluster has quorum.
 
 pub(super) mod data;
 
@@ -20,13 +21,14 @@ use crate::live::client::request::ApiClient;
 use crate::observed::DatabaseScope;
 use crate::world::{StepOutput, WriteError};
 
-/// The timeout for the quorum check before a change. IoTDB responds within 2 s, but takes 39 s to fail without quorum. The value
-/// is short enough to try [`MEMBERS_MAX`] database pods before the deadline for sending a write.
+/// The timeout for the quorum check before a change. IoTDB responds within 2 s, but takes 39 s to
+/// fail without quorum. The value is short enough to try [`MEMBERS_MAX`] database pods before the
+/// deadline for sending a write.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Sends a statement at most once, through a Ready database pod that `statement.recipient` allows. A read-only query on the same
-/// connection first excludes pods that do not respond or lack quorum. If the statement was sent but no response arrives, the
-/// outcome is `Unknown`.
+/// Sends a statement at most once, through a Ready database pod that `statement.recipient` allows.
+/// A read-only query on the same connection first excludes pods that do not respond or lack quorum.
+/// If the statement was sent but no response arrives, the outcome is `Unknown`.
 pub(crate) async fn execute(
     api: &ApiClient,
     scope: &DatabaseScope,
@@ -47,7 +49,8 @@ pub(crate) async fn execute(
         let sent = Cell::new(false);
         match send_to_member(api, scope, transport, &logins, statement, &sent).await {
             Ok(answer) => return change_result(scope.engine, statement, answer),
-            // A long-running statement continues without its connection. The plan checks its result in another way.
+            // A long-running statement continues without its connection. The plan checks its result
+            // in another way.
             Err(_) if sent.get() && statement.mode == Mode::LongRunning => {
                 return Ok(StepOutput::StatementUnanswered);
             }
@@ -71,7 +74,8 @@ pub(crate) async fn execute(
     })
 }
 
-/// Converts a database's response to a modifying statement into a step's result. A transient rejection becomes `Busy`.
+/// Converts a database's response to a modifying statement into a step's result. A transient
+/// rejection becomes `Busy`.
 fn change_result(
     engine: EngineKind,
     statement: &Statement,
@@ -108,7 +112,8 @@ pub(super) async fn send_to_member(
     timeout(MEMBER_TIMEOUT, result).await.map_err(|_| timeout_error(MEMBER_TIMEOUT))?
 }
 
-/// Opens a session with a member that responds within `limit`. Also checks for quorum if the statement requires it.
+/// Opens a session with a member that responds within `limit`. Also checks for quorum if the
+/// statement requires it.
 pub(super) async fn open_probed_session<'a, E: Protocol + ?Sized>(
     opened: impl Future<Output = Result<MemberChannel<'a>, QueryError>>,
     engine: &'a E,
@@ -128,7 +133,8 @@ pub(super) async fn open_probed_session<'a, E: Protocol + ?Sized>(
     timeout(limit, probe).await.map_err(|_| timeout_error(limit))?
 }
 
-/// Sends one statement on a session whose database pod has just responded. Sends nothing if the write deadline has passed.
+/// Sends one statement on a session whose database pod has just responded. Sends nothing if the
+/// write deadline has passed.
 pub(super) async fn send_on_session(
     mut session: Session<'_, impl Protocol + ?Sized>,
     logins: &LoginCandidates<'_>,
@@ -140,7 +146,8 @@ pub(super) async fn send_on_session(
     if sets_password && !logins.has_password() {
         return Err(QueryError::all_members("the credentials Secret does not exist"));
     }
-    // The password is already set, or the Secret names a user whose password tsinfra does not manage.
+    // The password is already set, or the Secret names a user whose password tsinfra does not
+    // manage.
     if sets_password && session.has_declared_login() {
         return Ok(Answer::Accepted);
     }
@@ -152,7 +159,8 @@ pub(super) async fn send_on_session(
     sent.set(true);
     let answer = session.send_redacted(&completed, &statement.redacted()).await;
     if sets_password {
-        // IoTDB's login cache may accept the old password for hours, so the next login must try the new password first.
+        // IoTDB's login cache may accept the old password for hours, so the next login must try the
+        // new password first.
         logins.remember(Login::Declared);
     }
     let answer = answer.map_err(|error| {
@@ -173,8 +181,8 @@ mod tests {
 
     const REMOVE: &str = "REMOVE DATANODE 7";
 
-    /// Sends a change to a member that returns `answers` in order and then disconnects. Returns the result, whether the
-    /// change was sent, and all the requests that the member received.
+    /// Sends a change to a member that returns `answers` in order and then disconnects. Returns the
+    /// result, whether the change was sent, and all the requests that the member received.
     async fn run_change(
         engine: EngineKind,
         answers: Vec<&'static str>,
@@ -206,7 +214,8 @@ mod tests {
         (result, sent.get(), member_task.await.expect("the member received the request"))
     }
 
-    /// A change is sent only if a test query succeeds first. After sending, a missing response is not treated as a rejection.
+    /// A change is sent only if a test query succeeds first. After sending, a missing response is
+    /// not treated as a rejection.
     #[tokio::test]
     async fn sends_once_after_successful_probe() {
         const ID: &str = r#"{"column_names":["ClusterId"],"values":[["an id"]]}"#;
@@ -232,7 +241,8 @@ mod tests {
         }
     }
 
-    /// No change is sent if the quorum check is rejected or times out, because the change could take effect much later.
+    /// No change is sent if the quorum check is rejected or times out, because the change could
+    /// take effect much later.
     #[tokio::test]
     async fn no_change_is_sent_without_quorum() {
         const NO_QUORUM: &str = r#"{"code":305,"message":"There are no available ConfigNodes"}"#;
@@ -267,8 +277,8 @@ mod tests {
 
     #[test]
     fn retries_only_transient_rejection() {
-        let busy = "Submit RemoveDataNodesProcedure failed, because another RegionMigrateProcedure of the same \
-                    consensus group 4 is already in processing";
+        let busy = "Submit RemoveDataNodesProcedure failed, because another \
+                    RegionMigrateProcedure of the same consensus group 4 is already in processing";
         let refused = |code: i64, message: &str| {
             let answer = Answer::Refused { code, message: message.to_owned() };
             change_result(EngineKind::Iotdb, &Statement::change(REMOVE), answer)

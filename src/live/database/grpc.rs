@@ -95,7 +95,8 @@ mod tests {
     use crate::live::database::scripted::{GrpcReply, grpc_member};
     use crate::live::database::transport::MemberChannel;
 
-    /// A gRPC call for tests. Its parser returns every response as a rejection that quotes the response, so tests can inspect it.
+    /// A gRPC call for tests. Its parser returns every response as a rejection that quotes the
+    /// response, so tests can inspect it.
     const CALL: GrpcCall = GrpcCall {
         path: "/kwbase.server.serverpb.Admin/Decommission",
         message: Vec::new(),

@@ -48,7 +48,8 @@ impl HttpConnection {
         self.exchange(request, summary, logged.shows_response).await
     }
 
-    /// Sends a GET request without credentials. The response body is not logged, because metrics pages are too long.
+    /// Sends a GET request without credentials. The response body is not logged, because metrics
+    /// pages are too long.
     pub(super) async fn get(&mut self, path: &str) -> Result<(u16, Bytes), ConnectionError> {
         let request = Request::get(format!("{}{path}", self.origin.prefix))
             .header(HOST, &self.origin.host)

@@ -1,8 +1,9 @@
-//! A pool of connections to database pods, kept open between status queries. Each new port-forward costs a TLS handshake and an
-//! audit log entry, and a waiting step polls every few seconds.
+//! A pool of connections to database pods, kept open between status queries. Each new port-forward
+//! costs a TLS handshake and an audit log entry, and a waiting step polls every few seconds.
 //!
-//! The pool serves only reads, and only over HTTP, where each request carries its own credentials. A change always gets a new
-//! connection: if an idle connection had broken, it would be unknown whether the change arrived.
+//! The pool serves only reads, and only over HTTP, where each request carries its own credentials.
+//! A change always gets a new connection: if an idle connection had broken, it would be unknown
+//! whether the change arrived.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,12 +14,14 @@ use tokio::time::Instant;
 use super::http::HttpConnection;
 use super::stream::PortForwards;
 
-/// How long an unused connection is kept: longer than a waiting step's polling interval, shorter than a load balancer's timeout.
+/// How long an unused connection is kept: longer than a waiting step's polling interval, shorter
+/// than a load balancer's timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum number of idle connections. A process may be limited to 256 open files.
 const IDLE_MAX: usize = 128;
 
-/// Idle database connections, keyed by pod UID so that a re-created pod is never confused with its predecessor.
+/// Idle database connections, keyed by pod UID so that a re-created pod is never confused with its
+/// predecessor.
 #[derive(Default)]
 pub(crate) struct IdleConnections(Mutex<BTreeMap<String, (IdleConnection, Instant)>>);
 
@@ -28,7 +31,8 @@ pub(super) struct IdleConnection {
 }
 
 impl IdleConnections {
-    /// Takes the connection to a pod out of the pool. The pod may already have closed the connection.
+    /// Takes the connection to a pod out of the pool. The pod may already have closed the
+    /// connection.
     pub(super) fn take(&self, uid: &str) -> Option<IdleConnection> {
         self.unexpired().remove(uid).map(|(idle, _)| idle)
     }

@@ -1,5 +1,5 @@
-//! Selects the credentials for a database: those in its Secret, or the previous ones until the new password has been
-//! set.
+//! Selects the credentials for a database: those in its Secret, or the previous ones until the new
+//! password has been set.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -21,14 +21,18 @@ const PREVIOUS_KEY: &str = "previous";
 
 const REDACTED: &str = "(message redacted because it contains part of the password)";
 
-/// The credentials to try when logging in to a database: those that the stack declares, and fallbacks.
+/// The credentials to try when logging in to a database: those that the stack declares, and
+/// fallbacks.
 pub(crate) struct LoginCandidates<'a> {
     declared: DatabaseCredentials,
-    /// What a successful login with `declared` shows: [`Login::VendorDefault`] while a generated Secret does not exist yet.
+    /// What a successful login with `declared` shows: [`Login::VendorDefault`] while a generated
+    /// Secret does not exist yet.
     origin: Login,
-    /// The previous and the vendor's default credentials, which may work until the stack's password is set in the database.
+    /// The previous and the vendor's default credentials, which may work until the stack's password
+    /// is set in the database.
     fallbacks: Vec<(Login, DatabaseCredentials)>,
-    /// The password that the stack declares, or `None` if the stack names no Secret and uses the vendor's default.
+    /// The password that the stack declares, or `None` if the stack names no Secret and uses the
+    /// vendor's default.
     password: Option<String>,
     cache_entry: Option<(&'a LoginCache, (String, String))>,
 }
@@ -69,7 +73,8 @@ impl LoginCandidates<'_> {
         }
     }
 
-    /// Returns the statement to send, with the real password inserted if the statement sets the password.
+    /// Returns the statement to send, with the real password inserted if the statement sets the
+    /// password.
     pub(super) fn with_password(
         &self,
         engine: &(impl engine::Protocol + ?Sized),
@@ -95,7 +100,8 @@ impl LoginCandidates<'_> {
         }
     }
 
-    /// Redacts an error message that quotes the password. A database may quote the statement that it rejects.
+    /// Redacts an error message that quotes the password. A database may quote the statement that
+    /// it rejects.
     pub(super) fn redact_password(&self, answer: Answer) -> Answer {
         match (answer, &self.password) {
             (Answer::Refused { code, message }, Some(password))
@@ -108,7 +114,8 @@ impl LoginCandidates<'_> {
     }
 }
 
-/// Returns whether `text` contains four consecutive characters of the password, or all of a shorter password.
+/// Returns whether `text` contains four consecutive characters of the password, or all of a shorter
+/// password.
 fn leaks_password(text: &str, password: &str) -> bool {
     const MIN_MATCH_LEN: usize = 4;
     let chars: Vec<char> = password.chars().collect();
@@ -117,7 +124,8 @@ fn leaks_password(text: &str, password: &str) -> bool {
     parts.any(|part| text.contains(&part))
 }
 
-/// Returns the candidate credentials from a database's Secret, or the vendor's default if the stack names no Secret.
+/// Returns the candidate credentials from a database's Secret, or the vendor's default if the stack
+/// names no Secret.
 pub(super) async fn logins<'a>(
     api: &'a ApiClient,
     scope: &DatabaseScope,
@@ -138,8 +146,8 @@ pub(super) async fn logins<'a>(
     Ok(LoginCandidates { cache_entry: Some((&api.last_login, cluster_key)), ..read })
 }
 
-/// Returns the reason why the credentials in a database's Secret cannot work. Returns `None` if they are valid, or if
-/// the Secret is missing or unreadable.
+/// Returns the reason why the credentials in a database's Secret cannot work. Returns `None` if
+/// they are valid, or if the Secret is missing or unreadable.
 pub(crate) async fn validate_credentials(
     api: &ApiClient,
     scope: &DatabaseScope,
@@ -151,7 +159,8 @@ pub(crate) async fn validate_credentials(
     Some(Unsupported { reason: format!("{key} {reason}"), help })
 }
 
-/// Returns the problem with a credentials Secret, if any. The reason is worded to follow the Secret's name, as in "has no key".
+/// Returns the problem with a credentials Secret, if any. The reason is worded to follow the
+/// Secret's name, as in "has no key".
 fn check_secret(secret: &Value, engine: EngineKind) -> Option<Unsupported> {
     let password = match read_logins(secret, engine) {
         Ok(logins) => logins.password?,
@@ -164,8 +173,8 @@ fn check_secret(secret: &Value, engine: EngineKind) -> Option<Unsupported> {
     Some(Unsupported { reason: format!("has a `password` that {reason}"), help })
 }
 
-/// Parses a credentials Secret. If tsinfra can set the user's password, the previous and the vendor's default passwords
-/// are added as fallbacks.
+/// Parses a credentials Secret. If tsinfra can set the user's password, the previous and the
+/// vendor's default passwords are added as fallbacks.
 pub(crate) fn read_logins(
     secret: &Value,
     engine: EngineKind,
@@ -197,7 +206,8 @@ pub(crate) fn read_logins(
     })
 }
 
-/// A user name and password. `Debug` is not implemented, so that they cannot be printed by accident.
+/// A user name and password. `Debug` is not implemented, so that they cannot be printed by
+/// accident.
 pub(crate) struct DatabaseCredentials {
     pub(super) user: String,
     pub(super) password: String,
@@ -213,8 +223,8 @@ impl DatabaseCredentials {
     }
 }
 
-/// The login that each database last accepted, by namespace and cluster. The next connection tries that login first, to avoid
-/// repeated failed logins.
+/// The login that each database last accepted, by namespace and cluster. The next connection tries
+/// that login first, to avoid repeated failed logins.
 #[derive(Debug, Default)]
 pub(crate) struct LoginCache(pub(super) Mutex<BTreeMap<(String, String), Login>>);
 
@@ -264,7 +274,8 @@ mod tests {
         let check_secret = |password: &str, engine| {
             super::check_secret(&secret(password), engine).map(|problem| problem.reason)
         };
-        let colon = "has a `password` that contains `:`, which the database's REST service treats as a separator";
+        let colon = "has a `password` that contains `:`, which the database's REST service treats \
+                     as a separator";
         for engine in [EngineKind::Iotdb, EngineKind::Tdengine] {
             assert_eq!(check_secret("Plant:root1", engine).as_deref(), Some(colon));
             assert_eq!(check_secret("Plant-root1", engine), None);

@@ -18,7 +18,8 @@ pub(crate) struct MetricsReadError {
     cause: QueryError,
 }
 
-/// Reads a pod's metrics page, and returns the state of data replication between database members that the page reports.
+/// Reads a pod's metrics page, and returns the state of data replication between database members
+/// that the page reports.
 pub(crate) async fn read_streams(
     api: &ApiClient,
     database: &DatabaseScope,

@@ -134,7 +134,8 @@ async fn queries_stop_before_bootstrap() {
     let [Answer::Refused { code: 14, .. }] = answers[..] else { panic!("{answers:?}") };
 }
 
-/// Sends a modifying statement to a fake database over `streams`. Returns the result, and true if the statement was sent.
+/// Sends a modifying statement to a fake database over `streams`. Returns the result, and true if
+/// the statement was sent.
 async fn run_change(text: &str, streams: Vec<DuplexStream>) -> (Result<Answer, String>, bool) {
     let (logins, sent) = (LoginCandidates::new("root", ""), Cell::new(false));
     let change = Statement::change(text);
@@ -156,7 +157,8 @@ async fn only_bootstrap_is_sent_without_quorum() {
     assert_eq!((result, is_sent), (Err(refused.to_owned()), false));
 }
 
-/// If its connection cannot be opened, a modifying statement counts as not sent, and has definitely not taken effect.
+/// If its connection cannot be opened, a modifying statement counts as not sent, and has definitely
+/// not taken effect.
 #[tokio::test]
 async fn failed_connection_is_not_sent() {
     let scatter = "ALTER TABLE t SCATTER";
@@ -195,10 +197,11 @@ async fn log_omits_secrets() {
     assert!(session.send(&Statement::read("SELECT 3")).await.is_err());
     let log = LOG.take();
     let times = log.split(" in ").map(|part| part.split_once(" ms").map_or(part, |(_, rest)| rest));
-    let expected = " gRPC demo-0:26257/Admin/Call `status` rejected with code 14\n  \
-         < {\"message\":\"node waiting for init\"} \
-         gRPC demo-0:26257/Admin/Call `init` accepted SQL demo-0:26257 `SELECT 1` 1 row\n  < \
-         [{\"n\":\"1\",\"token\":\"****\"}] SQL demo-0:26257 `SELECT 2` rejected with code 28000\n  < \
-         {\"message\":\"no ****\"} SQL demo-0:26257 `SELECT 3` no response: connection closed";
+    let expected = " gRPC demo-0:26257/Admin/Call `status` rejected with code 14\n  < \
+                    {\"message\":\"node waiting for init\"} gRPC demo-0:26257/Admin/Call `init` \
+                    accepted SQL demo-0:26257 `SELECT 1` 1 row\n  < \
+                    [{\"n\":\"1\",\"token\":\"****\"}] SQL demo-0:26257 `SELECT 2` rejected with \
+                    code 28000\n  < {\"message\":\"no ****\"} SQL demo-0:26257 `SELECT 3` no \
+                    response: connection closed";
     assert_eq!(times.collect::<String>(), expected);
 }

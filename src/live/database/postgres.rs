@@ -21,8 +21,9 @@ use crate::wording::with_causes;
 
 /// The database that exists in every new cluster.
 const DATABASE: &str = "defaultdb";
-/// The first statement on each connection, because KaiwuDB 3.2 ignores this option in the startup message. The timeout makes the
-/// server return an error before tsinfra gives up. Statements that take longer cannot use this client.
+/// The first statement on each connection, because KaiwuDB 3.2 ignores this option in the startup
+/// message. The timeout makes the server return an error before tsinfra gives up. Statements that
+/// take longer cannot use this client.
 const SET_TIMEOUT: &str = "SET statement_timeout='8s'";
 
 /// The `SSLRequest` message: its length and request code (PostgreSQL, "Message Formats").
@@ -40,8 +41,8 @@ pub(super) struct SqlConnection {
 }
 
 impl SqlConnection {
-    /// Logs in on an open stream. If the credentials are rejected, returns `Ok(Err(rejection))`; the caller then uses the
-    /// rejection as the response to every statement.
+    /// Logs in on an open stream. If the credentials are rejected, returns `Ok(Err(rejection))`;
+    /// the caller then uses the rejection as the response to every statement.
     pub(super) async fn connect(
         member: MemberStream,
         login: &DatabaseCredentials,
@@ -108,8 +109,9 @@ async fn request_tls(stream: Box<dyn ByteStream>) -> Result<Box<dyn ByteStream>,
     }
 }
 
-/// Classifies a rejected connection. Invalid credentials return `Ok(Err(rejection))`, so that other credentials are tried. Any
-/// other rejection, as from a draining pod, returns `Err`, so that another pod is tried.
+/// Classifies a rejected connection. Invalid credentials return `Ok(Err(rejection))`, so that other
+/// credentials are tried. Any other rejection, as from a draining pod, returns `Err`, so that
+/// another pod is tried.
 fn classify_rejection(refused: Answer) -> Result<Result<SqlConnection, Answer>, ConnectionError> {
     match refused {
         Answer::Refused { code, message } if !format_code(code).starts_with(INVALID_LOGIN) => {
@@ -142,14 +144,16 @@ fn values(row: &SimpleQueryRow) -> Result<Vec<Value>, Error> {
     (0..row.len()).map(|at| row.try_get(at).map(Value::from)).collect()
 }
 
-/// Returns an error that the database reported as `Ok(Answer::Refused)`, and any other error as `Err` with its message.
+/// Returns an error that the database reported as `Ok(Answer::Refused)`, and any other error as
+/// `Err` with its message.
 fn to_rejection(error: &Error) -> Result<Answer, ConnectionError> {
     let refused = error.as_db_error().ok_or_else(|| ConnectionError::io_with_causes(error))?;
     let code = sqlstate(refused.code().code());
     Ok(Answer::Refused { code, message: refused.message().to_owned() })
 }
 
-/// A reader that limits the size of one response, because the PostgreSQL client library buffers messages of any length.
+/// A reader that limits the size of one response, because the PostgreSQL client library buffers
+/// messages of any length.
 struct LimitedReader<R> {
     reader: R,
     bytes_left: Arc<AtomicUsize>,
@@ -249,13 +253,15 @@ mod tests {
         assert_eq!(received[..3], [login, "SET statement_timeout='8s'\0", "SELECT 1\0"]);
     }
 
-    /// A rejected connection is an error, unless the cause is invalid credentials; then other credentials can be tried.
+    /// A rejected connection is an error, unless the cause is invalid credentials; then other
+    /// credentials can be tried.
     #[tokio::test]
     async fn rejected_connection_is_error() {
         let draining = error_response("57P01", "server is not accepting clients");
         for script in [vec![draining.clone()], vec![login_ok(), draining]] {
             let error = connect(sql_member(script).0).await.err().expect("no response").to_string();
-            let expected = "the server rejected the connection with code 57P01: server is not accepting clients";
+            let expected = "the server rejected the connection with code 57P01: server is not \
+                            accepting clients";
             assert_eq!(error, expected);
         }
         let password_request = message(b'R', &[0, 0, 0, 3]);

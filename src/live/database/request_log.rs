@@ -1,4 +1,5 @@
-//! Debug logging for SQL statements, gRPC calls and commands. The HTTP client logs its own requests.
+//! Debug logging for SQL statements, gRPC calls and commands. The HTTP client logs its own
+//! requests.
 
 use db_engine::statement::{Answer, ResultTable, format_code};
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
@@ -25,7 +26,8 @@ pub(super) struct LoggedStatement<'a> {
 }
 
 impl MemberLog {
-    /// Starts a log entry for the statement `log_text`. `path` is the called method, if the protocol has one.
+    /// Starts a log entry for the statement `log_text`. `path` is the called method, if the
+    /// protocol has one.
     pub(super) fn start_entry(
         &self,
         protocol: &str,
@@ -39,7 +41,8 @@ impl MemberLog {
         self.trace.start_bare_entry(format!("{protocol} {host}{path} `{log_text}`"), &secret)
     }
 
-    /// Completes a log entry with the outcome. The response is included as JSON if `log_response` is set.
+    /// Completes a log entry with the outcome. The response is included as JSON if `log_response`
+    /// is set.
     pub(super) fn finish_entry(
         &self,
         entry: LogEntry,
@@ -64,7 +67,8 @@ impl MemberLog {
     }
 }
 
-/// Converts result rows to JSON objects keyed by column name, so that the log can redact sensitive columns by name.
+/// Converts result rows to JSON objects keyed by column name, so that the log can redact sensitive
+/// columns by name.
 fn rows(table: &ResultTable) -> Value {
     let row = |row: &Vec<Value>| -> Map<String, Value> {
         table.columns.iter().cloned().zip(row.iter().cloned()).collect()

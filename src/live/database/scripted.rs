@@ -7,11 +7,12 @@ use hyper::{HeaderMap, Request, Response};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::task::JoinHandle;
 
-/// A fake database server: the client's end of its stream, and a task that returns the requests that the server received.
+/// A fake database server: the client's end of its stream, and a task that returns the requests
+/// that the server received.
 pub(super) type FakeMember = (DuplexStream, JoinHandle<Vec<String>>);
 
-/// Starts a fake PostgreSQL server. The login and each statement receive the next reply in `script`; after the last reply, the
-/// server disconnects.
+/// Starts a fake PostgreSQL server. The login and each statement receive the next reply in
+/// `script`; after the last reply, the server disconnects.
 pub(super) fn sql_member(script: impl IntoIterator<Item = Vec<u8>>) -> FakeMember {
     let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
     let script: Vec<Vec<u8>> = script.into_iter().collect();
@@ -87,11 +88,12 @@ pub(super) fn error_response(state: &str, error_text: &str) -> Vec<u8> {
     message(b'E', format!("SERROR\0C{state}\0M{error_text}\0\0").as_bytes())
 }
 
-/// A gRPC reply: status, percent-encoded status text and message. `None` produces an HTML response, as from a web
-/// server.
+/// A gRPC reply: status, percent-encoded status text and message. `None` produces an HTML response,
+/// as from a web server.
 pub(super) type GrpcReply = Option<(i64, &'static str, Vec<u8>)>;
 
-/// Starts a fake gRPC server that replies with `answer(path, message)` and records the path of each call.
+/// Starts a fake gRPC server that replies with `answer(path, message)` and records the path of each
+/// call.
 pub(super) fn grpc_member(answer: fn(&str, &[u8]) -> GrpcReply) -> FakeMember {
     let (ours, theirs) = tokio::io::duplex(64 * 1024);
     let task = tokio::spawn(async move {

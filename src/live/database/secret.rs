@@ -1,4 +1,5 @@
-//! Reads the Secrets that are needed to connect to a database: its credentials and root client certificates.
+//! Reads the Secrets that are needed to connect to a database: its credentials and root client
+//! certificates.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

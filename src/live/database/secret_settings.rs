@@ -1,5 +1,5 @@
-//! Handles database settings whose values come from Secrets. A value is only compared with the database's current setting, or
-//! inserted into a statement; it leaves this module in no other way.
+//! Handles database settings whose values come from Secrets. A value is only compared with the
+//! database's current setting, or inserted into a statement; it leaves this module in no other way.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use super::secret::{self, SecretReadError};
 use crate::live::client::request::ApiClient;
 use crate::observed::DatabaseScope;
 
-/// Hides the current value of each database setting that comes from a Secret. A value that matches the Secret is replaced with
-/// its [`SecretKey`] reference, and any other value with [`HIDDEN`].
+/// Hides the current value of each database setting that comes from a Secret. A value that matches
+/// the Secret is replaced with its [`SecretKey`] reference, and any other value with [`HIDDEN`].
 pub(super) async fn compare(api: &ApiClient, scope: &DatabaseScope, topology: &mut Topology) {
     for (name, secret) in &scope.secret_settings {
         let setting =
@@ -26,7 +26,8 @@ pub(super) async fn compare(api: &ApiClient, scope: &DatabaseScope, topology: &m
     }
 }
 
-/// Returns the statement with the values from its Secrets inserted, as sensitive text that is never shown.
+/// Returns the statement with the values from its Secrets inserted, as sensitive text that is never
+/// shown.
 pub(super) async fn insert_secrets(
     api: &ApiClient,
     scope: &DatabaseScope,

@@ -1,4 +1,5 @@
-//! A session with one member: finds credentials that it accepts, and then sends statements in order.
+//! A session with one member: finds credentials that it accepts, and then sends statements in
+//! order.
 
 use db_engine::engine::{Engine, Login, Protocol, ResponseError};
 use db_engine::statement::{Answer, Statement};
@@ -57,14 +58,14 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         self.connections.into_idle()
     }
 
-    /// Finds the credentials that a database pod accepts. Each login is tested with a read-only query, so that an unresponsive
-    /// pod receives no other statement.
+    /// Finds the credentials that a database pod accepts. Each login is tested with a read-only
+    /// query, so that an unresponsive pod receives no other statement.
     pub(super) async fn log_in(&mut self) -> Result<LoginOutcome, QueryError> {
         self.try_logins(self.engine.info().liveness_probe.clone()).await
     }
 
-    /// Logs in like [`Self::log_in`], and checks for quorum with a query that must return rows. A change that is sent without
-    /// quorum may take effect much later (14 minutes in IoTDB 2.0.7).
+    /// Logs in like [`Self::log_in`], and checks for quorum with a query that must return rows. A
+    /// change that is sent without quorum may take effect much later (14 minutes in IoTDB 2.0.7).
     pub(super) async fn log_in_with_quorum(&mut self) -> Result<(), QueryError> {
         let LoginOutcome { probe, answer, .. } =
             self.try_logins(self.engine.info().majority_probe.clone()).await?;
@@ -82,7 +83,8 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         Err(QueryError::member(format!("{problem}, so the change was not sent")))
     }
 
-    /// Runs read-only statements. If the first one is `probe`, which already ran to test the login, its response is reused.
+    /// Runs read-only statements. If the first one is `probe`, which already ran to test the login,
+    /// its response is reused.
     pub(super) async fn query_after_probe(
         &mut self,
         LoginOutcome { probe, answer, .. }: LoginOutcome,
@@ -96,7 +98,8 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         }
     }
 
-    /// Sends the test query `probe` with each set of credentials, until the database accepts a login.
+    /// Sends the test query `probe` with each set of credentials, until the database accepts a
+    /// login.
     async fn try_logins(&mut self, probe: Statement) -> Result<LoginOutcome, QueryError> {
         let mut denied = None;
         for (origin, login) in self.logins.in_order() {
@@ -117,7 +120,8 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         Err(QueryError::AllMembers(denied.unwrap_or_default().into()))
     }
 
-    /// Opens the connection that `statement` needs, so that a failure to connect is known to have sent nothing.
+    /// Opens the connection that `statement` needs, so that a failure to connect is known to have
+    /// sent nothing.
     pub(super) async fn prepare(&mut self, statement: &Statement) -> Result<(), ConnectionError> {
         self.connections.prepare(&self.engine.request(statement), self.login).await
     }
@@ -133,8 +137,8 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         log_text: &str,
     ) -> Result<Answer, QueryError> {
         let request = self.engine.request(statement);
-        // The response to a password change may quote part of the password. A list of settings can hold a Secret's
-        // value under any name.
+        // The response to a password change may quote part of the password. A list of settings can
+        // hold a Secret's value under any name.
         let lists_settings = ["VARIABLES", "_settings"].iter().any(|word| log_text.contains(word));
         let shows_response = log_text == statement.text && !lists_settings;
         let logged = LoggedStatement { text: log_text, shows_response };
@@ -142,8 +146,8 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         answer.map_err(|error| QueryError::member(format!("`{log_text}`: {error}")))
     }
 
-    /// Runs read-only statements. Stops at the first that fails because the cluster is not bootstrapped, since later
-    /// statements could block.
+    /// Runs read-only statements. Stops at the first that fails because the cluster is not
+    /// bootstrapped, since later statements could block.
     pub(super) async fn query(
         &mut self,
         statements: &[Statement],
@@ -160,7 +164,8 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         Ok(answers)
     }
 
-    /// Runs read-only statements, each with its own timeout. A statement that times out gets the code [`Answer::TIMED_OUT`].
+    /// Runs read-only statements, each with its own timeout. A statement that times out gets the
+    /// code [`Answer::TIMED_OUT`].
     pub(super) async fn query_separately(
         &mut self,
         statements: &[Statement],
@@ -250,8 +255,8 @@ mod tests {
         static LOG: RefCell<String> = const { RefCell::new(String::new()) };
     }
 
-    /// A password change is logged with the password redacted. The response is omitted, because it may quote part of the
-    /// password.
+    /// A password change is logged with the password redacted. The response is omitted, because it
+    /// may quote part of the password.
     #[tokio::test]
     async fn log_omits_passwords() {
         let (mut open, mut theirs) = channel();

@@ -21,7 +21,8 @@ pub(super) struct Origin {
     pub(super) prefix: String,
 }
 
-/// An open stream to a database pod, with the host, logging and TLS settings that an HTTP, SQL or gRPC client needs.
+/// An open stream to a database pod, with the host, logging and TLS settings that an HTTP, SQL or
+/// gRPC client needs.
 pub(super) struct MemberStream {
     pub(super) stream: Box<dyn ByteStream>,
     pub(super) origin: Origin,
@@ -40,14 +41,16 @@ impl Drop for PortForwards {
     }
 }
 
-/// The host name that TLS verifies. Every database pod's certificate includes the name, so both port-forwards and URLs work.
+/// The host name that TLS verifies. Every database pod's certificate includes the name, so both
+/// port-forwards and URLs work.
 const HOST: &str = "localhost";
 
 #[derive(Clone)]
 pub(super) struct MemberTls(pub(super) Arc<ClientConfig>);
 
 impl MemberTls {
-    /// Performs the TLS handshake on a stream. `protocol` is the ALPN protocol, if the member requires one.
+    /// Performs the TLS handshake on a stream. `protocol` is the ALPN protocol, if the member
+    /// requires one.
     pub(super) async fn handshake(
         &self,
         stream: Box<dyn ByteStream>,

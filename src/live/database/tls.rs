@@ -1,4 +1,5 @@
-//! Mutual TLS to members. tsinfra presents the root user's certificate, and trusts only the cluster's own CA.
+//! Mutual TLS to members. tsinfra presents the root user's certificate, and trusts only the
+//! cluster's own CA.
 
 pub(super) mod secret;
 pub(super) mod server;
@@ -22,7 +23,8 @@ use crate::observed::DatabaseScope;
 use crate::observed::certificates::CLIENT_FILES;
 
 impl MemberTls {
-    /// Loads the TLS configuration from a database cluster's Secret. Returns `None` if the cluster does not use mutual TLS.
+    /// Loads the TLS configuration from a database cluster's Secret. Returns `None` if the cluster
+    /// does not use mutual TLS.
     pub(super) async fn for_cluster(
         api: &ApiClient,
         scope: &DatabaseScope,

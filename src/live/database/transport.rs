@@ -30,7 +30,8 @@ pub(super) enum Transport {
         name: String,
         uid: String,
         served: Option<ServedCertificate>,
-        /// The name of the database's container, if it is known. An imported pod can have any name for it.
+        /// The name of the database's container, if it is known. An imported pod can have any name
+        /// for it.
         container: Option<String>,
     },
     /// A URL that may reach any member.
@@ -39,7 +40,8 @@ pub(super) enum Transport {
     TlsUrl(TlsUrl),
 }
 
-/// Access to one database pod or URL, with streams opened on demand. Dropping the channel closes its port-forwards.
+/// Access to one database pod or URL, with streams opened on demand. Dropping the channel closes
+/// its port-forwards.
 pub(super) struct MemberChannel<'a> {
     origin: Origin,
     pub(super) log: MemberLog,
@@ -47,11 +49,13 @@ pub(super) struct MemberChannel<'a> {
     /// Open streams that no connection uses yet.
     unused: Vec<Box<dyn ByteStream>>,
     pub(super) forwards: PortForwards,
-    /// The pod or URL, API client and database settings for opening another stream. `None` in tests that supply fixed streams.
+    /// The pod or URL, API client and database settings for opening another stream. `None` in tests
+    /// that supply fixed streams.
     member: Option<(&'a Transport, &'a ApiClient, &'a DatabaseScope)>,
 }
 
-/// Lists a database's pods, and returns the pods or the URL to connect to, in order. The result is empty if no pod is Ready.
+/// Lists a database's pods, and returns the pods or the URL to connect to, in order. The result is
+/// empty if no pod is Ready.
 pub(super) async fn transports(
     api: &ApiClient,
     scope: &DatabaseScope,
@@ -61,13 +65,15 @@ pub(super) async fn transports(
     Ok(routes_to(scope, pods.items.iter().map(|pod| &pod.value)))
 }
 
-/// Returns the pods or the URL to connect to, like [`transports`], but takes the pods from `objects` instead of listing them.
+/// Returns the pods or the URL to connect to, like [`transports`], but takes the pods from
+/// `objects` instead of listing them.
 pub(super) fn from_objects(scope: &DatabaseScope, objects: &Objects) -> Vec<Transport> {
     let pods = with_prefix(objects, scope.pod_prefix()).map(|(_, pod)| pod);
     routes_to(scope, pods.filter(|pod| pod.has_labels(&scope.labels)).map(|pod| &*pod.value))
 }
 
-/// Returns the pods that can be queried, ordered by name. If there are any and the stack sets a URL, returns the routes for the URL.
+/// Returns the pods that can be queried, ordered by name. If there are any and the stack sets a
+/// URL, returns the routes for the URL.
 fn routes_to<'a>(scope: &DatabaseScope, pods: impl Iterator<Item = &'a Value>) -> Vec<Transport> {
     let responds_before_ready = driver(scope.engine).info().responds_before_ready;
     let is_up = |pod: &Value| is_ready(pod) || responds_before_ready && !is_terminating(pod);
@@ -127,7 +133,8 @@ impl Transport {
         Ok(channel)
     }
 
-    /// Creates a channel to the pod or URL without opening a stream. The channel takes ownership of `forwards`.
+    /// Creates a channel to the pod or URL without opening a stream. The channel takes ownership of
+    /// `forwards`.
     pub(super) async fn with_forwards<'a>(
         &'a self,
         api: &'a ApiClient,

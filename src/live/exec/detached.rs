@@ -1,5 +1,5 @@
-//! Runs a command in a pod for as long as it takes. A proxy may close an idle connection within a minute, so the command runs in the
-//! background of its container, and short requests poll it.
+//! Runs a command in a pod for as long as it takes. A proxy may close an idle connection within a
+//! minute, so the command runs in the background of its container, and short requests poll it.
 
 use std::time::Duration;
 
@@ -31,7 +31,8 @@ pub(in crate::live) struct DetachedCommand<'a> {
     /// The command's working directory, which also holds its output.
     pub(in crate::live) directory: &'a str,
     pub(in crate::live) argv: Vec<String>,
-    /// The values of `TSINFRA_USER` and `TSINFRA_PASSWORD`. They are not sent as arguments, which the API server's audit log records.
+    /// The values of `TSINFRA_USER` and `TSINFRA_PASSWORD`. They are not sent as arguments, which
+    /// the API server's audit log records.
     pub(in crate::live) login: (&'a str, &'a str),
     pub(in crate::live) input: &'a str,
 }

@@ -12,15 +12,17 @@ use crate::world::{Permission, Permissions};
 
 const PATH: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 
-/// The maximum number of concurrent SelfSubjectAccessReviews. Each review is cheap for the API server.
+/// The maximum number of concurrent SelfSubjectAccessReviews. Each review is cheap for the API
+/// server.
 const MAX_CONCURRENT: usize = 8;
 
-/// The first Kubernetes minor version that requires `create` for exec and port-forward over a GET (feature gate
-/// `AuthorizePodWebsocketUpgradeCreatePermission`).
+/// The first Kubernetes minor version that requires `create` for exec and port-forward over a GET
+/// (feature gate `AuthorizePodWebsocketUpgradeCreatePermission`).
 const CREATE_REQUIRED_SINCE: u32 = 35;
 
-/// Returns the permissions that the user definitely lacks. If a SelfSubjectAccessReview request fails, its permission counts as
-/// missing only if an earlier dry run was denied for lack of that permission.
+/// Returns the permissions that the user definitely lacks. If a SelfSubjectAccessReview request
+/// fails, its permission counts as missing only if an earlier dry run was denied for lack of that
+/// permission.
 pub(crate) async fn missing_permissions(
     api: &ApiClient,
     permissions: &Permissions,
@@ -44,7 +46,8 @@ pub(crate) async fn missing_permissions(
     missing
 }
 
-/// True if the user has a permission for all objects, or through `resourceNames` for every object in `names`.
+/// True if the user has a permission for all objects, or through `resourceNames` for every object
+/// in `names`.
 async fn is_permitted(api: &ApiClient, permission: &Permission, names: &BTreeSet<String>) -> bool {
     match send_review(api, permission, None).await {
         Some(true) => return true,
@@ -59,7 +62,8 @@ async fn is_permitted(api: &ApiClient, permission: &Permission, names: &BTreeSet
     !names.is_empty()
 }
 
-/// Sends one SelfSubjectAccessReview, and returns whether the permission is granted, or `None` if the request fails.
+/// Sends one SelfSubjectAccessReview, and returns whether the permission is granted, or `None` if
+/// the request fails.
 async fn send_review(
     api: &ApiClient,
     permission: &Permission,
@@ -148,7 +152,8 @@ mod tests {
         }
     }
 
-    /// Port-forwarding requires the `create` permission since Kubernetes 1.35. Older servers require only `get`.
+    /// Port-forwarding requires the `create` permission since Kubernetes 1.35. Older servers
+    /// require only `get`.
     #[tokio::test]
     async fn port_forward_requires_create_since_kubernetes_1_35() {
         let forward = || Permission::for_core_resource("create", "pods/portforward", "tsdb");

@@ -1,4 +1,5 @@
-//! Reads the diagnostics that explain why a step is still waiting: warning events, and the Nodes of pods that are not Ready.
+//! Reads the diagnostics that explain why a step is still waiting: warning events, and the Nodes of
+//! pods that are not Ready.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,7 +21,8 @@ use crate::observed::{LiveObject, Observed, WarningEvent};
 use crate::world::ReadError;
 
 const MAX_EVENTS: usize = 200;
-/// How long waiting steps reuse a read of events or Nodes. Both are polled, as the roles from `tsinfra rbac` cannot watch them.
+/// How long waiting steps reuse a read of events or Nodes. Both are polled, as the roles from
+/// `tsinfra rbac` cannot watch them.
 const CACHE_TTL: Duration = Duration::from_secs(2);
 
 /// A short-lived cache of events and Nodes.
@@ -42,8 +44,8 @@ impl DiagnosticsCache {
         self.events.read(namespace, may_lag, events(api, namespace)).await
     }
 
-    /// Reads the Nodes of pods that are not Ready. Each is read by name, because the cluster may have thousands of
-    /// Nodes. Returns none if the user may not list Nodes.
+    /// Reads the Nodes of pods that are not Ready. Each is read by name, because the cluster may
+    /// have thousands of Nodes. Returns none if the user may not list Nodes.
     pub(crate) async fn nodes(
         &self,
         api: &ApiClient,
@@ -76,7 +78,8 @@ impl DiagnosticsCache {
 /// Cached API responses, keyed by namespace (for events) or by Node name.
 struct ResponseCache<T, E>(RefCell<BTreeMap<String, Rc<CacheSlot<T, E>>>>);
 
-/// A cached API response and its arrival time. The mutex is held during a refresh, so concurrent callers share one request.
+/// A cached API response and its arrival time. The mutex is held during a refresh, so concurrent
+/// callers share one request.
 type CacheSlot<T, E> = Mutex<Option<(Instant, Result<T, E>)>>;
 
 impl<T, E> Default for ResponseCache<T, E> {
@@ -86,8 +89,9 @@ impl<T, E> Default for ResponseCache<T, E> {
 }
 
 impl<T: Clone, E: Clone> ResponseCache<T, E> {
-    /// Returns the cached result for `name`, or runs `read`. A result that arrived while the caller waited for the cache's mutex
-    /// is always reused, even an error. An older result is reused only if `may_lag` is set.
+    /// Returns the cached result for `name`, or runs `read`. A result that arrived while the caller
+    /// waited for the cache's mutex is always reused, even an error. An older result is reused only
+    /// if `may_lag` is set.
     async fn read(
         &self,
         name: &str,

@@ -1,4 +1,5 @@
-//! A cached list that a watch keeps current, like a client-go informer. One request serves all waiting steps.
+//! A cached list that a watch keeps current, like a client-go informer. One request serves all
+//! waiting steps.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,7 +21,8 @@ use crate::observed::LiveObject;
 
 /// The server-side timeout of a watch. Without it, an idle connection could die undetected.
 const WATCH_SECONDS: u64 = 240;
-/// How long the client waits past a watch's server-side timeout before it treats the connection as dead.
+/// How long the client waits past a watch's server-side timeout before it treats the connection as
+/// dead.
 const WATCH_GRACE: Duration = Duration::from_secs(30);
 /// The delay between watches, which avoids a tight loop against a failing server.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -29,7 +31,8 @@ const INITIAL_LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a watch event, in bytes. By default, etcd rejects objects above 1.5 MiB.
 const EVENT_BYTES_MAX: usize = 16 << 20;
 
-/// A cache of the objects that match one list query, kept current by a watch. Dropping the informer stops the watch.
+/// A cache of the objects that match one list query, kept current by a watch. Dropping the informer
+/// stops the watch.
 pub(crate) struct Informer {
     cache: Arc<InformerCache>,
     task: JoinHandle<()>,
@@ -52,7 +55,8 @@ enum WatchHealth {
 #[derive(Default)]
 struct CacheContents {
     objects: BTreeMap<ObjectKey, LiveObject>,
-    /// Counters of object changes, keyed by name prefix. A waiting step subscribes to the prefixes of the objects that it needs.
+    /// Counters of object changes, keyed by name prefix. A waiting step subscribes to the prefixes
+    /// of the objects that it needs.
     changes: BTreeMap<String, watch::Sender<u64>>,
 }
 
@@ -118,21 +122,24 @@ impl InformerCache {
         }
     }
 
-    /// Records whether the watch is working. A change of state wakes all waiting steps, which may have missed object changes.
+    /// Records whether the watch is working. A change of state wakes all waiting steps, which may
+    /// have missed object changes.
     fn set_health(&self, health: WatchHealth) {
         if self.health.send_replace(health) != health {
             self.contents().changes.values().for_each(increment);
         }
     }
 
-    /// Fills the cache from a list, and then keeps it current with a watch. Returns as soon as watch events may have been lost.
+    /// Fills the cache from a list, and then keeps it current with a watch. Returns as soon as
+    /// watch events may have been lost.
     async fn list_and_watch(&self, api: &ApiClient, query: &str) -> Result<(), ApiError> {
         let listed = list_all_pages(api, query).await?;
         self.contents().objects = listed.items.into_iter().map(|item| self.entry(item)).collect();
         let mut version = listed.version;
         loop {
             let path = format!(
-                "{query}&watch=true&allowWatchBookmarks=true&resourceVersion={}&timeoutSeconds={WATCH_SECONDS}",
+                "{query}&watch=true&allowWatchBookmarks=true&resourceVersion={}&\
+                 timeoutSeconds={WATCH_SECONDS}",
                 percent_encode(&version)
             );
             let events = api.open_stream(&ApiRequest::get(path)).await?.into_body();
@@ -146,7 +153,8 @@ impl InformerCache {
         }
     }
 
-    /// Applies a watch's events, one per line, to the cache. After a clean end, returns the `resourceVersion` to resume from.
+    /// Applies a watch's events, one per line, to the cache. After a clean end, returns the
+    /// `resourceVersion` to resume from.
     async fn read(&self, mut events: Body, mut version: String) -> Option<String> {
         let mut line = Vec::new();
         while let Some(frame) = events.frame().await {
@@ -165,8 +173,8 @@ impl InformerCache {
         line.is_empty().then_some(version)
     }
 
-    /// Applies a watch event to the cache, and returns the event's `resourceVersion`. Returns `None` for an error event, such as
-    /// an expired resource version.
+    /// Applies a watch event to the cache, and returns the event's `resourceVersion`. Returns
+    /// `None` for an error event, such as an expired resource version.
     fn apply_event(&self, event: WatchEvent) -> Option<String> {
         let (key, live) = self.entry(event.object);
         let version = live.metadata().resource_version()?.to_owned();
@@ -186,7 +194,8 @@ impl InformerCache {
         Some(version)
     }
 
-    /// Converts a listed or watched object to a cache entry. Field managers are dropped, because waiting steps do not use them.
+    /// Converts a listed or watched object to a cache entry. Field managers are dropped, because
+    /// waiting steps do not use them.
     fn entry(&self, item: ListItem) -> (ObjectKey, LiveObject) {
         live_object(self.kind, item.value)
     }

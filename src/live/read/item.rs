@@ -1,5 +1,6 @@
-//! Parses the objects of list and watch responses, and splits off their `managedFields`. That field is half of an object's text
-//! and is often identical across objects, so each distinct value is processed only once per list.
+//! Parses the objects of list and watch responses, and splits off their `managedFields`. That field
+//! is half of an object's text and is often identical across objects, so each distinct value is
+//! processed only once per list.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -43,9 +44,9 @@ impl ManagedFields {
         Self::deserialize(managed).unwrap_or_default()
     }
 
-    /// Returns the fields that each manager owns. The `status` subresource is skipped, because it belongs to
-    /// controllers. `scale` is included, because `kubectl scale` and autoscalers own `.spec.replicas` through it.
-    /// `.data` is skipped, because no manifest in a plan contains it.
+    /// Returns the fields that each manager owns. The `status` subresource is skipped, because it
+    /// belongs to controllers. `scale` is included, because `kubectl scale` and autoscalers own
+    /// `.spec.replicas` through it. `.data` is skipped, because no manifest in a plan contains it.
     pub(crate) fn managers(&self) -> Managers {
         let mut found = Managers::new();
         for entry in self.0.iter().filter(|entry| entry.subresource != "status") {
@@ -63,7 +64,8 @@ impl ManagedFields {
 pub(crate) struct ManagersCache(BTreeMap<ManagedFields, Arc<Managers>>);
 
 impl ManagersCache {
-    /// Returns the fields that each manager of an object owns. Objects with equal `managedFields` share one result.
+    /// Returns the fields that each manager of an object owns. Objects with equal `managedFields`
+    /// share one result.
     pub(crate) fn get_or_compute(&mut self, managed: ManagedFields) -> Arc<Managers> {
         Arc::clone(self.0.entry(managed).or_insert_with_key(|managed| managed.managers().into()))
     }

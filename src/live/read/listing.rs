@@ -12,16 +12,20 @@ use crate::observed::certificates::strip_keys;
 use crate::observed::{ListRequest, LiveObject};
 use crate::world::ReadError;
 
-/// The number of objects per page. Smaller pages cost the server more; larger pages need more memory.
+/// The number of objects per page. Smaller pages cost the server more; larger pages need more
+/// memory.
 const PAGE_SIZE: usize = 500;
-/// The maximum number of pages in a Kubernetes list; a longer list is an error. No stack has that many objects.
+/// The maximum number of pages in a Kubernetes list; a longer list is an error. No stack has that
+/// many objects.
 const MAX_PAGES: usize = 200;
-/// How many times a paginated list is restarted from the first page after its continue token expires.
+/// How many times a paginated list is restarted from the first page after its continue token
+/// expires.
 const MAX_RESTARTS: usize = 2;
 
 #[derive(Default)]
 pub(crate) struct ListResult {
-    /// The listed objects. The API server omits their `apiVersion` and `kind`, which `list_by_selector` adds.
+    /// The listed objects. The API server omits their `apiVersion` and `kind`, which
+    /// `list_by_selector` adds.
     pub(crate) items: Vec<ListItem>,
     /// The list's `resourceVersion`, from which a watch can start.
     pub(crate) version: String,
@@ -41,8 +45,8 @@ struct ListPage {
     items: Option<Vec<ListItem>>,
 }
 
-/// Reads all pages of a list. The query has no `resourceVersion`, so the server returns current data instead of a
-/// possibly stale cache.
+/// Reads all pages of a list. The query has no `resourceVersion`, so the server returns current
+/// data instead of a possibly stale cache.
 pub(crate) async fn list(api: &ApiClient, list: &ListRequest) -> Result<ListResult, ReadError> {
     list_by_selector(api, list.kind, list.namespace.as_deref(), &selector(&list.labels)).await
 }
@@ -68,7 +72,8 @@ pub(crate) async fn list_by_selector(
     Ok(listed)
 }
 
-/// Lists the objects of a kind. The list is empty if the kind is optional and the API server does not serve it.
+/// Lists the objects of a kind. The list is empty if the kind is optional and the API server does
+/// not serve it.
 async fn list_kind(api: &ApiClient, kind: &KindInfo, path: &str) -> Result<ListResult, ApiError> {
     match list_all_pages(api, path).await {
         Err(ApiError::Status(failure)) if failure.code == 404 && kind.is_optional => {
@@ -108,7 +113,8 @@ async fn try_list_pages(api: &ApiClient, path: &str) -> Result<ListResult, ApiEr
     }
     // With a truncated list, the remaining objects would appear not to exist.
     let message = format!(
-        "the list has more than {MAX_PAGES} pages of {PAGE_SIZE} objects, which exceeds tsinfra's limit"
+        "the list has more than {MAX_PAGES} pages of {PAGE_SIZE} objects, which exceeds tsinfra's \
+         limit"
     );
     Err(ApiError::Transport(TransportError { message, sent: true, is_transient: false }))
 }

@@ -1,4 +1,5 @@
-//! Reads the live data that a plan or step requests: Kubernetes objects, events, database status and the stack's saved state.
+//! Reads the live data that a plan or step requests: Kubernetes objects, events, database status
+//! and the stack's saved state.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -23,14 +24,15 @@ use crate::observed::replication::metrics_port;
 use crate::observed::{ListRequest, LiveObject, Objects, Observed, ReadScope, certificates};
 use crate::world::ReadError;
 
-/// The maximum number of concurrent API reads in the process. The API server's capacity for an ordinary user is enough for six
-/// large lists at once.
+/// The maximum number of concurrent API reads in the process. The API server's capacity for an
+/// ordinary user is enough for six large lists at once.
 const MAX_CONCURRENT_READS: usize = 8;
-/// The maximum number of databases to query concurrently. Each needs its own connections, and a process may be limited
-/// to 256 open files.
+/// The maximum number of databases to query concurrently. Each needs its own connections, and a
+/// process may be limited to 256 open files.
 const MAX_CONCURRENT_DATABASES: usize = 32;
 
-/// The reader of live cluster data, with the watches, caches and concurrency limits that all reads share.
+/// The reader of live cluster data, with the watches, caches and concurrency limits that all reads
+/// share.
 pub(crate) struct Observer {
     pub(crate) watches: Watches,
     diagnostics: DiagnosticsCache,
@@ -50,8 +52,9 @@ impl Default for Observer {
 }
 
 impl Observer {
-    /// Reads everything that `scope` requests. One failed read fails the whole call, because unread objects would appear not to
-    /// exist. The error names all failed reads, so that the user sees every missing permission at once.
+    /// Reads everything that `scope` requests. One failed read fails the whole call, because unread
+    /// objects would appear not to exist. The error names all failed reads, so that the user sees
+    /// every missing permission at once.
     pub(crate) async fn observe(
         &self,
         api: &ApiClient,
@@ -113,7 +116,8 @@ impl Observer {
         Ok(observed)
     }
 
-    /// Queries the databases that `scope` names, by connecting to their pods. `found` holds the pods, which were read earlier.
+    /// Queries the databases that `scope` names, by connecting to their pods. `found` holds the
+    /// pods, which were read earlier.
     async fn databases(&self, api: &ApiClient, scope: &ReadScope, found: &Objects) -> Observed {
         let views = scope.databases.iter().map(async |target| {
             let view =
@@ -202,8 +206,8 @@ fn requested_objects(scope: &ReadScope, found: &Objects) -> Objects {
     listed.chain(got).chain(owned).map(|(key, live)| (key.clone(), live.clone())).collect()
 }
 
-/// Lists all Nodes, or returns an empty list on failure. Nodes are used only for a plan's notes and for volume bindings, so
-/// planning can continue without them.
+/// Lists all Nodes, or returns an empty list on failure. Nodes are used only for a plan's notes and
+/// for volume bindings, so planning can continue without them.
 async fn all_nodes(api: &ApiClient) -> KeyedObjects {
     let target = ListRequest { kind: Kind::Node, namespace: None, labels: Labels::new() };
     match list_all_pages(api, &list_query(&target)).await {
@@ -225,7 +229,8 @@ fn split_errors<T>(results: Vec<Result<T, ReadError>>, errors: &mut Vec<ReadErro
         .collect()
 }
 
-/// Merges read errors into one message: the first error in full, followed by the names of the other operations that failed.
+/// Merges read errors into one message: the first error in full, followed by the names of the other
+/// operations that failed.
 fn merge_errors(errors: Vec<ReadError>) -> Option<ReadError> {
     let mut errors = errors.into_iter();
     let first = errors.next()?;

@@ -1,4 +1,5 @@
-//! Chooses the fewest GET and list requests that return a required set of objects. This module does no I/O.
+//! Chooses the fewest GET and list requests that return a required set of objects. This module does
+//! no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,8 @@ use crate::observed::{DatabaseScope, ReadScope};
 
 /// The cost of one GET to the API server, expressed as a number of objects in a list response.
 const LIST_ITEMS_PER_GET: usize = 16;
-/// The minimum number of separate requests for one kind and namespace at which a single list replaces them.
+/// The minimum number of separate requests for one kind and namespace at which a single list
+/// replaces them.
 const GETS_MAX: usize = 8;
 
 /// One read from the API server: a GET, or a list that may need a request for each page.
@@ -25,8 +27,9 @@ impl ReadRequest<'_> {
     }
 }
 
-/// Chooses the requests that read the objects in `scope` and the pods of its databases. The requests may also return other
-/// objects. `sizes` is the number of objects of each kind, if known from an earlier list.
+/// Chooses the requests that read the objects in `scope` and the pods of its databases. The
+/// requests may also return other objects. `sizes` is the number of objects of each kind, if known
+/// from an earlier list.
 pub(crate) fn for_scope<'a>(
     scope: &'a ReadScope,
     sizes: &BTreeMap<Kind, usize>,

@@ -1,7 +1,8 @@
-//! The Kubernetes watches that waiting steps share, one per kind. The watches wake the steps and cache the objects they read.
+//! The Kubernetes watches that waiting steps share, one per kind. The watches wake the steps and
+//! cache the objects they read.
 //!
-//! A change wakes only the steps that wait for an object with that name. If the change arrives while a step is still reading, the
-//! step reads again without waiting.
+//! A change wakes only the steps that wait for an object with that name. If the change arrives
+//! while a step is still reading, the step reads again without waiting.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ use crate::live::read::informer::Informer;
 use crate::live::read::listing::selector;
 use crate::observed::{DatabaseScope, ListRequest, Objects, ReadScope};
 
-/// The delay between a watch event and the next read. Changes arrive in bursts, and one read per burst is enough.
+/// The delay between a watch event and the next read. Changes arrive in bursts, and one read per
+/// burst is enough.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 /// The polling interval for databases and for objects that cannot be watched.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +30,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Watches {
     informers: RefCell<BTreeMap<WatchQuery, Rc<Informer>>>,
-    /// For each set of watched name prefixes, the number of changes counted at the last read. A higher count means new changes.
+    /// For each set of watched name prefixes, the number of changes counted at the last read. A
+    /// higher count means new changes.
     observed_changes: RefCell<BTreeMap<Vec<ObjectKey>, u64>>,
 }
 
@@ -36,8 +39,8 @@ pub(crate) struct Watches {
 pub(crate) type WatchQuery = String;
 
 impl Watches {
-    /// Returns the objects in `scope` and the pods of its databases from the watch caches. Returns `None` if any of those objects
-    /// is not covered by a working watch.
+    /// Returns the objects in `scope` and the pods of its databases from the watch caches. Returns
+    /// `None` if any of those objects is not covered by a working watch.
     pub(crate) async fn cached(&self, api: &ApiClient, scope: &ReadScope) -> Option<Objects> {
         let names = names(scope);
         let database_pods = scope.databases.iter().map(DatabaseScope::pod_prefix);
@@ -54,7 +57,8 @@ impl Watches {
             .then(|| all.iter().flat_map(|(informer, name)| informer.with_prefix(name)).collect())
     }
 
-    /// Waits until something in `scope` may have changed since it was last read, or until `max_wait` has passed.
+    /// Waits until something in `scope` may have changed since it was last read, or until
+    /// `max_wait` has passed.
     pub(crate) async fn wait_for_change(
         &self,
         api: Option<&ApiClient>,
@@ -84,7 +88,8 @@ impl Watches {
         names.iter().map(|name| self.informer(api, name).changes(&name.name)).collect()
     }
 
-    /// Returns the informer for an object. It covers the object's entire kind if the user may list that kind.
+    /// Returns the informer for an object. It covers the object's entire kind if the user may list
+    /// that kind.
     fn informer(&self, api: &ApiClient, key: &ObjectKey) -> Rc<Informer> {
         let query = if key.kind.is_listable() {
             list_query(&ListRequest {
@@ -100,7 +105,8 @@ impl Watches {
     }
 }
 
-/// Returns the keys to watch for `scope`: the requested objects, and the name prefixes of the requested pods and PVCs.
+/// Returns the keys to watch for `scope`: the requested objects, and the name prefixes of the
+/// requested pods and PVCs.
 fn names(scope: &ReadScope) -> Vec<ObjectKey> {
     scope.gets.iter().cloned().chain(scope.prefixes()).collect()
 }
@@ -109,7 +115,8 @@ fn total_changes(changes: &[watch::Receiver<u64>]) -> u64 {
     changes.iter().map(|count| *count.borrow()).sum()
 }
 
-/// Waits until any of the change counters increases, and then for [`DEBOUNCE`], so that a burst of changes causes one read.
+/// Waits until any of the change counters increases, and then for [`DEBOUNCE`], so that a burst of
+/// changes causes one read.
 async fn wait_for_any(receivers: &mut [watch::Receiver<u64>]) {
     if receivers.is_empty() {
         return std::future::pending().await;
@@ -168,7 +175,8 @@ mod tests {
         }
     }
 
-    /// Asserts that tsinfra polls and bypasses the cache after the server fails a watch. Returns the number of API requests.
+    /// Asserts that tsinfra polls and bypasses the cache after the server fails a watch. Returns
+    /// the number of API requests.
     async fn requests_with_failed_watch(
         watch: crate::live::client::scripted::ScriptedResponse,
     ) -> usize {

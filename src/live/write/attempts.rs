@@ -10,8 +10,8 @@ use crate::live::client::errors::{ApiError, RequestAttributes};
 use crate::live::client::request::{ApiClient, ApiRequest, request_attributes};
 use crate::world::WriteError;
 
-/// The maximum number of attempts to create, update or delete an object. Other clients also write the object's status and fields,
-/// and each conflict costs one attempt.
+/// The maximum number of attempts to create, update or delete an object. Other clients also write
+/// the object's status and fields, and each conflict costs one attempt.
 pub(super) const MAX_ATTEMPTS: u32 = 6;
 
 pub(super) fn retries_exhausted(
@@ -26,7 +26,8 @@ pub(super) fn retries_exhausted(
             "{operation}: giving up after {MAX_ATTEMPTS} attempts: {message}"
         )),
         Some(ApiError::Transport(_)) => WriteError::Unknown(format!(
-            "{operation}: {message}. The request has not taken effect, but the server may still process it"
+            "{operation}: {message}. The request has not taken effect, but the server may still \
+             process it"
         )),
     }
 }

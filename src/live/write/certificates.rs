@@ -1,8 +1,8 @@
 //! Issues a cluster's certificates, just before their Secret is written.
 //!
-//! The CA's key and name never change, so members and clients with an earlier CA certificate trust all later
-//! certificates. The files that KWDB expects are defined in `pkg/security/certificate_loader.go` of KWDB/KWDB at
-//! a5c90efc.
+//! The CA's key and name never change, so members and clients with an earlier CA certificate trust
+//! all later certificates. The files that KWDB expects are defined in
+//! `pkg/security/certificate_loader.go` of KWDB/KWDB at a5c90efc.
 
 use std::borrow::Cow;
 
@@ -33,7 +33,8 @@ const CLOCK_SKEW: SignedDuration = SignedDuration::from_hours(24);
 /// The Secret key that holds the CA's private key. It is not mounted in any pod.
 const CA_KEY: &str = "ca.key";
 
-/// The database users that log in with a certificate and no password: `node` for database pods, and `root` for clients.
+/// The database users that log in with a certificate and no password: `node` for database pods, and
+/// `root` for clients.
 const NODE: &str = "node";
 const ROOT: &str = "root";
 
@@ -52,8 +53,9 @@ impl From<IssueError> for WriteError {
     }
 }
 
-/// Returns the manifest to send, with certificates added if it is a Secret. An annotation numbers each set of certificates: if
-/// `live` has the manifest's number, its certificates are reused; otherwise new ones are issued.
+/// Returns the manifest to send, with certificates added if it is a Secret. An annotation numbers
+/// each set of certificates: if `live` has the manifest's number, its certificates are reused;
+/// otherwise new ones are issued.
 pub(crate) fn with_certificates<'a>(
     object: &ObjectKey,
     manifest: &'a Value,
@@ -103,7 +105,8 @@ fn ca_key(secret: &Value) -> Result<KeyPair, IssueError> {
     key.ok_or(IssueError::InvalidCaKey)
 }
 
-/// Issues the CA certificate and the certificates that it signs, and returns them as the `data` of a Secret.
+/// Issues the CA certificate and the certificates that it signs, and returns them as the `data` of
+/// a Secret.
 fn issue_certificates(
     manifest: &Value,
     ca: Option<KeyPair>,
@@ -161,7 +164,8 @@ fn new_key() -> Result<KeyPair, Error> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
-/// Sets the common name and the validity period, from one day before `now` to one day after `until`.
+/// Sets the common name and the validity period, from one day before `now` to one day after
+/// `until`.
 fn with_name_and_validity(
     mut params: CertificateParams,
     name: &str,
@@ -202,7 +206,8 @@ mod tests {
         manifest_since(issue, issue)
     }
 
-    /// Returns a Secret manifest that requests certificate set number `issue`, while pods may still use set number `renewed`.
+    /// Returns a Secret manifest that requests certificate set number `issue`, while pods may still
+    /// use set number `renewed`.
     fn manifest_since(issue: &str, renewed: &str) -> Value {
         let names = "*.power-data.tsdb.svc.cluster.local,127.0.0.1,localhost,power";
         json!({ "kind": "Secret", "metadata": { "annotations": {
@@ -231,7 +236,8 @@ mod tests {
         Arc::new(store)
     }
 
-    /// Performs a mutual TLS handshake between a client and a member, each with the certificates of its own Secret.
+    /// Performs a mutual TLS handshake between a client and a member, each with the certificates of
+    /// its own Secret.
     fn handshake(client: (&Value, &str), member: &Value, host: &str) -> Result<(), rustls::Error> {
         let provider = Arc::new(default_provider());
         let (secret, user) = client;

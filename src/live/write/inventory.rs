@@ -13,10 +13,12 @@ use crate::live::write::requests::{GracePeriod, WriteMode, apply};
 use crate::live::write::restored::take_back_fields;
 use crate::world::WriteError;
 
-/// The maximum number of attempts to save a stack's state. Each attempt first reads the ConfigMap's current version.
+/// The maximum number of attempts to save a stack's state. Each attempt first reads the ConfigMap's
+/// current version.
 const MAX_ATTEMPTS: u32 = 4;
 
-/// Saves a stack's state to its ConfigMap, replacing any earlier state. Conflicts are forced, as only tsinfra owns the ConfigMap.
+/// Saves a stack's state to its ConfigMap, replacing any earlier state. Conflicts are forced, as
+/// only tsinfra owns the ConfigMap.
 pub(crate) async fn save(api: &ApiClient, inventory: &Inventory) -> Result<(), WriteError> {
     let key = Inventory::key(&inventory.namespace, &inventory.stack);
     let operation = format!("saving the state of stack `{}` to {key}", inventory.stack);
@@ -93,7 +95,8 @@ mod tests {
     use crate::live::client::scripted::ScriptedResponse::Respond;
     use crate::live::client::scripted::recording_server;
 
-    /// Deleting the state ConfigMap has a UID precondition, so that a different ConfigMap with the same name is never deleted.
+    /// Deleting the state ConfigMap has a UID precondition, so that a different ConfigMap with the
+    /// same name is never deleted.
     #[tokio::test]
     async fn delete_has_uid_precondition() {
         let run = async {
@@ -108,7 +111,8 @@ mod tests {
         assert_eq!(bodies[1]["preconditions"], json!({ "uid": "u" }));
     }
 
-    /// Each write of the state ConfigMap has a version precondition, so that a delayed request changes nothing.
+    /// Each write of the state ConfigMap has a version precondition, so that a delayed request
+    /// changes nothing.
     #[tokio::test]
     async fn save_has_version_precondition() {
         let run = async {

@@ -1,5 +1,5 @@
-//! Read-modify-write with a merge patch. The patch carries the UID and `resourceVersion` that were read, and is
-//! recomputed after a conflict or an unknown outcome.
+//! Read-modify-write with a merge patch. The patch carries the UID and `resourceVersion` that were
+//! read, and is recomputed after a conflict or an unknown outcome.
 
 use std::fmt::Display;
 
@@ -84,7 +84,8 @@ mod tests {
         }
     }
 
-    /// A patch includes the UID and `resourceVersion`, so that the server rejects a patch computed from an outdated object.
+    /// A patch includes the UID and `resourceVersion`, so that the server rejects a patch computed
+    /// from an outdated object.
     #[test]
     fn patch_has_uid_and_version() {
         let live = json!({ "metadata": { "uid": "u", "resourceVersion": "7" } });

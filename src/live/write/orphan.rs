@@ -1,5 +1,6 @@
-//! Deletes a StatefulSet without deleting any pod: the pods are orphaned, or there are none. The StatefulSet is read and checked
-//! first, and a `resourceVersion` precondition ensures that it has not changed since.
+//! Deletes a StatefulSet without deleting any pod: the pods are orphaned, or there are none. The
+//! StatefulSet is read and checked first, and a `resourceVersion` precondition ensures that it has
+//! not changed since.
 
 use std::fmt::Display;
 
@@ -12,7 +13,8 @@ use crate::live::client::request::{ApiClient, ApiRequest, BodyKind, item_path};
 use crate::plan::actions::{expansion, scale};
 use crate::world::WriteError;
 
-/// Deletes a StatefulSet but keeps its pods, provided that the StatefulSet still has the given UID and generation.
+/// Deletes a StatefulSet but keeps its pods, provided that the StatefulSet still has the given UID
+/// and generation.
 pub(crate) async fn orphan(
     api: &ApiClient,
     object: &ObjectKey,
@@ -92,7 +94,8 @@ mod tests {
         Respond(code, json!({ "kind": "Status", "message": "no" }))
     }
 
-    /// The DELETE request keeps the StatefulSet's pods, and has the UID and version that were read as preconditions.
+    /// The DELETE request keeps the StatefulSet's pods, and has the UID and version that were read
+    /// as preconditions.
     #[test]
     fn orphan_has_version_precondition() {
         let live = json!({ "metadata": { "uid": "u", "resourceVersion": "7" } });

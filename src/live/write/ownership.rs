@@ -1,8 +1,9 @@
 //! Migrates field ownership (`managedFields`) for objects that tsinfra created with a POST.
 //!
-//! The server records a POST as (tsinfra, Update) and a server-side apply as (tsinfra, Apply), and treats them as two owners.
-//! Fields dropped from a manifest would then remain, and a changed field would conflict with tsinfra itself. This module converts
-//! the `Update` entry into an `Apply` entry.
+//! The server records a POST as (tsinfra, Update) and a server-side apply as (tsinfra, Apply), and
+//! treats them as two owners. Fields dropped from a manifest would then remain, and a changed field
+//! would conflict with tsinfra itself. This module converts the `Update` entry into an `Apply`
+//! entry.
 
 use hyper::Method;
 use serde_json::{Map, Value, json};
@@ -12,22 +13,24 @@ use crate::k8s::views::{MANAGED_FIELDS_PATH, RESOURCE_VERSION_PATH};
 use crate::live::client::errors::ApiError;
 use crate::live::client::request::{ApiClient, ApiRequest, BodyKind, item_path};
 
-/// The maximum number of attempts to patch `managedFields`. Controllers write to a new object concurrently, and each conflict
-/// requires another read and attempt.
+/// The maximum number of attempts to patch `managedFields`. Controllers write to a new object
+/// concurrently, and each conflict requires another read and attempt.
 const MAX_ATTEMPTS: u32 = 6;
 
-/// Which fields tsinfra continues to own when its `managedFields` entry from a POST is converted to a server-side apply entry.
+/// Which fields tsinfra continues to own when its `managedFields` entry from a POST is converted to
+/// a server-side apply entry.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum KeptFields<'a> {
-    /// Only the fields that the manifest sets. A POST also makes tsinfra the owner of the server's defaults, which would
-    /// otherwise appear to have been dropped from the manifest.
+    /// Only the fields that the manifest sets. A POST also makes tsinfra the owner of the server's
+    /// defaults, which would otherwise appear to have been dropped from the manifest.
     Manifest(&'a Value),
     /// All fields. Used just before a server-side apply, which then determines the final ownership.
     All,
 }
 
-/// Converts tsinfra's `Update` entry in `managedFields`, if any, to `Apply`, and returns the resulting object. Namespaces are
-/// skipped: tsinfra never updates them, and permission to create them does not include patching.
+/// Converts tsinfra's `Update` entry in `managedFields`, if any, to `Apply`, and returns the
+/// resulting object. Namespaces are skipped: tsinfra never updates them, and permission to create
+/// them does not include patching.
 pub(crate) async fn migrate_ownership(
     api: &ApiClient,
     object: &ObjectKey,
@@ -56,8 +59,9 @@ pub(crate) async fn migrate_ownership(
             }
             Err(error) => return Err(error),
         }
-        // Conflicts with controllers are normal, so they are not reported. The first retries have no delay: the
-        // controllers' initial writes are over, and no other step can act during a delay.
+        // Conflicts with controllers are normal, so they are not reported. The first retries have
+        // no delay: the controllers' initial writes are over, and no other step can act during a
+        // delay.
         if attempt > 1 {
             api.back_off_silently(attempt).await;
         }
@@ -69,7 +73,8 @@ pub(crate) async fn migrate_ownership(
     last_error.map_or(Ok(live), Err)
 }
 
-/// Returns `managedFields` with tsinfra's `Update` entry merged into its `Apply` entry, or `None` if no `Update` entry exists.
+/// Returns `managedFields` with tsinfra's `Update` entry merged into its `Apply` entry, or `None`
+/// if no `Update` entry exists.
 pub(crate) fn migrate_managed_fields(managed: &Value, keep: KeptFields<'_>) -> Option<Value> {
     let ours = |entry: &Value, operation: &str| {
         entry["manager"] == FIELD_MANAGER
@@ -111,7 +116,8 @@ fn fields_set_by(set: &Value, manifest: &Value) -> Value {
         };
         if let Some(declared) = declared {
             let mut children = fields_set_by(children, declared);
-            // An apply owns a map's entries but not the map itself. Only list elements are owned directly.
+            // An apply owns a map's entries but not the map itself. Only list elements are owned
+            // directly.
             if let Some(children) = children.as_object_mut()
                 && key.starts_with("f:")
             {
@@ -125,7 +131,8 @@ fn fields_set_by(set: &Value, manifest: &Value) -> Value {
     kept.into()
 }
 
-/// Finds the element of a manifest's list that matches the merge keys `keys` (JSON). Keys that the element omits are ignored.
+/// Finds the element of a manifest's list that matches the merge keys `keys` (JSON). Keys that the
+/// element omits are ignored.
 fn find_by_keys<'a>(list: &'a Value, keys: &str) -> Option<&'a Value> {
     let keys: Map<String, Value> = serde_json::from_str(keys).ok()?;
     list.as_array()?.iter().find(|candidate| {
@@ -194,7 +201,8 @@ mod tests {
         assert_eq!(migrated[0], created()[0]);
     }
 
-    /// tsinfra must not own kubectl's restart annotation, or the next apply would remove it from a re-created StatefulSet.
+    /// tsinfra must not own kubectl's restart annotation, or the next apply would remove it from a
+    /// re-created StatefulSet.
     #[test]
     fn restart_annotation_is_not_owned() {
         let annotations = json!({ "a/b": "c", ANNOTATION_RESTARTED: "then" });
@@ -229,7 +237,8 @@ mod tests {
         assert_eq!(migrate_managed_fields(&Value::Null, KeptFields::All), None);
     }
 
-    /// After a conflict, the ownership migration reads the object again, and never patches a different object with the same name.
+    /// After a conflict, the ownership migration reads the object again, and never patches a
+    /// different object with the same name.
     #[tokio::test]
     async fn migration_checks_uid_and_version() {
         let key = ObjectKey::namespaced(Kind::Service, "tsdb", "x");

@@ -4,10 +4,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-/// Some TDengine releases accept at most 16 characters. With one fixed character, a password has about 89 random bits.
+/// Some TDengine releases accept at most 16 characters. With one fixed character, a password has
+/// about 89 random bits.
 const LENGTH: usize = 16;
 
-/// The one symbol, which satisfies rules that require a special character. It needs no quoting in SQL, a shell or a URL.
+/// The one symbol, which satisfies rules that require a special character. It needs no quoting in
+/// SQL, a shell or a URL.
 const SYMBOL: char = '_';
 
 /// The number of candidates to draw. About 7% lack one kind of character.

@@ -1,5 +1,5 @@
-//! Performs one action of a plan, with safe retries. If it is unknown whether a request took effect, the object is read and
-//! checked before the request is sent again.
+//! Performs one action of a plan, with safe retries. If it is unknown whether a request took
+//! effect, the object is read and checked before the request is sent again.
 
 mod create;
 #[cfg(test)]
@@ -97,8 +97,9 @@ pub(crate) async fn perform(
     performed.map(|()| None)
 }
 
-/// Queries the database for its member IDs, and annotates each member's PVCs with the ID. Does nothing if the database is
-/// unreachable or has a different cluster ID; the next plan then detects the missing annotations.
+/// Queries the database for its member IDs, and annotates each member's PVCs with the ID. Does
+/// nothing if the database is unreachable or has a different cluster ID; the next plan then detects
+/// the missing annotations.
 async fn identify(
     api: &ApiClient,
     stack: &str,

@@ -30,7 +30,8 @@ pub(crate) async fn preview(
         _ => None,
     };
     match field_conflicts {
-        // The only conflicts are with tsinfra's own `Update` entry, so forcing affects no other manager.
+        // The only conflicts are with tsinfra's own `Update` entry, so forcing affects no other
+        // manager.
         Some(others) if others.is_empty() => (result, warnings) = dry_run(api, request, true).await,
         Some(others) => return Ok(DryRunResult { preview: Preview::Conflict(others), warnings }),
         None => {}
@@ -38,8 +39,9 @@ pub(crate) async fn preview(
     Ok(DryRunResult { preview: to_preview(request, result)?, warnings })
 }
 
-/// Returns `Preview::Unchecked` if RBAC denied a dry run, so that read-only users can plan, and records the missing permission to
-/// report with the finished plan. Returns `None` for pods, which users never need to create.
+/// Returns `Preview::Unchecked` if RBAC denied a dry run, so that read-only users can plan, and
+/// records the missing permission to report with the finished plan. Returns `None` for pods, which
+/// users never need to create.
 fn unchecked_if_forbidden(
     api: &ApiClient,
     request: &DryRunRequest,
@@ -100,7 +102,8 @@ fn to_preview(
             let (kind, version) = (object.kind, object.kind.api_version());
             Ok(Preview::Rejected(format!("the API server {NOT_SERVED} {kind} ({version})")))
         }
-        // Unless the user is an administrator, the API server reads the role to check that the user may grant it.
+        // Unless the user is an administrator, the API server reads the role to check that the user
+        // may grant it.
         _ if error.is_not_found()
             && request.uid.is_none()
             && request.manifest["roleRef"].is_object() =>
@@ -194,10 +197,11 @@ mod tests {
     fn forbidden_pod_is_unchecked() {
         let object = ObjectKey::namespaced(Kind::Pod, "tsdb", "x-0");
         let pod = DryRunRequest { object, ..request(None) };
-        let forbidden = "pods is forbidden: User \"u\" cannot create resource \"pods\" in API group \"\" in the namespace \"tsdb\"";
+        let forbidden = "pods is forbidden: User \"u\" cannot create resource \"pods\" in API \
+                         group \"\" in the namespace \"tsdb\"";
         let unchecked = to_preview(&pod, failed(403, forbidden));
-        let grant = "ask an administrator for a Role in namespace `tsdb` that allows `create` on `pods` \
-             (`tsinfra rbac` prints all the permissions that a stack needs)";
+        let grant = "ask an administrator for a Role in namespace `tsdb` that allows `create` on \
+                     `pods` (`tsinfra rbac` prints all the permissions that a stack needs)";
         assert_eq!(unchecked, Ok(Preview::Unchecked(format!("{forbidden}; {grant}"))));
         let quota = "pods \"x-0\" is forbidden: exceeded quota: q";
         assert_eq!(to_preview(&pod, failed(403, quota)), Ok(Preview::Rejected(quota.into())));

@@ -26,8 +26,8 @@ impl WriteMode {
     }
 }
 
-/// Builds a POST, which fails if the object exists. As in server-side apply, unknown fields are rejected instead of
-/// dropped.
+/// Builds a POST, which fails if the object exists. As in server-side apply, unknown fields are
+/// rejected instead of dropped.
 pub(crate) fn create(object: &ObjectKey, manifest: &Value, mode: WriteMode) -> ApiRequest {
     let path = list_path(object.kind, object.namespace.as_deref());
     let query = format!("fieldManager={FIELD_MANAGER}&fieldValidation=Strict{}", mode.query());
@@ -38,21 +38,23 @@ pub(crate) fn create(object: &ObjectKey, manifest: &Value, mode: WriteMode) -> A
 /// A `resourceVersion` that no object has: the highest possible etcd revision.
 const IMPOSSIBLE_VERSION: &str = "9223372036854775807";
 
-/// Builds a server-side apply that can only create an object, so that tsinfra owns the fields immediately. The request has a
-/// `resourceVersion` that no object has. The server checks the version only if the object exists, and so rejects an overwrite
-/// (`Store.Update` in `apiserver/pkg/registry/generic/registry/store.go` of Kubernetes 1.36.3).
+/// Builds a server-side apply that can only create an object, so that tsinfra owns the fields
+/// immediately. The request has a `resourceVersion` that no object has. The server checks the
+/// version only if the object exists, and so rejects an overwrite (`Store.Update` in
+/// `apiserver/pkg/registry/generic/registry/store.go` of Kubernetes 1.36.3).
 pub(crate) fn create_by_apply(object: &ObjectKey, manifest: &Value) -> ApiRequest {
     apply(object, manifest, None, false, WriteMode::Real)
         .with_resource_version(&IMPOSSIBLE_VERSION.into())
 }
 
-/// Returns whether a server-side apply failed because of an unknown field. The server reports this with code 500.
+/// Returns whether a server-side apply failed because of an unknown field. The server reports this
+/// with code 500.
 pub(crate) fn is_unknown_field(failure: &Status) -> bool {
     failure.message.contains("failed to create typed patch object")
 }
 
-/// Builds a server-side apply. With a UID, it fails if that object no longer exists. Without one, it creates the object
-/// if necessary.
+/// Builds a server-side apply. With a UID, it fails if that object no longer exists. Without one,
+/// it creates the object if necessary.
 pub(crate) fn apply(
     object: &ObjectKey,
     manifest: &Value,
@@ -81,8 +83,8 @@ pub(crate) enum GracePeriod {
     None,
 }
 
-/// Builds a DELETE with an optional UID precondition. Dependents are deleted in the background, so a StatefulSet is
-/// gone before its pods and cannot replace them.
+/// Builds a DELETE with an optional UID precondition. Dependents are deleted in the background, so
+/// a StatefulSet is gone before its pods and cannot replace them.
 pub(crate) fn delete(object: &ObjectKey, uid: Option<&str>, grace: GracePeriod) -> ApiRequest {
     let mut body = json!({
         "apiVersion": "v1",
@@ -116,15 +118,16 @@ fn with_identity(object: &ObjectKey, manifest: &Value) -> Value {
 }
 
 pub(crate) fn is_uid_mismatch(failure: &Status) -> bool {
-    // For a deleted object, only the message shows this (`apiserver/pkg/endpoints/handlers/patch.go` of Kubernetes
-    // 1.36.3).
+    // For a deleted object, only the message shows this
+    // (`apiserver/pkg/endpoints/handlers/patch.go` of Kubernetes 1.36.3).
     let about_uid = causes(failure).iter().any(|cause| cause.field == "metadata.uid")
         || failure.message.contains("uid mismatch");
     matches!(failure.code, 409 | 422) && about_uid
 }
 
-/// Returns the manager and path of each field ownership conflict in a failed server-side apply, or `None` for any other error.
-/// The result omits conflicts with tsinfra itself, and is sorted by path because the server's order varies.
+/// Returns the manager and path of each field ownership conflict in a failed server-side apply, or
+/// `None` for any other error. The result omits conflicts with tsinfra itself, and is sorted by
+/// path because the server's order varies.
 pub(crate) fn conflicts(failure: &Status) -> Option<Vec<(String, String)>> {
     let causes = causes(failure).iter().filter(|cause| cause.reason == "FieldManagerConflict");
     let found: Vec<(String, String)> =
@@ -153,7 +156,8 @@ fn manager_of(cause: &StatusCause) -> String {
     cause.message.clone()
 }
 
-/// The fields that are maps with arbitrary keys. In a field path, the text after such a field is one key, even if it has dots.
+/// The fields that are maps with arbitrary keys. In a field path, the text after such a field is
+/// one key, even if it has dots.
 const FREE_FORM_MAPS: [&str; 10] = [
     "labels",
     "annotations",
@@ -167,8 +171,9 @@ const FREE_FORM_MAPS: [&str; 10] = [
     "selector",
 ];
 
-/// Converts a field path from the server's notation (structured-merge-diff's `fieldpath.Path.String`) to tsinfra's. The
-/// server does not quote keys, so only the enclosing map shows whether a dot is part of a key.
+/// Converts a field path from the server's notation (structured-merge-diff's
+/// `fieldpath.Path.String`) to tsinfra's. The server does not quote keys, so only the enclosing map
+/// shows whether a dot is part of a key.
 pub(crate) fn convert_field_path(text: &str) -> String {
     let mut path = FieldPath::default();
     let mut rest = text;
@@ -200,7 +205,8 @@ fn next_element<'a>(path: &FieldPath, text: &'a str) -> Option<(PathElement, &'a
     Some((PathElement::Field(name.to_owned()), after))
 }
 
-/// True if `map` is `selector` and `name` shows that it is a LabelSelector (`matchLabels`, `matchExpressions`), not a plain map.
+/// True if `map` is `selector` and `name` shows that it is a LabelSelector (`matchLabels`,
+/// `matchExpressions`), not a plain map.
 fn is_label_selector(map: &str, name: &str) -> bool {
     map == "selector" && (name.starts_with("matchLabels") || name.starts_with("matchExpressions"))
 }
@@ -298,7 +304,8 @@ mod tests {
         };
         assert!(is_mismatch(
             409,
-            "Operation cannot be fulfilled on configmaps \"x\": uid mismatch: the provided object specified uid a, and no existing object was found"
+            "Operation cannot be fulfilled on configmaps \"x\": uid mismatch: the provided object \
+             specified uid a, and no existing object was found"
         ));
         let invalid = |field: &str| {
             let cause = json!({ "reason": "FieldValueInvalid", "field": field });

@@ -1,4 +1,5 @@
-//! Takes back the fields of an object that was restored from a backup; see [`crate::k8s::fields::restored`].
+//! Takes back the fields of an object that was restored from a backup; see
+//! [`crate::k8s::fields::restored`].
 
 use hyper::Method;
 use serde_json::{Value, json};
@@ -11,9 +12,11 @@ use crate::live::client::request::{ApiClient, ApiRequest, BodyKind, item_path};
 use crate::live::read::item::ManagedFields;
 use crate::live::write::requests::{WriteMode, apply};
 
-/// Makes tsinfra the only owner of its fields in a restored object, without changing a value. Returns the resulting object.
+/// Makes tsinfra the only owner of its fields in a restored object, without changing a value.
+/// Returns the resulting object.
 ///
-/// The API server computes the new `managedFields` entry, because only it has the schema of every list.
+/// The API server computes the new `managedFields` entry, because only it has the schema of every
+/// list.
 pub(crate) async fn take_back_fields(
     api: &ApiClient,
     object: &ObjectKey,

@@ -12,13 +12,14 @@ use crate::live::write::requests::{WriteMode, create};
 use crate::observed::ObjectVersion;
 use crate::world::WriteError;
 
-/// The maximum number of attempts for a compare-and-swap. The object is read again before each retry.
+/// The maximum number of attempts for a compare-and-swap. The object is read again before each
+/// retry.
 const MAX_ATTEMPTS: u32 = 5;
 
 /// Creates the object, or replaces it if it still has `version`.
 ///
-/// After a lost response, the object is read. If it matches the manifest, the write succeeded. If it is unchanged, the
-/// request is repeated; at most one of the two requests can succeed.
+/// After a lost response, the object is read. If it matches the manifest, the write succeeded. If
+/// it is unchanged, the request is repeated; at most one of the two requests can succeed.
 pub(crate) async fn swap(
     api: &ApiClient,
     object: &ObjectKey,
@@ -72,7 +73,8 @@ pub(crate) async fn swap(
     )))
 }
 
-/// True if the stored object has what was sent: a Lease's `spec` and annotations, or a ConfigMap's `data`.
+/// True if the stored object has what was sent: a Lease's `spec` and annotations, or a ConfigMap's
+/// `data`.
 fn matches_sent(found: &Value, sent: &Value) -> bool {
     let annotations = |value: &Value| match &value["metadata"]["annotations"] {
         Value::Object(map) if map.is_empty() => Value::Null,
@@ -136,7 +138,8 @@ mod tests {
         tokio::task::LocalSet::new().run_until(run).await
     }
 
-    /// Replacing a Lease sends its UID and version. Without the UID, the server would re-create a deleted Lease.
+    /// Replacing a Lease sends its UID and version. Without the UID, the server would re-create a
+    /// deleted Lease.
     #[test]
     fn replace_has_uid_and_version() {
         let key = ObjectKey::namespaced(Kind::Lease, "tsdb", "x");
@@ -153,7 +156,8 @@ mod tests {
         assert!(!matches_sent(&config_map("two"), &config_map("one")));
     }
 
-    /// After a lost response, all fields of the Lease are compared, because the holder alone could match an earlier write.
+    /// After a lost response, all fields of the Lease are compared, because the holder alone could
+    /// match an earlier write.
     #[tokio::test]
     async fn verifies_unconfirmed_swap() {
         let done = |version: &str| Ok(version.to_owned());
@@ -170,7 +174,8 @@ mod tests {
             (Some("1"), vec![Disconnect, stored("ben", "one", "2")], stale(), 2),
             (Some("1"), vec![Disconnect, stored("anna", "two", "2")], stale(), 2),
             (Some("1"), vec![Disconnect, error_response(404)], stale(), 2),
-            // The Lease is unchanged, so the request is repeated. The first request may only have been delayed.
+            // The Lease is unchanged, so the request is repeated. The first request may only have
+            // been delayed.
             (
                 Some("1"),
                 vec![Disconnect, stored("ben", "one", "1"), stored("ben", "two", "2")],

@@ -19,11 +19,13 @@ use crate::plan::step::StepId;
 use crate::stack::Repair;
 use crate::wording::{count, escape_untrusted, truncate};
 
-/// How long a cause or a repair must be absent before it counts as resolved, in seconds. Until then, a cause that returns is not
-/// announced again, and a repair that is needed again has had no effect.
+/// How long a cause or a repair must be absent before it counts as resolved, in seconds. Until
+/// then, a cause that returns is not announced again, and a repair that is needed again has had no
+/// effect.
 const QUIET_SECONDS: i64 = 3600;
 
-/// The most causes that one run records, and the most characters of each. The control record stays far below 1 MiB.
+/// The most causes that one run records, and the most characters of each. The control record stays
+/// far below 1 MiB.
 const CAUSES_MAX: usize = 20;
 const MESSAGE_CHARS_MAX: usize = 1000;
 
@@ -82,7 +84,8 @@ impl Causes {
         causes.into_iter().for_each(|cause| self.add(cause));
     }
 
-    /// Stores the findings. A run that was skipped has checked nothing, so the earlier findings remain.
+    /// Stores the findings. A run that was skipped has checked nothing, so the earlier findings
+    /// remain.
     pub(super) fn merge(&self, control: &mut Control, now: i64, skip: Option<&Skip>) {
         for (key, known) in control.attention.iter_mut().filter(|_| skip.is_none()) {
             known.is_active &= self.0.contains_key(key);
@@ -154,8 +157,8 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     causes
 }
 
-/// Reports the members that are down, unless `known` names the only one. The advice of `status` covers only the first problem of a
-/// stack, so it would hide a second failure.
+/// Reports the members that are down, unless `known` names the only one. The advice of `status`
+/// covers only the first problem of a stack, so it would hide a second failure.
 fn outage(cluster: &ClusterModel<'_>, known: &str) -> Option<Cause> {
     // A member that the stack only declares is not down.
     let existing = members::down(cluster).into_iter().filter(|member| member.pod.is_some());
@@ -212,13 +215,18 @@ fn failed_schedules(
         .flat_map(|name| [Repair::Backup, Repair::Drill].map(|repair| (repair, name)));
     all.filter_map(|(repair, name)| {
         let key = Control::schedule_key(repair, name);
-        let is_same = |command: &str| command == repair.as_str() || command.split(' ').take(2).eq(key.split(' '));
+        let is_same = |command: &str| {
+            command == repair.as_str() || command.split(' ').take(2).eq(key.split(' '))
+        };
         let runs = history.runs.iter().rev().filter(|run| is_same(&run.command));
-        let mut failed = runs.take_while(|run| run.result != RunResult::Complete).filter(|run| run.repair.is_some());
-        let last = failed.find(|run| control.last_done.get(&key).is_some_and(|at| *at >= run.started))?;
+        let mut failed = runs
+            .take_while(|run| run.result != RunResult::Complete)
+            .filter(|run| run.repair.is_some());
+        let last =
+            failed.find(|run| control.last_done.get(&key).is_some_and(|at| *at >= run.started))?;
         let message = format!(
-            "The scheduled {repair} of backup.{name} failed twice, and waits for its next scheduled time. Run {} {}: {}. To try \
-             again now, run `tsinfra {repair} STACK {name}`.",
+            "The scheduled {repair} of backup.{name} failed twice, and waits for its next \
+             scheduled time. Run {} {}: {}. To try again now, run `tsinfra {repair} STACK {name}`.",
             last.id,
             last.result.title(),
             last.detail
@@ -227,17 +235,23 @@ fn failed_schedules(
     })
 }
 
-/// Reports the volumes that have reached `max_size` and are filling up, and those that cannot be measured.
+/// Reports the volumes that have reached `max_size` and are filling up, and those that cannot be
+/// measured.
 fn full_volumes(situation: &Situation) -> impl Iterator<Item = Cause> {
     members::expandable_claims(&situation.survey).into_iter().filter_map(|claim| {
         let message = match situation.survey.observed.usage.get(claim.key)? {
             Err(why) => format!("The usage of {} is unknown: {why}.", claim.key),
-            Ok(usage) if usage.percent() >= FULL_PERCENT && larger_size(situation, &claim).is_none() => format!(
-                "{} is {}% full and has reached its `max_size` of {}. Increase `max_size`, or scale out.",
-                claim.key,
-                usage.percent(),
-                claim.max_size
-            ),
+            Ok(usage)
+                if usage.percent() >= FULL_PERCENT && larger_size(situation, &claim).is_none() =>
+            {
+                format!(
+                    "{} is {}% full and has reached its `max_size` of {}. Increase `max_size`, or \
+                     scale out.",
+                    claim.key,
+                    usage.percent(),
+                    claim.max_size
+                )
+            }
             Ok(_) => return None,
         };
         Some(Cause::transient(&format!("volume {}", claim.key.name), message))

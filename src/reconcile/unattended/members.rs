@@ -1,4 +1,5 @@
-//! The conditions of members that an unattended run recognizes: stuck, without a Node, or short of space.
+//! The conditions of members that an unattended run recognizes: stuck, without a Node, or short of
+//! space.
 
 use std::collections::BTreeSet;
 
@@ -63,7 +64,8 @@ fn is_node_deleted(observed: &Observed, claim: &ObjectKey) -> bool {
         .is_some_and(|node| are_nodes_known && observed.objects.nodes_named(node).next().is_none())
 }
 
-/// A member that is starting may be replaying its log, and the kubelet already restarts one that crashes. Neither is stuck.
+/// A member that is starting may be replaying its log, and the kubelet already restarts one that
+/// crashes. Neither is stuck.
 fn is_stuck(member: &MemberModel<'_>, pod: &LiveObject) -> bool {
     member.live_node().is_some_and(LiveObject::is_ready)
         && !pod.is_terminating()
@@ -72,7 +74,8 @@ fn is_stuck(member: &MemberModel<'_>, pod: &LiveObject) -> bool {
         && member.is_unreachable()
 }
 
-/// Returns whether all replicas of a cluster are known to be in sync, or `None` if a member is down.
+/// Returns whether all replicas of a cluster are known to be in sync, or `None` if a member is
+/// down.
 pub(super) fn is_in_sync(observed: &Observed, cluster: &ClusterModel<'_>) -> Option<bool> {
     let topology = cluster.topology?;
     down(cluster).is_empty().then(|| {
@@ -86,8 +89,8 @@ pub(super) fn is_in_sync(observed: &Observed, cluster: &ClusterModel<'_>) -> Opt
     })
 }
 
-/// Returns the clusters that a person may have stopped. The mark of a stop is deleted with the StatefulSets, so earlier checks and
-/// the history decide about a cluster that has none.
+/// Returns the clusters that a person may have stopped. The mark of a stop is deleted with the
+/// StatefulSets, so earlier checks and the history decide about a cluster that has none.
 pub(super) fn possibly_stopped(
     StackSurvey { stack, desired, observed, .. }: &StackSurvey,
     control: &Control,

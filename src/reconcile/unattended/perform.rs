@@ -18,11 +18,13 @@ use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconcile
 use crate::stack::{BackupRequest, Repair};
 use crate::survey::{PlanRequest, requested};
 
-/// How often the same repair runs before it stops, and how often a scheduled backup or drill is tried.
+/// How often the same repair runs before it stops, and how often a scheduled backup or drill is
+/// tried.
 const ATTEMPTS_MAX: u32 = 2;
 
 impl UnattendedRun<'_> {
-    /// Plans a task, and applies the plan if the limits permit it. Returns true if the plan started.
+    /// Plans a task, and applies the plan if the limits permit it. Returns true if the plan
+    /// started.
     pub(super) async fn perform(
         &self,
         installation: &Installation,
@@ -76,7 +78,8 @@ impl UnattendedRun<'_> {
         if attempt > ATTEMPTS_MAX {
             return self.stop_repeating(task, &key, &first_step, notes).await.map(|()| false);
         }
-        // The attempt is counted first, so that a repair that kills the process cannot repeat forever.
+        // The attempt is counted first, so that a repair that kills the process cannot repeat
+        // forever.
         let started = world.now();
         self.update(|control| {
             let attempts = control.attempts.entry(key.clone()).or_default();
@@ -128,8 +131,8 @@ impl UnattendedRun<'_> {
         Ok(true)
     }
 
-    /// Handles a task that has used up its attempts. A backup or a drill waits for its next scheduled time. A repair stays stopped
-    /// for as long as it is needed.
+    /// Handles a task that has used up its attempts. A backup or a drill waits for its next
+    /// scheduled time. A repair stays stopped for as long as it is needed.
     async fn stop_repeating(
         &self,
         task: &Task,
@@ -142,8 +145,9 @@ impl UnattendedRun<'_> {
             return self.update(|control| finish_occurrence(control, key, now)).await;
         }
         let message = format!(
-            "`{repair}` ran twice without lasting effect, and has stopped. It would {step} again. Run `tsinfra history STACK` to see \
-             both runs. Fix the cause, and then run `tsinfra resume STACK`."
+            "`{repair}` ran twice without lasting effect, and has stopped. It would {step} again. \
+             Run `tsinfra history STACK` to see both runs. Fix the cause, and then run `tsinfra \
+             resume STACK`."
         );
         notes.findings.add(Cause::lasting(key, message));
         Ok(())
@@ -195,8 +199,8 @@ fn is_ready(
     false
 }
 
-/// Returns whether a result counts as an attempt, and a sentence about it. A run that gave way to a person, or stopped at the end
-/// of the window, has not failed.
+/// Returns whether a result counts as an attempt, and a sentence about it. A run that gave way to a
+/// person, or stopped at the end of the window, has not failed.
 fn describe(end: Option<&ReconcileEnd>, title: &str, cause: &str) -> (bool, String) {
     match end {
         Some(ReconcileEnd::Complete) => (true, format!("`{title}` is complete.")),

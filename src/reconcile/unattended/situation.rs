@@ -112,7 +112,8 @@ impl Situation {
             }
         }
         let cron_job = cron_job_key(namespace, stack);
-        // An apply that was killed before it stored its stack has approved steps of a different stack.
+        // An apply that was killed before it stored its stack has approved steps of a different
+        // stack.
         let has_same_stack = |plan: &Plan| {
             let fields = plan.changes.get(&cron_job).into_iter().flat_map(|change| &change.fields);
             let mut digests = fields.filter(|field| field.path.contains(ANNOTATION_STACK_DIGEST));
@@ -138,8 +139,8 @@ impl Situation {
         })
     }
 
-    /// Fails unless the run may act: it is not paused, its stack is current, and no live process holds the lock. Returns the control
-    /// record and the lock's Lease.
+    /// Fails unless the run may act: it is not paused, its stack is current, and no live process
+    /// holds the lock. Returns the control record and the lock's Lease.
     pub(super) async fn check_may_act(
         records: StackRecords<'_>,
         installation: &Installation,
@@ -152,7 +153,8 @@ impl Situation {
         ];
         let [control, lease, cron_job] = records.get(keys).await?;
         let control = Control::from_config_map(control.as_ref().map(|live| &*live.value))?;
-        // Clocks may differ, so this only saves a wait. Taking the lock does not depend on any clock.
+        // Clocks may differ, so this only saves a wait. Taking the lock does not depend on any
+        // clock.
         let is_alive = |lock: &StackLock| {
             world.now().abs_diff(crate::backup::unix_seconds(&lock.renewed))
                 < (LEASE_DURATION + REQUEST_TIMEOUT).as_secs()
@@ -181,7 +183,8 @@ impl Situation {
         }
     }
 
-    /// Returns the window for a kind of work. An apply that had its own window is finished in that window.
+    /// Returns the window for a kind of work. An apply that had its own window is finished in that
+    /// window.
     pub(super) fn window(&self, repair: Repair) -> Option<MaintenanceWindow> {
         let approvals = self
             .unfinished

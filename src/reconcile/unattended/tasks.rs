@@ -1,4 +1,5 @@
-//! Decides which work is due. A task only names what to plan; the allow-list then decides about the plan's steps.
+//! Decides which work is due. A task only names what to plan; the allow-list then decides about the
+//! plan's steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,8 @@ use crate::planner::facts::databases::replication::unrepaired;
 use crate::stack::quantity::Quantity;
 use crate::stack::{BackupSpec, Repair};
 
-/// How long a member must be stuck before it is restarted, in seconds. A long garbage collection ends sooner.
+/// How long a member must be stuck before it is restarted, in seconds. A long garbage collection
+/// ends sooner.
 const STUCK_SECONDS: u64 = 600;
 
 /// The shortest time between two replacements in a stack, in seconds.
@@ -95,8 +97,9 @@ pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
     work.into_iter().map(|work| Task { repair, work }).collect()
 }
 
-/// Selects the part of the ordinary plan that consists of `repair` alone, as `--target` and `--exclude` would. A change that waits
-/// for a person therefore does not hold up an unrelated repair.
+/// Selects the part of the ordinary plan that consists of `repair` alone, as `--target` and
+/// `--exclude` would. A change that waits for a person therefore does not hold up an unrelated
+/// repair.
 fn selection(repair: Repair, situation: &Situation) -> Option<Selection> {
     let plan = &situation.plan;
     // The backup before a risky step belongs to that step.
@@ -140,12 +143,13 @@ fn replacement(situation: &Situation, member: &members::FailedMember<'_>) -> Wor
         return Work::Replace(name.clone());
     };
     Work::Blocked(format!(
-        "The Node of {name} was deleted, but {name} is not replaced automatically, because {why}. To replace it now, run \
-         `tsinfra replace STACK {name}`."
+        "The Node of {name} was deleted, but {name} is not replaced automatically, because {why}. \
+         To replace it now, run `tsinfra replace STACK {name}`."
     ))
 }
 
-/// Returns the size for a volume that is filling up: 50% more in whole GiB, up to `max_size`. An expansion in progress keeps its size.
+/// Returns the size for a volume that is filling up: 50% more in whole GiB, up to `max_size`. An
+/// expansion in progress keeps its size.
 pub(super) fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) -> Option<Quantity> {
     situation
         .survey
@@ -165,7 +169,8 @@ pub(super) fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) ->
     Some(larger.min(claim.max_size)).filter(|size| size.bytes() > capacity)
 }
 
-/// True if a scheduled time has passed since the last backup or drill. Several missed times are made up once.
+/// True if a scheduled time has passed since the last backup or drill. Several missed times are
+/// made up once.
 fn is_scheduled(repair: Repair, backup: &BackupSpec, situation: &Situation) -> bool {
     let Situation { survey, control, settings, now, installed, .. } = situation;
     let (schedule, has_subject) = match repair {

@@ -1,8 +1,8 @@
 //! Runs the steps of backups and restores.
 //!
-//! These steps form a chain from `Open` to `Close`. Each step owns the chain's [`Handover`] while it
-//! runs, and the executor moves the handover to the step that depends on it. A chain that ends early
-//! leaves its handover to [`Handovers::abandon`], which deletes the Jobs.
+//! These steps form a chain from `Open` to `Close`. Each step owns the chain's [`Handover`] while
+//! it runs, and the executor moves the handover to the step that depends on it. A chain that ends
+//! early leaves its handover to [`Handovers::abandon`], which deletes the Jobs.
 
 mod task_run;
 mod jobs;
@@ -75,8 +75,8 @@ impl<'a> Handovers<'a> {
         self.0.remove(id)
     }
 
-    /// Deletes the Jobs of the chains that failed, were interrupted or were postponed. Any other Job
-    /// ends when its heartbeats stop.
+    /// Deletes the Jobs of the chains that failed, were interrupted or were postponed. Any other
+    /// Job ends when its heartbeats stop.
     pub(super) async fn abandon(self, context: &StepContext<'_>) {
         for handover in self.0.into_values() {
             // The backup may be complete although its retention has failed.

@@ -1,4 +1,5 @@
-//! Waits for asynchronous replicas to catch up, before and after a step's action. A running member may still lack data.
+//! Waits for asynchronous replicas to catch up, before and after a step's action. A running member
+//! may still lack data.
 
 pub(super) mod comparison;
 
@@ -27,13 +28,16 @@ pub(super) fn timed_out(why: &str) -> StepOutcome {
     StepOutcome::TimedOut(format!("replicas did not catch up within {timeout}: {why}"))
 }
 
-/// Reads the replication lag of the selected replicas once. Returns `None` if they have caught up, or else the reason to wait.
+/// Reads the replication lag of the selected replicas once. Returns `None` if they have caught up,
+/// or else the reason to wait.
 ///
-/// `observed` must hold the database's current topology. Nothing is read if none of the replicas is asynchronous.
+/// `observed` must hold the database's current topology. Nothing is read if none of the replicas is
+/// asynchronous.
 ///
 /// # Errors
-/// [`StepOutcome::Stale`] if a new plan is needed: replication has stalled, or a member to copy data from has stopped uncleanly.
-/// [`StepOutcome::TimedOut`] if a member that sends data to a replica is blocked.
+/// [`StepOutcome::Stale`] if a new plan is needed: replication has stalled, or a member to copy
+/// data from has stopped uncleanly. [`StepOutcome::TimedOut`] if a member that sends data to a
+/// replica is blocked.
 pub(super) async fn check_lag(
     context: &StepContext<'_>,
     replicas: Option<GroupSelection<'_>>,
@@ -73,16 +77,18 @@ pub(super) async fn check_lag(
             STALL.as_secs()
         ))),
         Verdict::Blocked { link, sender } => Err(StepOutcome::TimedOut(format!(
-            "{link} and has acknowledged nothing for {} minutes. If a node lost power, {sender} may wait on a dead \
-             connection for 15 minutes or longer. To reset the connection now, run `kubectl delete pod -n {} {sender}`. \
-             Queries can miss rows until the pod has restarted",
+            "{link} and has acknowledged nothing for {} minutes. If a node lost power, {sender} \
+             may wait on a dead connection for 15 minutes or longer. To reset the connection now, \
+             run `kubectl delete pod -n {} {sender}`. Queries can miss rows until the pod has \
+             restarted",
             BLOCKED.as_secs() / 60,
             database.namespace
         ))),
     }
 }
 
-/// Returns a member that a step copies data from, if that member had an unclean stop that the plan does not account for.
+/// Returns a member that a step copies data from, if that member had an unclean stop that the plan
+/// does not account for.
 fn newly_unclean<'a>(
     plan: &Plan,
     database: &DatabaseScope,

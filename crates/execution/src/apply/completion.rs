@@ -22,7 +22,8 @@ use super::{catch_up, jobs, pods, wait};
 /// How often a waiting step repeats an unchanged status, so that it never appears to hang.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often a waiting step reads from the API server instead of the watch cache, because a watch can die silently.
+/// How often a waiting step reads from the API server instead of the watch cache, because a watch
+/// can die silently.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The number of consecutive failed reads that a waiting step tolerates.
@@ -30,7 +31,8 @@ const FAILED_READS_MAX: u32 = 5;
 
 pub(super) enum WaitOutcome {
     Done(Option<StepOutput>),
-    /// Kubernetes re-created a pod from the old template. The step's action must be repeated for the new pod, which has `uid`.
+    /// Kubernetes re-created a pod from the old template. The step's action must be repeated for
+    /// the new pod, which has `uid`.
     Repeat {
         uid: String,
         why: String,
@@ -75,7 +77,8 @@ struct StepWait<'a> {
     scope: ReadScope,
     rollback: RollbackDetector,
     stall: StallDetector,
-    /// Tracks replication lag once the step's completion condition holds but replicas are still catching up. Otherwise `None`.
+    /// Tracks replication lag once the step's completion condition holds but replicas are still
+    /// catching up. Otherwise `None`.
     replicas: Option<CatchUp>,
     failed_reads: u32,
     /// The time of the next read that bypasses the cache.
@@ -93,7 +96,8 @@ impl<'a> StepWait<'a> {
         started_at: &'a str,
         is_skipped: bool,
     ) -> Self {
-        // The removal was started elsewhere, so a member that is not draining has either been removed or rolled back.
+        // The removal was started elsewhere, so a member that is not draining has either been
+        // removed or rolled back.
         let rollback = if is_skipped || step.action == Action::Await {
             RollbackDetector::for_draining_member()
         } else {
@@ -143,7 +147,8 @@ impl<'a> StepWait<'a> {
         }
     }
 
-    /// Reads the cluster once. Returns the step's progress, and counts for the larger operation, such as a rolling restart.
+    /// Reads the cluster once. Returns the step's progress, and counts for the larger operation,
+    /// such as a rolling restart.
     async fn progress(
         &mut self,
         is_last: bool,
@@ -197,7 +202,8 @@ impl<'a> StepWait<'a> {
         Ok((progress, counts))
     }
 
-    /// Reads the objects and databases that a waiting step depends on. If cached data would end the step, reads the API server.
+    /// Reads the objects and databases that a waiting step depends on. If cached data would end the
+    /// step, reads the API server.
     async fn observe(&self) -> Result<Observed, ReadError> {
         let observed = self.context.world.observe(&self.scope).await?;
         if !observed.is_cached
@@ -215,7 +221,8 @@ impl<'a> StepWait<'a> {
         Ok(Observed { objects: fresh.objects, is_cached: false, ..observed })
     }
 
-    /// Cancels a member's stalled decommission and fails the step, if the database engine supports canceling.
+    /// Cancels a member's stalled decommission and fails the step, if the database engine supports
+    /// canceling.
     async fn cancel_if_stalled(&self) -> Result<(), StepOutcome> {
         let Some(regions_left) = self.stall.stalled_count(self.context.world.elapsed()) else {
             return Ok(());

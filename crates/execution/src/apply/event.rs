@@ -18,7 +18,8 @@ pub struct StepEvent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepEventKind {
     Started,
-    /// The step is waiting. Emitted when its progress or its reasons change, and periodically as a heartbeat.
+    /// The step is waiting. Emitted when its progress or its reasons change, and periodically as a
+    /// heartbeat.
     Waiting {
         done: u32,
         total: u32,

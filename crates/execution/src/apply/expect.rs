@@ -25,8 +25,9 @@ pub struct Staleness {
 
 /// Checks that each database has the same cluster ID and members as when the plan was made.
 ///
-/// A database that does not respond counts as unchanged: the planner has already refused anything that requires a response.
-/// Members that the plan removes are ignored, because each removal step checks the identity of its own member.
+/// A database that does not respond counts as unchanged: the planner has already refused anything
+/// that requires a response. Members that the plan removes are ignored, because each removal step
+/// checks the identity of its own member.
 pub async fn databases(world: &dyn World, plan: &Plan) -> Result<(), Staleness> {
     let known = &plan.basis.databases;
     let queried = plan.databases.iter().filter(|scope| known.contains_key(&scope.cluster));
@@ -53,9 +54,11 @@ pub async fn databases(world: &dyn World, plan: &Plan) -> Result<(), Staleness> 
     Ok(())
 }
 
-/// Describes how the objects that a plan is based on have changed. Call it only before the first step: steps change them too.
+/// Describes how the objects that a plan is based on have changed. Call it only before the first
+/// step: steps change them too.
 ///
-/// A plan that writes nothing is not checked. A plan that writes only the state is checked, because the state tracks ownership.
+/// A plan that writes nothing is not checked. A plan that writes only the state is checked, because
+/// the state tracks ownership.
 pub async fn objects(
     world: &dyn World,
     plan: &Plan,
@@ -129,7 +132,8 @@ fn is_pod_restart(action: &Action) -> bool {
     matches!(action, Action::Delete { object, .. } if object.kind == Kind::Pod)
 }
 
-/// Describes another member whose pod is terminating or not ready. The database detects that only after its heartbeat timeout.
+/// Describes another member whose pod is terminating or not ready. The database detects that only
+/// after its heartbeat timeout.
 fn stopping_peer(expect: &Expect, observed: &Observed) -> Option<String> {
     let Expect::OthersRunning { object, cluster, address, .. } = expect else { return None };
     let topology = observed.topology(cluster)?;
@@ -147,7 +151,8 @@ pub fn find_violation(step: &Step, observed: &Observed) -> Option<String> {
     first_violation(step.expects.iter(), &step.action, observed)
 }
 
-/// True if every failed precondition of a step may hold soon, as when a member is unready or the database is busy or unreachable.
+/// True if every failed precondition of a step may hold soon, as when a member is unready or the
+/// database is busy or unreachable.
 pub fn is_transient(step: &Step, observed: &Observed) -> bool {
     let is_violated = |expect: &&Expect| violation(expect, &step.action, observed).is_some();
     step.expects.iter().filter(is_violated).all(|expect| {
@@ -237,7 +242,10 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
             let wanted = live.as_set().replicas().unwrap_or(1);
             let ready = live.as_set().ready_replicas().unwrap_or(0);
             (ready < wanted).then(|| {
-                format!("{object} has {ready} of {wanted} members ready, and this step would take down another member")
+                format!(
+                    "{object} has {ready} of {wanted} members ready, and this step would take \
+                     down another member"
+                )
             })
         }
         (
@@ -266,7 +274,8 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
     }
 }
 
-/// Describes how a database violates a precondition. An unreachable database violates all except `DatabaseUnreachable`.
+/// Describes how a database violates a precondition. An unreachable database violates all except
+/// `DatabaseUnreachable`.
 fn database_violation(expect: &Expect, cluster: &str, observed: &Observed) -> Option<String> {
     let topology = match observed.databases.get(cluster) {
         Some(DatabaseView::Available(topology)) => topology,
@@ -314,7 +323,8 @@ fn database_violation(expect: &Expect, cluster: &str, observed: &Observed) -> Op
     }
 }
 
-/// Describes why a member cannot be removed as failed: it runs again, is no longer listed, or another replica holder is down.
+/// Describes why a member cannot be removed as failed: it runs again, is no longer listed, or
+/// another replica holder is down.
 fn why_not_lost(topology: &Topology, name: &str, address: &String, id: i64) -> Option<String> {
     let Some(member) = topology.members.get(address).filter(|member| member.id == id) else {
         return Some(format!("the database no longer lists {name} with id {id}"));

@@ -1,4 +1,5 @@
-//! Saves the inventory (the stack's state) after an apply, or deletes it once the whole stack is deleted.
+//! Saves the inventory (the stack's state) after an apply, or deletes it once the whole stack is
+//! deleted.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ use super::identity::ClusterIds;
 use super::lock_guard::LockGuard;
 use super::outcome::{ApplyOutcome, StepOutcome};
 
-/// Saves the stack's state if the lock is still held, so that a paused process cannot overwrite the next lock holder's state.
+/// Saves the stack's state if the lock is still held, so that a paused process cannot overwrite the
+/// next lock holder's state.
 pub async fn save(
     world: &dyn World,
     lock_guard: &LockGuard<'_>,
@@ -24,8 +26,8 @@ pub async fn save(
     Ok(world.save_inventory(inventory).await?)
 }
 
-/// Saves the stack's state after an apply, listing the objects that still exist. A completed destroy deletes the state instead,
-/// unless the state still lists retained objects.
+/// Saves the stack's state after an apply, listing the objects that still exist. A completed
+/// destroy deletes the state instead, unless the state still lists retained objects.
 ///
 /// Returns true if nothing remains of the stack.
 pub(super) async fn finalize(
@@ -69,7 +71,8 @@ async fn delete_inventory(
     Ok(world.delete_inventory(&plan.namespace, &plan.stack).await?)
 }
 
-/// Returns the objects targeted by write requests that received no response. Those writes may still take effect.
+/// Returns the objects targeted by write requests that received no response. Those writes may still
+/// take effect.
 fn unconfirmed_objects(plan: &Plan, outcome: &ApplyOutcome) -> BTreeSet<ObjectKey> {
     let unknown = outcome
         .failed
@@ -78,10 +81,12 @@ fn unconfirmed_objects(plan: &Plan, outcome: &ApplyOutcome) -> BTreeSet<ObjectKe
     unknown.filter_map(|(id, _)| plan.steps.get(id)?.action.object().cloned()).collect()
 }
 
-/// Reads the stack's objects and returns its state, with UIDs filled in and deleted objects removed.
+/// Reads the stack's objects and returns its state, with UIDs filled in and deleted objects
+/// removed.
 ///
-/// An object stays listed if a write to it got no response. So does a PVC deleted outside tsinfra, so that the next plan can
-/// check its volume for data. Same-named objects of other owners are omitted. An unexpected cluster ID is reported, not stored.
+/// An object stays listed if a write to it got no response. So does a PVC deleted outside tsinfra,
+/// so that the next plan can check its volume for data. Same-named objects of other owners are
+/// omitted. An unexpected cluster ID is reported, not stored.
 async fn observe_inventory(
     world: &dyn World,
     plan: &Plan,
@@ -117,7 +122,8 @@ async fn observe_inventory(
             unconfirmed.contains(key) || was_deleted_by_others
         }
     });
-    // StatefulSets create PVCs, which may outlive them. The PVCs of a released StatefulSet do not belong to this stack.
+    // StatefulSets create PVCs, which may outlive them. The PVCs of a released StatefulSet do not
+    // belong to this stack.
     let sets = &plan.inventory.items;
     let is_managed = |set: &ObjectKey| sets.get(set).is_some_and(|item| !item.released);
     let claims = observed.of_kind(Kind::PersistentVolumeClaim).map(|(key, _)| key);
@@ -168,7 +174,8 @@ async fn observe_inventory(
     Ok(inventory)
 }
 
-/// Marks a manifest as applied in the state if its step completed, or if the live object matches it despite a step timeout.
+/// Marks a manifest as applied in the state if its step completed, or if the live object matches it
+/// despite a step timeout.
 fn mark_applied(
     plan: &Plan,
     outcome: &ApplyOutcome,

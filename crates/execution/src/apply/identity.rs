@@ -1,7 +1,8 @@
 //! Verifies each database's cluster ID on every observation during an apply.
 //!
-//! A seed member with an empty volume can bootstrap a second cluster that responds in place of the first (rule 10). The ID is
-//! therefore saved in the inventory when first observed, and a different ID ends the apply.
+//! A seed member with an empty volume can bootstrap a second cluster that responds in place of the
+//! first (rule 10). The ID is therefore saved in the inventory when first observed, and a different
+//! ID ends the apply.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -19,11 +20,12 @@ use tsinfra_model::world::{World, WriteError};
 use super::lock_guard::{LockGuard, sleep_renewing_lease};
 use super::outcome::StepOutcome;
 
-/// Saving new cluster IDs is delayed by one second per this many clusters in the stack, to batch the writes. The state grows with
-/// the stack, so one save per cluster would have quadratic cost.
+/// Saving new cluster IDs is delayed by one second per this many clusters in the stack, to batch
+/// the writes. The state grows with the stack, so one save per cluster would have quadratic cost.
 const CLUSTERS_PER_BATCH_SECOND: usize = 20;
 
-/// Returns the plan's copy of the state, plus cluster IDs saved since planning. Fails if a saved ID conflicts with the plan.
+/// Returns the plan's copy of the state, plus cluster IDs saved since planning. Fails if a saved ID
+/// conflicts with the plan.
 pub async fn load_inventory(world: &dyn World, plan: &Plan) -> Result<Inventory, StepOutcome> {
     let location = (plan.namespace.clone(), plan.stack.clone());
     let observed =
@@ -34,7 +36,8 @@ pub async fn load_inventory(world: &dyn World, plan: &Plan) -> Result<Inventory,
         let (id, Some(planned)) = (cluster.cluster_id, inventory.clusters.get_mut(&name)) else {
             continue;
         };
-        // An ID that was known at planning time but is not in the plan's inventory belongs to a deleted cluster.
+        // An ID that was known at planning time but is not in the plan's inventory belongs to a
+        // deleted cluster.
         if id.is_empty() || ids_at_planning.get(&name) == Some(&id) {
             continue;
         }
@@ -55,7 +58,8 @@ pub struct ClusterIds<'a> {
     inventory: RefCell<Inventory>,
     /// Clusters whose IDs are in `inventory` but not saved yet.
     unsaved: RefCell<BTreeSet<String>>,
-    /// A mutex that is held while the state is being saved. After a failed save, it contains the error.
+    /// A mutex that is held while the state is being saved. After a failed save, it contains the
+    /// error.
     saving: Mutex<Option<StepOutcome>>,
     /// True if the last write of the state received no response, so its result is unknown.
     in_doubt: Cell<bool>,
@@ -75,7 +79,8 @@ impl<'a> ClusterIds<'a> {
         Self { world, plan, lock_guard, stop, inventory, unsaved, saving, in_doubt }
     }
 
-    /// Fails if a database reports a different cluster ID than before. Returns true if a reported ID has not been saved yet.
+    /// Fails if a database reports a different cluster ID than before. Returns true if a reported
+    /// ID has not been saved yet.
     pub fn compare(&self, observed: &Observed) -> Result<bool, StepOutcome> {
         let (mut inventory, mut unsaved) = (self.inventory.borrow_mut(), self.unsaved.borrow_mut());
         for (name, view) in &observed.databases {
@@ -97,8 +102,9 @@ impl<'a> ClusterIds<'a> {
         Ok(observed.databases.keys().any(|name| unsaved.contains(name)))
     }
 
-    /// Checks the cluster IDs that databases report, and saves new IDs before returning so that they survive a crash. The caller
-    /// must not hold [`LockGuard::write_permit`], which the save acquires.
+    /// Checks the cluster IDs that databases report, and saves new IDs before returning so that
+    /// they survive a crash. The caller must not hold [`LockGuard::write_permit`], which the save
+    /// acquires.
     pub async fn verify_and_save(&self, observed: &Observed) -> Result<(), StepOutcome> {
         if !self.compare(observed)? {
             return Ok(());
@@ -144,8 +150,8 @@ impl<'a> ClusterIds<'a> {
         self.in_doubt.get().then(|| StepOutcome::Unknown(why.to_owned()))
     }
 
-    /// Adds the cluster ID to an action that annotates PVCs, if the ID became known only after planning. A different database
-    /// must not annotate them.
+    /// Adds the cluster ID to an action that annotates PVCs, if the ID became known only after
+    /// planning. A different database must not annotate them.
     pub fn pin<'b>(&self, action: &'b Action) -> Cow<'b, Action> {
         let mut pinned = Cow::Borrowed(action);
         if matches!(action, Action::Identify { cluster_id, .. } if cluster_id.is_empty())
@@ -164,7 +170,7 @@ impl<'a> ClusterIds<'a> {
 
 fn mismatch(cluster: &str, known: &str, observed: &str) -> StepOutcome {
     StepOutcome::ClusterIdMismatch(format!(
-        "the database of cluster `{cluster}` reports cluster ID {observed} instead of {known}, so a \
-         different database is responding in its place"
+        "the database of cluster `{cluster}` reports cluster ID {observed} instead of {known}, so \
+         a different database is responding in its place"
     ))
 }

@@ -1,4 +1,5 @@
-//! Reports the progress of a Job that prepares or wipes a node's directory, why it is delayed, and how to fix a failure.
+//! Reports the progress of a Job that prepares or wipes a node's directory, why it is delayed, and
+//! how to fix a failure.
 
 use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, LABEL_TASK, ObjectKey};
@@ -30,7 +31,8 @@ pub fn progress(job: &ObjectKey, observed: &Observed) -> StepProgress {
     }
 }
 
-/// The termination message of a Job's successful pod. `None` if no pod succeeded, or if that pod has been deleted.
+/// The termination message of a Job's successful pod. `None` if no pod succeeded, or if that pod
+/// has been deleted.
 pub(super) fn output(job: &ObjectKey, observed: &Observed) -> Option<StepOutput> {
     let mut terminations = observed.pods_of(job).filter_map(|(_, pod)| termination(pod));
     let success = terminations
@@ -53,8 +55,9 @@ fn why(job: &ObjectKey, observed: &Observed) -> Option<String> {
     pod_reason.or_else(|| creation_error(job, observed))
 }
 
-/// Describes why a Job that prepares or wipes a node's directory failed, and how to fix it. A container or mount error indicates
-/// a problem with the directory. Any other error means that the directory was never checked.
+/// Describes why a Job that prepares or wipes a node's directory failed, and how to fix it. A
+/// container or mount error indicates a problem with the directory. Any other error means that the
+/// directory was never checked.
 fn failure_message(
     job: &ObjectKey,
     live: &LiveObject,
@@ -80,20 +83,20 @@ fn failure_message(
     if live.label(LABEL_TASK) != Some(TASK_PREPARE) {
         let why = directory_error.unwrap_or_else(other_error);
         return format!(
-            "cannot wipe {path} on {node}: {why}. Fix the problem and plan again with the same `--consent`, or wipe \
-             the directory manually and delete its PersistentVolume"
+            "cannot wipe {path} on {node}: {why}. Fix the problem and plan again with the same \
+             `--consent`, or wipe the directory manually and delete its PersistentVolume"
         );
     }
     match directory_error {
         Some(why) => format!(
-            "cannot use {path} on {node} for a volume: {why}. Fix the directory on that node, then plan again. If the \
-             directory does not exist, run `mkdir -p {path}`. If the directory is not empty, use a different \
-             directory, or wipe this one if its data is no longer needed. To skip this check, remove `prepare` \
-             from the tier"
+            "cannot use {path} on {node} for a volume: {why}. Fix the directory on that node, \
+             then plan again. If the directory does not exist, run `mkdir -p {path}`. If the \
+             directory is not empty, use a different directory, or wipe this one if its data is \
+             no longer needed. To skip this check, remove `prepare` from the tier"
         ),
         None => format!(
-            "cannot check {path} on {node}: {}. Fix the problem and plan again, or run `mkdir -p {path}` on that node \
-             and remove `prepare` from the tier",
+            "cannot check {path} on {node}: {}. Fix the problem and plan again, or run `mkdir -p \
+             {path}` on that node and remove `prepare` from the tier",
             other_error()
         ),
     }
@@ -128,7 +131,8 @@ fn creation_error(job: &ObjectKey, observed: &Observed) -> Option<String> {
     observed.warnings(job).find(|event| event.reason == "FailedCreate").map(format_event)
 }
 
-/// Whether an event concerns one of the Job's pods, even a deleted one. A pod's name is the Job's name, `-` and five characters.
+/// Whether an event concerns one of the Job's pods, even a deleted one. A pod's name is the Job's
+/// name, `-` and five characters.
 fn is_pod_event(event: &WarningEvent, job: &ObjectKey) -> bool {
     let rest = names::pod_suffix(job, &event.name);
     event.kind == Kind::Pod.as_str() && rest.is_some()

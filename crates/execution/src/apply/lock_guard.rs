@@ -1,8 +1,10 @@
-//! Acquires, renews and releases the stack lock. Each write is fenced: a compare-and-swap first proves that the lock is held.
+//! Acquires, renews and releases the stack lock. Each write is fenced: a compare-and-swap first
+//! proves that the lock is held.
 //!
-//! That compare-and-swap also adds the step to the lock's Lease, which is the only record of the steps in progress. Steps wait
-//! concurrently but write one at a time, so a process that lost the lock while paused makes at most one more write. An
-//! interrupted apply is resumed by planning again from the observed state.
+//! That compare-and-swap also adds the step to the lock's Lease, which is the only record of the
+//! steps in progress. Steps wait concurrently but write one at a time, so a process that lost the
+//! lock while paused makes at most one more write. An interrupted apply is resumed by planning
+//! again from the observed state.
 
 mod priority;
 
@@ -31,7 +33,8 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of attempts to get a write of the lock's Lease confirmed.
 const ATTEMPTS_MAX: usize = 3;
 
-/// The maximum number of running steps that the lock's Lease lists. Thousands may run, and each write first updates the Lease.
+/// The maximum number of running steps that the lock's Lease lists. Thousands may run, and each
+/// write first updates the Lease.
 const LISTED_STEPS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,8 +64,8 @@ impl LockRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockEvent {
     Waiting(StackLock),
-    /// The lock had expired and was taken over. The previous holder's steps may be incomplete, so the plan is checked again
-    /// first.
+    /// The lock had expired and was taken over. The previous holder's steps may be incomplete, so
+    /// the plan is checked again first.
     TakenOver(StackLock),
 }
 
@@ -86,11 +89,13 @@ struct LeaseState {
     started_steps: BTreeSet<String>,
     /// The most recently started step.
     latest: String,
-    /// Writes of the Lease that were sent after the last confirmed write, and whose result is unknown.
+    /// Writes of the Lease that were sent after the last confirmed write, and whose result is
+    /// unknown.
     unconfirmed: Vec<StackLock>,
 }
 
-/// Acquires the stack lock, waiting up to `request.timeout`. Calls `on_event` once if waiting starts, and once on a takeover.
+/// Acquires the stack lock, waiting up to `request.timeout`. Calls `on_event` once if waiting
+/// starts, and once on a takeover.
 pub async fn acquire<'a>(
     world: &'a dyn World,
     namespace: &'a str,
@@ -167,7 +172,8 @@ pub async fn acquire<'a>(
     }
 }
 
-/// Returns the lock and version in a Lease if the lock is one of `unconfirmed`, which proves that the write took effect.
+/// Returns the lock and version in a Lease if the lock is one of `unconfirmed`, which proves that
+/// the write took effect.
 fn find_applied_write(
     lease: &LiveObject,
     unconfirmed: &[StackLock],
@@ -177,8 +183,9 @@ fn find_applied_write(
 }
 
 impl LockGuard<'_> {
-    /// Waits for exclusive permission to write, which lasts until the returned guard is dropped. With one writer at a time, a
-    /// process that lost the stack lock while paused makes at most one more write: the write that passed the lock check.
+    /// Waits for exclusive permission to write, which lasts until the returned guard is dropped.
+    /// With one writer at a time, a process that lost the stack lock while paused makes at most one
+    /// more write: the write that passed the lock check.
     pub async fn write_permit(&self) -> MutexGuard<'_, ()> {
         self.write_permit.lock().await
     }
@@ -197,17 +204,20 @@ impl LockGuard<'_> {
         fenced
     }
 
-    /// Marks a step as no longer in progress: it completed or certainly did not run. The next write of the Lease omits the step.
+    /// Marks a step as no longer in progress: it completed or certainly did not run. The next write
+    /// of the Lease omits the step.
     pub async fn finish(&self, step: &StepId) {
         self.state.lock().await.started_steps.remove(&step.0);
     }
 
-    /// Verifies that the stack lock is still held. Call it before a write outside any step, such as saving the state.
+    /// Verifies that the stack lock is still held. Call it before a write outside any step, such as
+    /// saving the state.
     pub async fn confirm(&self) -> Result<(), StepOutcome> {
         self.fence().await
     }
 
-    /// Renews the Lease if a renewal is due. An unconfirmed renewal is not an error, because the next one may succeed.
+    /// Renews the Lease if a renewal is due. An unconfirmed renewal is not an error, because the
+    /// next one may succeed.
     pub async fn renew(&self) -> Result<(), StepOutcome> {
         let mut state = self.state.lock().await;
         if self.world.elapsed().saturating_sub(state.written_at) < LEASE_DURATION / 3 {
@@ -227,7 +237,8 @@ impl LockGuard<'_> {
         if self.is_yielding.get() { Err(StepOutcome::Interrupted) } else { Ok(()) }
     }
 
-    /// Proves that the lock is still held by writing its Lease. The write must be confirmed within [`RENEW_DEADLINE`].
+    /// Proves that the lock is still held by writing its Lease. The write must be confirmed within
+    /// [`RENEW_DEADLINE`].
     async fn fence(&self) -> Result<(), StepOutcome> {
         let mut state = self.state.lock().await;
         let mut why = String::new();
@@ -248,7 +259,8 @@ impl LockGuard<'_> {
         )))
     }
 
-    /// Writes the renewal time and running steps to the Lease. If the response is lost, reads the Lease to learn the result.
+    /// Writes the renewal time and running steps to the Lease. If the response is lost, reads the
+    /// Lease to learn the result.
     async fn write(&self, state: &mut LeaseState) -> Result<(), LeaseWriteError> {
         let written_at = self.world.elapsed();
         let others = state.started_steps.iter().filter(|step| **step != state.latest);
@@ -298,7 +310,8 @@ impl LockGuard<'_> {
         Ok(())
     }
 
-    /// Deletes the lock's Lease after the whole stack is deleted. If the Lease cannot be deleted, releases the lock instead.
+    /// Deletes the lock's Lease after the whole stack is deleted. If the Lease cannot be deleted,
+    /// releases the lock instead.
     pub async fn remove(self) {
         let key = StackLock::key(self.namespace, self.stack);
         let scope = ReadScope { gets: vec![key.clone()], ..ReadScope::default() };
@@ -309,7 +322,8 @@ impl LockGuard<'_> {
         {
             let uid = lease.uid().to_owned();
             match self.world.perform(&Action::delete(key, uid)).await {
-                // A pending deletion could remove the next holder's lock, so let the Lease expire instead of releasing it.
+                // A pending deletion could remove the next holder's lock, so let the Lease expire
+                // instead of releasing it.
                 Ok(_) | Err(WriteError::Unknown(_)) => return,
                 Err(WriteError::Denied(_) | WriteError::Busy(_) | WriteError::Stale(_)) => {}
             }
@@ -317,7 +331,8 @@ impl LockGuard<'_> {
         self.release().await;
     }
 
-    /// Releases the stack lock. The Lease remains without a holder, to preserve its `leaseTransitions` count.
+    /// Releases the stack lock. The Lease remains without a holder, to preserve its
+    /// `leaseTransitions` count.
     pub async fn release(self) {
         let mut state = self.state.into_inner();
         let free = lock::released_lease(self.namespace, self.stack, state.lock.epoch);
@@ -349,7 +364,9 @@ enum LeaseWriteError {
 
 fn lock_lost() -> StepOutcome {
     StepOutcome::LockLost(
-        "the stack's lock was taken over or deleted by another process; this run makes no further changes".to_owned(),
+        "the stack's lock was taken over or deleted by another process; this run makes no further \
+         changes"
+            .to_owned(),
     )
 }
 

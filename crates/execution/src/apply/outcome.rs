@@ -15,7 +15,8 @@ pub enum StepOutcome {
     Stale(String),
     /// Kubernetes rejected the step's action, or the action failed permanently.
     Refused(String),
-    /// A replica on the pod `member` of `cluster` lacks rows that another replica has. The step did nothing.
+    /// A replica on the pod `member` of `cluster` lacks rows that another replica has. The step did
+    /// nothing.
     ReplicaGap { cluster: String, member: String, why: String },
     /// The action may or may not have taken effect.
     Unknown(String),
@@ -165,7 +166,8 @@ impl ApplyOutcome {
     }
 }
 
-/// Converts the JSON value of a step's result (`how`) to a label for users. The JSON values must stay stable.
+/// Converts the JSON value of a step's result (`how`) to a label for users. The JSON values must
+/// stay stable.
 pub fn end_label(how: &str) -> &str {
     match how {
         "unknown" => "result unknown",

@@ -12,18 +12,20 @@ const REASONS_MAX: usize = 3;
 
 const NAMES_MAX: usize = 3;
 
-/// Event reasons that describe one failed attempt, so a retry may still succeed. The StatefulSet and Job controllers,
-/// external-resizer and the kubelet emit these warnings.
+/// Event reasons that describe one failed attempt, so a retry may still succeed. The StatefulSet
+/// and Job controllers, external-resizer and the kubelet emit these warnings.
 const ATTEMPT_WARNINGS: [&str; 3] =
     ["FailedCreate", "VolumeResizeFailed", "FileSystemResizeFailed"];
 
-/// True if a pod is ready and not terminating. Under the `RollingUpdate` strategy, it must also have the latest revision.
+/// True if a pod is ready and not terminating. Under the `RollingUpdate` strategy, it must also
+/// have the latest revision.
 pub fn is_ready_and_updated(set: &LiveObject, pod: &LiveObject) -> bool {
     let is_updated = !set.has_rolling_update() || has_latest_revision(set, pod);
     pod.is_serving() && is_updated
 }
 
-/// True if a pod has its StatefulSet's `updateRevision`, or if the StatefulSet reports no `updateRevision`.
+/// True if a pod has its StatefulSet's `updateRevision`, or if the StatefulSet reports no
+/// `updateRevision`.
 pub fn has_latest_revision(set: &LiveObject, pod: &LiveObject) -> bool {
     let newest = set.as_set().update_revision();
     newest.is_none() || pod.label("controller-revision-hash") == newest
@@ -57,7 +59,8 @@ pub(super) fn merge_reasons<'a>(reasons: impl Iterator<Item = (&'a str, String)>
     merged.into_iter().map(|(pods, why)| format_reason(&pods, &why)).collect()
 }
 
-/// Puts pod names in front of a message such as " is starting", and changes "is" to "are" for several pods.
+/// Puts pod names in front of a message such as " is starting", and changes "is" to "are" for
+/// several pods.
 fn format_reason(pods: &[&str], why: &str) -> String {
     let (shown, more) = pods.split_at(pods.len().min(NAMES_MAX));
     let names = match more.len() {
@@ -70,15 +73,17 @@ fn format_reason(pods: &[&str], why: &str) -> String {
     }
 }
 
-/// Drops pod-creation and volume-resize warnings that predate a step's start, because a cause such as a full quota may be fixed
-/// by now. Warnings about a specific pod are kept, because they still apply to that pod.
+/// Drops pod-creation and volume-resize warnings that predate a step's start, because a cause such
+/// as a full quota may be fixed by now. Warnings about a specific pod are kept, because they still
+/// apply to that pod.
 pub fn drop_stale_warnings(events: &mut Vec<WarningEvent>, started_at: &str) {
     events.retain(|event| {
         !ATTEMPT_WARNINGS.contains(&event.reason.as_str()) || !is_before(&event.at, started_at)
     });
 }
 
-/// The StatefulSet controller's reason for not creating a pod, if the StatefulSet still has too few pods.
+/// The StatefulSet controller's reason for not creating a pod, if the StatefulSet still has too few
+/// pods.
 pub fn creation_error(set: &ObjectKey, observed: &Observed) -> Option<String> {
     let wanted = observed.objects.get(set).and_then(|live| live.as_set().replicas()).unwrap_or(1);
     let pods: Vec<&LiveObject> = observed.pods_of(set).map(|(_, pod)| pod).collect();
@@ -109,7 +114,8 @@ pub(super) fn why_not_restarted(
     (pod.as_pod().started_at() == since).then(|| format!("{} has not restarted yet", key.name))
 }
 
-/// The reason that a pod is not ready, with its rank (0 is the most informative). `None` if the pod is ready.
+/// The reason that a pod is not ready, with its rank (0 is the most informative). `None` if the pod
+/// is ready.
 pub fn why_pod_not_ready(
     key: &ObjectKey,
     pod: &LiveObject,
@@ -161,7 +167,8 @@ fn diagnose_pod(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Optio
     })
 }
 
-/// Whether a pod's ordinal is beyond its StatefulSet's replica count, so that Kubernetes is about to stop it.
+/// Whether a pod's ordinal is beyond its StatefulSet's replica count, so that Kubernetes is about
+/// to stop it.
 fn is_surplus(pod: &ObjectKey, observed: &Observed) -> bool {
     let set = names::set_of_pod(pod).and_then(|set| observed.objects.get(&set));
     let members = set.and_then(|set| set.as_set().replicas());
@@ -196,7 +203,8 @@ fn format_time(time: &str) -> String {
     }
 }
 
-/// Whether a pod has progressed since a warning last occurred: a condition changed or a container started.
+/// Whether a pod has progressed since a warning last occurred: a condition changed or a container
+/// started.
 fn is_superseded(event: &WarningEvent, pod: &LiveObject) -> bool {
     let transitions = pod
         .metadata()
@@ -206,7 +214,8 @@ fn is_superseded(event: &WarningEvent, pod: &LiveObject) -> bool {
     transitions.chain(started).any(|since| is_before(&event.at, since))
 }
 
-/// Compares timestamps to the second, because not all have finer precision. False if either is missing.
+/// Compares timestamps to the second, because not all have finer precision. False if either is
+/// missing.
 fn is_before(one: &str, other: &str) -> bool {
     const TO_THE_SECOND: usize = "2026-12-21T10:02:11".len();
     match (one.get(..TO_THE_SECOND), other.get(..TO_THE_SECOND)) {
@@ -233,7 +242,8 @@ fn waiting_container(pod: &LiveObject) -> Option<String> {
     })
 }
 
-/// Whether a container is in `CrashLoopBackOff`, in which case its last output explains the failure.
+/// Whether a container is in `CrashLoopBackOff`, in which case its last output explains the
+/// failure.
 pub fn is_crashing(pod: &LiveObject) -> bool {
     pod.as_pod().all_statuses().any(|status| status.waiting_reason() == Some("CrashLoopBackOff"))
 }
@@ -255,7 +265,8 @@ fn unbound_claim(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Opti
             (None, Some(driver)) => Some(format!(
                 "PVC {name} is not bound: {driver} has not provisioned the volume yet"
             )),
-            // Until a CSI driver is involved, the scheduler's message is more useful than "not bound".
+            // Until a CSI driver is involved, the scheduler's message is more useful than "not
+            // bound".
             (None, None) => None,
         };
     }

@@ -1,4 +1,5 @@
-//! The progress counts that a waiting step shows: how many members are ready, restarted and serving.
+//! The progress counts that a waiting step shows: how many members are ready, restarted and
+//! serving.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +73,8 @@ fn count_restarted(
     Some(ProgressCount { label: "restarted", done, total })
 }
 
-/// Counts the members of a pod's StatefulSet that both Kubernetes and the database report as serving.
+/// Counts the members of a pod's StatefulSet that both Kubernetes and the database report as
+/// serving.
 fn serving(pod: &ObjectKey, topology: &Topology, observed: &Observed) -> Option<ProgressCount> {
     let set = names::set_of_pod(pod)?;
     let (mut done, mut total) = (0, 0);

@@ -1,5 +1,5 @@
-//! Checks a step's preconditions and performs its action. Retries after a transient condition, such as a missed probe or a busy
-//! database, are time-limited and reported to the user.
+//! Checks a step's preconditions and performs its action. Retries after a transient condition, such
+//! as a missed probe or a busy database, are time-limited and reported to the user.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -19,17 +19,19 @@ use super::step_context::StepContext;
 use super::step_progress::StepProgress;
 use super::{catch_up, expect, rollback, wait, wait_loop};
 
-/// How long a step's precondition may keep failing before the plan is declared stale. The delay tolerates a missed readiness
-/// probe: probes run every few seconds, and one success makes a pod ready again.
+/// How long a step's precondition may keep failing before the plan is declared stale. The delay
+/// tolerates a missed readiness probe: probes run every few seconds, and one success makes a pod
+/// ready again.
 pub(super) const RECHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long to retry a statement while the database is busy. IoTDB cleans up for a few seconds after a region migration, and a
-/// manual migration may take minutes.
+/// How long to retry a statement while the database is busy. IoTDB cleans up for a few seconds
+/// after a region migration, and a manual migration may take minutes.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(600);
 
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// Retries a step's action while a precondition fails, the database is busy or replicas lag. Each cause has a timeout.
+/// Retries a step's action while a precondition fails, the database is busy or replicas lag. Each
+/// cause has a timeout.
 pub(super) async fn act_with_retries(
     context: &StepContext<'_>,
     id: &StepId,
@@ -118,7 +120,8 @@ async fn act(
     comparisons: &Comparisons,
 ) -> Result<ActionAttempt, StepOutcome> {
     let fence = context.lock.filter(|_| step.action.object().is_some());
-    // Take the permit before observing, so that no other step writes between the check and the action.
+    // Take the permit before observing, so that no other step writes between the check and the
+    // action.
     let permit = match fence {
         Some(lock_guard) => Some(lock_guard.write_permit().await),
         None => None,
@@ -129,7 +132,8 @@ async fn act(
         if let Some(cluster_ids) = context.cluster_ids
             && cluster_ids.compare(&observed)?
         {
-            // Saving the inventory needs the permit too, and the observation is out of date afterwards.
+            // Saving the inventory needs the permit too, and the observation is out of date
+            // afterwards.
             drop(permit);
             cluster_ids.verify_and_save(&observed).await?;
             return Box::pin(act(context, id, step, replicas, comparisons)).await;
@@ -145,7 +149,8 @@ async fn act(
                 Err(StepOutcome::Stale(why))
             };
         }
-        // An earlier apply or an operator has already run the statement, and the database would reject a repeat.
+        // An earlier apply or an operator has already run the statement, and the database would
+        // reject a repeat.
         if matches!(step.until, Until::Database { .. })
             && wait::evaluate(&step.until, &observed) == StepProgress::Done
         {
@@ -191,8 +196,8 @@ async fn act(
     }
 }
 
-/// Replaces member addresses in a statement with their current IDs. IDs are assigned when members join, which may be after
-/// planning.
+/// Replaces member addresses in a statement with their current IDs. IDs are assigned when members
+/// join, which may be after planning.
 fn resolve_member_ids<'a>(
     action: &'a Action,
     observed: &Observed,

@@ -1,7 +1,8 @@
 //! Detects a member removal or region migration that the database has silently rolled back.
 //!
-//! IoTDB reports neither failure (recorded with 2.0.7 and 2.0.1-beta). The member is listed as running again under the same ID,
-//! or the region stays on its old members, so a step that waits for the operation would never complete.
+//! IoTDB reports neither failure (recorded with 2.0.7 and 2.0.1-beta). The member is listed as
+//! running again under the same ID, or the region stays on its old members, so a step that waits
+//! for the operation would never complete.
 
 use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::terms_for_member;
@@ -13,24 +14,29 @@ use tsinfra_model::wording::replica_count;
 
 use super::wait::{self, StepProgress};
 
-/// How many consecutive database polls must show a rollback to confirm it. A single poll may be out of date.
+/// How many consecutive database polls must show a rollback to confirm it. A single poll may be out
+/// of date.
 const ROLLBACK_OBSERVATIONS: u32 = 2;
 
-/// After this many idle polls in a row, a requested region migration counts as never started. Recorded ones start within 1 s.
+/// After this many idle polls in a row, a requested region migration counts as never started.
+/// Recorded ones start within 1 s.
 const NOT_STARTED_OBSERVATIONS: u32 = 12;
 
-/// What a waiting step records between polls, to detect that the database rolled back a member removal or region migration.
+/// What a waiting step records between polls, to detect that the database rolled back a member
+/// removal or region migration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RollbackDetector {
     /// True if any poll has shown the member being removed as draining.
     was_draining: bool,
     /// The number of consecutive polls in which a previously draining member was running again.
     running_streak: u32,
-    /// True if the step's statement is asynchronous. The database may then roll it back silently, and the step retries it.
+    /// True if the step's statement is asynchronous. The database may then roll it back silently,
+    /// and the step retries it.
     is_retryable: bool,
     /// Whether the region group has been observed migrating.
     was_moving: bool,
-    /// The number of consecutive polls in which the database was idle but the region group was not on its target members.
+    /// The number of consecutive polls in which the database was idle but the region group was not
+    /// on its target members.
     unmoved_streak: u32,
 }
 
@@ -40,7 +46,8 @@ impl RollbackDetector {
         Self { was_draining: true, ..Self::default() }
     }
 
-    /// Enables retries if the action's statement is asynchronous. A statement that returns only on completion is never retried.
+    /// Enables retries if the action's statement is asynchronous. A statement that returns only on
+    /// completion is never retried.
     #[must_use]
     pub fn with_action(self, action: &Action) -> Self {
         let is_asynchronous = |statement: &Statement| statement.mode == Mode::Change;
@@ -49,7 +56,8 @@ impl RollbackDetector {
         Self { is_retryable, ..self }
     }
 
-    /// Returns a step's progress. Reports a rollback if `observed` and earlier polls show that the database undid the operation.
+    /// Returns a step's progress. Reports a rollback if `observed` and earlier polls show that the
+    /// database undid the operation.
     pub fn progress(&mut self, until: &Until, observed: &Observed) -> StepProgress {
         let Some((address, member)) = departing_member(until, observed) else {
             let rolled_back = self.failed_migration(until, observed).map(StepProgress::RolledBack);
@@ -69,7 +77,8 @@ impl RollbackDetector {
         ))
     }
 
-    /// Describes the failure of the region migration that a step waits for, if the migration was rolled back or never started.
+    /// Describes the failure of the region migration that a step waits for, if the migration was
+    /// rolled back or never started.
     fn failed_migration(&mut self, until: &Until, observed: &Observed) -> Option<String> {
         let Until::Database { cluster, fact: DatabaseCondition::ReplicasOn { group, members } } =
             until
@@ -110,13 +119,15 @@ fn departing_member<'a>(
     Some((address, member))
 }
 
-/// Returns the number of regions left on the member whose removal a step waits for. `None` unless the member is draining.
+/// Returns the number of regions left on the member whose removal a step waits for. `None` unless
+/// the member is draining.
 pub fn regions_left(until: &Until, observed: &Observed) -> Option<u64> {
     let (_, member) = departing_member(until, observed)?;
     (member.state == MemberState::Leaving).then_some(member.regions)
 }
 
-/// True if the member that a step removes is already draining or removed. The database would reject a second removal.
+/// True if the member that a step removes is already draining or removed. The database would reject
+/// a second removal.
 pub fn is_removal_started(until: &Until, observed: &Observed) -> bool {
     let Until::MemberRemoved { cluster, .. } = until else { return false };
     let is_reachable = observed.topology(cluster).is_some();

@@ -1,4 +1,5 @@
-//! Tracks the running steps of an apply. Only a limited number may perform their action at once, but any number may wait.
+//! Tracks the running steps of an apply. Only a limited number may perform their action at once,
+//! but any number may wait.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -12,8 +13,9 @@ use tokio::task::unconstrained;
 
 use super::step::StepEnd;
 
-/// The maximum number of steps that have started but are not waiting yet. The number is limited because these steps write one at
-/// a time, and still perform their actions after another step has failed.
+/// The maximum number of steps that have started but are not waiting yet. The number is limited
+/// because these steps write one at a time, and still perform their actions after another step has
+/// failed.
 const ACTING_MAX: usize = 16;
 
 type StepFuture<'a> = LocalBoxFuture<'a, StepEnd<'a>>;
@@ -44,8 +46,8 @@ impl<'a> RunningSteps<'a> {
         step: impl FnOnce(Rc<Cell<bool>>) -> F,
     ) {
         let is_waiting = Rc::new(Cell::new(false));
-        // Tokio's cooperative budget would preempt steps that can proceed, and each preemption would make all waiting steps poll
-        // again.
+        // Tokio's cooperative budget would preempt steps that can proceed, and each preemption
+        // would make all waiting steps poll again.
         let mut task = unconstrained(step(Rc::clone(&is_waiting))).boxed_local();
         self.acting.push(Box::pin(async move {
             let acted = poll_fn(|context| match task.poll_unpin(context) {
@@ -57,12 +59,14 @@ impl<'a> RunningSteps<'a> {
         }));
     }
 
-    /// Waits for the next step to end and returns its result. Returns `None` if a step frees its slot by starting to wait.
+    /// Waits for the next step to end and returns its result. Returns `None` if a step frees its
+    /// slot by starting to wait.
     pub(super) async fn next(&mut self) -> Option<StepEnd<'a>> {
         poll_fn(|context| self.poll(context)).await
     }
 
-    /// Polls steps that still have to write first, so that waiting steps read the cluster only once per batch of writes.
+    /// Polls steps that still have to write first, so that waiting steps read the cluster only once
+    /// per batch of writes.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<StepEnd<'a>>> {
         match self.acting.poll_next_unpin(context) {
             Poll::Ready(Some(AfterActing::Ended(end))) => Poll::Ready(Some(end)),

@@ -1,5 +1,5 @@
-//! Cancels a decommission that has stopped making progress. A draining member accepts no new data, so leaving it in that state
-//! would silently reduce the cluster's capacity.
+//! Cancels a decommission that has stopped making progress. A draining member accepts no new data,
+//! so leaving it in that state would silently reduce the cluster's capacity.
 
 use std::time::Duration;
 
@@ -36,7 +36,8 @@ impl StallDetector {
     }
 }
 
-/// Cancels a stalled decommission and returns the step's outcome. `None` if the database engine does not support canceling.
+/// Cancels a stalled decommission and returns the step's outcome. `None` if the database engine
+/// does not support canceling.
 pub(super) async fn cancel_drain(
     context: &StepContext<'_>,
     step: &Step,
@@ -66,14 +67,16 @@ pub(super) async fn cancel_drain(
     drop(permit);
     Some(match performed {
         Ok(_) => StepOutcome::Refused(format!(
-            "{message}. The decommission was canceled with `{}`, so the member stays in the cluster",
+            "{message}. The decommission was canceled with `{}`, so the member stays in the \
+             cluster",
             statement.text
         )),
         Err(refused) => refused.into(),
     })
 }
 
-/// Returns the action that cancels a step's member removal, or `None` if the database engine does not support canceling.
+/// Returns the action that cancels a step's member removal, or `None` if the database engine does
+/// not support canceling.
 fn cancel_action(step: &Step, plan: &Plan) -> Option<Action> {
     let Until::MemberRemoved { cluster, address, id } = &step.until else { return None };
     let database = plan.databases.iter().find(|database| database.cluster == *cluster)?.clone();

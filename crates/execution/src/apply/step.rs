@@ -12,11 +12,12 @@ use super::outcome::{StepOutcome, StepResult};
 use super::retry;
 use super::step_context::StepContext;
 
-/// The maximum number of attempts to restart a pod that Kubernetes keeps re-creating from the old pod template.
+/// The maximum number of attempts to restart a pod that Kubernetes keeps re-creating from the old
+/// pod template.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// The maximum number of attempts for an operation that the database rolls back. A repeated failure needs an operator's
-/// attention.
+/// The maximum number of attempts for an operation that the database rolls back. A repeated failure
+/// needs an operator's attention.
 const ROLLBACKS_MAX: u32 = 3;
 
 /// A step that has ended, whether it completed or not.
@@ -66,7 +67,8 @@ pub(super) async fn run<'a>(
     StepEnd { id, result, handover }
 }
 
-/// Runs a step's action and waits for completion. Retries if a pod comes back with the old template or the database rolls back.
+/// Runs a step's action and waits for completion. Retries if a pod comes back with the old template
+/// or the database rolls back.
 async fn execute(context: &StepContext<'_>, id: &StepId, is_waiting: &Cell<bool>) -> StepResult {
     let mut step = Cow::Borrowed(&context.plan.steps[id]);
     let (started_at, mut rollbacks) = (context.world.timestamp(), 0);

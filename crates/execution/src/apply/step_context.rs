@@ -20,7 +20,8 @@ pub(super) struct StepContext<'a> {
     pub(super) world: &'a dyn World,
     pub(super) plan: &'a Plan,
     pub(super) restarts: &'a PlannedRestarts<'a>,
-    /// When this apply first observed each database process whose replication lag cannot be measured.
+    /// When this apply first observed each database process whose replication lag cannot be
+    /// measured.
     pub(super) first_seen: &'a RefCell<FirstSeen>,
     pub(super) stop: &'a AtomicBool,
     pub(super) lock_request: &'a LockRequest,

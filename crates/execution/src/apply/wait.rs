@@ -1,4 +1,5 @@
-//! Checks a step's completion condition against data read from the cluster, and explains why the condition does not hold yet.
+//! Checks a step's completion condition against data read from the cluster, and explains why the
+//! condition does not hold yet.
 
 mod expansion;
 
@@ -115,8 +116,9 @@ pub fn evaluate(until: &Until, observed: &Observed) -> StepProgress {
     }
 }
 
-/// A rollout is complete when exactly `replicas` pods are ready and none is terminating; the ready count alone ignores
-/// terminating pods. If Kubernetes rolls out updates, all pods must also have the latest revision.
+/// A rollout is complete when exactly `replicas` pods are ready and none is terminating; the ready
+/// count alone ignores terminating pods. If Kubernetes rolls out updates, all pods must also have
+/// the latest revision.
 fn rollout_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> StepProgress {
     let Some(live) = observed.objects.get(set) else {
         return StepProgress::Failed(format!("{set} no longer exists"));
@@ -137,7 +139,8 @@ fn rollout_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> Step
     pending(updated_pods, replicas as usize, pods::why_not_ready(set, observed))
 }
 
-/// Reports whether enough pods of a StatefulSet have passed their startup probe. The pods need not be ready.
+/// Reports whether enough pods of a StatefulSet have passed their startup probe. The pods need not
+/// be ready.
 fn startup_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> StepProgress {
     // A sidecar may start only after the database is initialized.
     let has_started =
@@ -210,9 +213,10 @@ fn uid_gone_progress(object: &ObjectKey, uid: &str, observed: &Observed) -> Step
     }
 }
 
-/// Checks that a deleted pod was re-created from the new template. Kubernetes uses the old revision while it still counts enough
-/// pods of that revision, and the count may include the pod that was just deleted (`newVersionedStatefulSetPod` in
-/// kube-controller-manager 1.36, without a partition).
+/// Checks that a deleted pod was re-created from the new template. Kubernetes uses the old revision
+/// while it still counts enough pods of that revision, and the count may include the pod that was
+/// just deleted (`newVersionedStatefulSetPod` in kube-controller-manager 1.36, without a
+/// partition).
 fn recreation_progress(
     pod: &ObjectKey,
     uid: &str,
@@ -244,7 +248,8 @@ fn release_progress(claim: &ObjectKey, volume: &ObjectKey, observed: &Observed) 
     }
 }
 
-/// Checks that the database no longer lists a removed member and is idle. A missing or unparsable response proves nothing.
+/// Checks that the database no longer lists a removed member and is idle. A missing or unparsable
+/// response proves nothing.
 fn removal_progress(cluster: &str, address: &str, id: i64, observed: &Observed) -> StepProgress {
     database_progress(cluster, observed, |topology| match topology.members.get(address) {
         Some(member) if member.id == id => Some(format!(
@@ -305,7 +310,8 @@ fn why_not_rejoined(topology: &Topology, address: &str, since: Option<&str>) -> 
     }
 }
 
-/// Returns why members' pods are not ready, most informative first. Used when the database cannot be queried for the cause.
+/// Returns why members' pods are not ready, most informative first. Used when the database cannot
+/// be queried for the cause.
 fn why_unready(addresses: &BTreeSet<String>, observed: &Observed) -> Vec<String> {
     let names: BTreeSet<&str> = addresses.iter().map(|address| host(address)).collect();
     let members = observed.of_kind(Kind::Pod).filter(|(key, _)| names.contains(key.name.as_str()));
@@ -331,7 +337,8 @@ fn join_progress<'a>(
     };
     let pods: BTreeMap<&str, (&ObjectKey, &LiveObject)> =
         observed.of_kind(Kind::Pod).map(|(key, pod)| (key.name.as_str(), (key, pod))).collect();
-    // Clients reach only ready pods, and the database lists a member for a while after its pod is gone.
+    // Clients reach only ready pods, and the database lists a member for a while after its pod is
+    // gone.
     let unready = |name: &str| {
         let state = match pods.get(name) {
             None => "not created yet",

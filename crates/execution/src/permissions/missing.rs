@@ -1,4 +1,5 @@
-//! Reports missing permissions before any change is made: as a note in `plan`, and as a refusal in `apply`.
+//! Reports missing permissions before any change is made: as a note in `plan`, and as a refusal in
+//! `apply`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,7 +12,8 @@ use tsinfra_model::world::{Permission, World};
 
 use super::required::for_plan;
 
-/// Adds a note to the plan if the user lacks permissions to apply it. A plan without steps is not checked.
+/// Adds a note to the plan if the user lacks permissions to apply it. A plan without steps is not
+/// checked.
 pub async fn add_note(world: &dyn World, plan: &mut Plan) {
     if plan.steps.is_empty() {
         return;
@@ -19,7 +21,8 @@ pub async fn add_note(world: &dyn World, plan: &mut Plan) {
     let missing = world.missing_permissions(&for_plan(plan)).await;
     if !missing.is_empty() {
         plan.notes.push(format!(
-            "The user who created this plan lacks permissions required to apply it: {}. To get the permissions, {}.",
+            "The user who created this plan lacks permissions required to apply it: {}. To get \
+             the permissions, {}.",
             format_permissions(&missing),
             help(plan, &missing)
         ));
@@ -36,13 +39,14 @@ pub async fn refuse<'a>(world: &dyn World, plan: &'a Plan) -> Cow<'a, Plan> {
         return Cow::Borrowed(plan);
     }
     let mut refused = plan.clone();
-    // Some platforms grant permissions when a namespace is created, so the user has none before that.
+    // Some platforms grant permissions when a namespace is created, so the user has none before
+    // that.
     let is_in_new_namespace =
         |permission: &Permission| permission.namespace.as_ref() == Some(&plan.namespace);
     if creates_namespace(plan) && missing.iter().all(is_in_new_namespace) {
         refused.notes.push(format!(
-            "You have no permissions yet in namespace `{}`, which this plan creates. Unless the permissions are \
-             granted, the apply stops after creating the namespace.",
+            "You have no permissions yet in namespace `{}`, which this plan creates. Unless the \
+             permissions are granted, the apply stops after creating the namespace.",
             plan.namespace
         ));
         return Cow::Owned(refused);
@@ -60,7 +64,8 @@ pub async fn refuse<'a>(world: &dyn World, plan: &'a Plan) -> Cow<'a, Plan> {
     Cow::Owned(refused)
 }
 
-/// Formats the missing permissions, such as "create/patch services, delete pods in namespace `tsdb`".
+/// Formats the missing permissions, such as "create/patch services, delete pods in namespace
+/// `tsdb`".
 fn format_permissions(missing: &[Permission]) -> String {
     let mut by_namespace: BTreeMap<&Option<String>, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
     for permission in missing {
@@ -91,7 +96,8 @@ fn help(plan: &Plan, missing: &[Permission]) -> String {
     };
     let file = plan.effective_invocation().stack();
     let mut help = format!(
-        "ask an administrator to run {namespace}`tsinfra rbac {file} -n {} --apply --user YOU | kubectl apply -f -`",
+        "ask an administrator to run {namespace}`tsinfra rbac {file} -n {} --apply --user YOU | \
+         kubectl apply -f -`",
         plan.namespace
     );
     // Deleting a removed tier or pool needs permissions that the current stack no longer generates.
@@ -103,8 +109,8 @@ fn help(plan: &Plan, missing: &[Permission]) -> String {
         && missing.iter().any(is_for_cluster_scoped_deletion)
     {
         help.push_str(
-            " with a copy of the stack file that still contains the tables you removed, because deleting their objects \
-             requires the permissions for those tables",
+            " with a copy of the stack file that still contains the tables you removed, because \
+             deleting their objects requires the permissions for those tables",
         );
     }
     help

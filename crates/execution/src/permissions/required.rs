@@ -18,7 +18,8 @@ pub fn for_action(action: &Action) -> Permissions {
     needed.0
 }
 
-/// Returns the permissions needed to read the objects and databases in `scope`. Reading Nodes is optional and not included.
+/// Returns the permissions needed to read the objects and databases in `scope`. Reading Nodes is
+/// optional and not included.
 pub fn for_scope(scope: &ReadScope) -> Permissions {
     let mut needed = PermissionCollector::default();
     needed.add_scope(scope);
@@ -27,8 +28,9 @@ pub fn for_scope(scope: &ReadScope) -> Permissions {
 
 /// Returns the permissions that applying a plan requires.
 ///
-/// Watches and Node reads are optional and omitted. Creating the namespace, the lock and the state is also omitted: they may
-/// already exist, and they are created first, so a denied request changes nothing else.
+/// Watches and Node reads are optional and omitted. Creating the namespace, the lock and the state
+/// is also omitted: they may already exist, and they are created first, so a denied request changes
+/// nothing else.
 pub fn for_plan(plan: &Plan) -> Permissions {
     let mut needed = PermissionCollector::default();
     needed.add_verbs(&StackLock::key(&plan.namespace, &plan.stack), &["get", "update"]);
@@ -54,7 +56,8 @@ impl PermissionCollector {
         self.0.entry(permission).or_default().extend(name.map(str::to_owned));
     }
 
-    /// Requires `verbs` on one named object. `create` is required without a name, because RBAC cannot restrict it by name.
+    /// Requires `verbs` on one named object. `create` is required without a name, because RBAC
+    /// cannot restrict it by name.
     fn add_verbs(&mut self, key: &ObjectKey, verbs: &[&'static str]) {
         for verb in verbs {
             let name = (*verb != "create").then_some(key.name.as_str());

@@ -44,7 +44,9 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
         let Some(cluster) = stack.clusters.get(&backup.cluster) else {
             let help = match nearest(&backup.cluster, stack.clusters.keys().map(String::as_str)) {
                 Some(near) => format!("did you mean `{near}`?"),
-                None => "name a cluster of this stack, or remove the backup. Removing it keeps the repository".to_owned(),
+                None => "name a cluster of this stack, or remove the backup. Removing it keeps \
+                         the repository"
+                    .to_owned(),
             };
             let error =
                 StackError::new(format!("the stack has no cluster {}", quoted(&backup.cluster)));

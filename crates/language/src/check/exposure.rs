@@ -17,7 +17,8 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     check_node_ports(stack, findings);
 }
 
-/// Rejects a protocol that the engine lacks, and settings that would keep members from serving an exposed protocol.
+/// Rejects a protocol that the engine lacks, and settings that would keep members from serving an
+/// exposed protocol.
 fn check_protocols(cluster: &Cluster, findings: &ErrorLog) {
     let engine = driver(cluster.engine);
     let span = findings.value_span(&["cluster", &cluster.name, "expose", "ports"]);
@@ -62,12 +63,14 @@ fn check_node_ports(stack: &Stack, findings: &ErrorLog) {
         };
         let port_span = |name: &str| findings.value_span(&["cluster", name, "expose", "port"]);
         let (name, first_span) = (&cluster.name, port_span(first));
-        let error = StackError::new(format!(
-            "clusters `{first}` and `{name}` both use node port {port}"
-        ))
-        .label(port_span(name), "used again here")
-        .label(first_span, "first used here")
-        .help("give one cluster a different port, or remove `port` to let Kubernetes assign one");
+        let error =
+            StackError::new(format!("clusters `{first}` and `{name}` both use node port {port}"))
+                .label(port_span(name), "used again here")
+                .label(first_span, "first used here")
+                .help(
+                    "give one cluster a different port, or remove `port` to let Kubernetes assign \
+                     one",
+                );
         findings.report_conflict(error);
     }
 }

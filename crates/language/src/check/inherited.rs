@@ -1,4 +1,5 @@
-//! Checks that inherited object names do not collide with each other, or with the names of tsinfra's own objects.
+//! Checks that inherited object names do not collide with each other, or with the names of
+//! tsinfra's own objects.
 
 use std::collections::BTreeMap;
 
@@ -38,11 +39,13 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
             if let Some(other) =
                 owners.insert((kind, name.clone()), format!("cluster `{}`", cluster.name))
             {
-                let error = StackError::new(format!(
-                    "{other} already uses the {kind} name `{name}`"
-                ))
-                .label(findings.key_span(&path), "name in use")
-                .help("inherited names cannot change. Rename the cluster or the pool in the stack");
+                let error =
+                    StackError::new(format!("{other} already uses the {kind} name `{name}`"))
+                        .label(findings.key_span(&path), "name in use")
+                        .help(
+                            "inherited names cannot change. Rename the cluster or the pool in the \
+                             stack",
+                        );
                 findings.report_conflict(error);
             }
         }

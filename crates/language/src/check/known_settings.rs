@@ -29,7 +29,8 @@ impl KnownSettings {
         Self { candidates, ignores_case: engine.info().setting_names_ignore_case }
     }
 
-    /// Suggests a known setting for an unknown name that differs only in case, by a missing prefix, or by one character.
+    /// Suggests a known setting for an unknown name that differs only in case, by a missing prefix,
+    /// or by one character.
     pub fn suggest(&self, name: &str) -> Option<&'static str> {
         let candidates = self.candidates.get(&name.chars().count())?.iter().copied();
         let same = candidates.clone().find(|known| known.eq_ignore_ascii_case(name));

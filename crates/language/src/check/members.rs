@@ -1,4 +1,5 @@
-//! Checks roles, memory, quorum sizes and replication factors against the engine and the number of members.
+//! Checks roles, memory, quorum sizes and replication factors against the engine and the number of
+//! members.
 
 use std::ops::Range;
 
@@ -60,7 +61,8 @@ fn pools_with_role<'a>(cluster: &'a Cluster, role: Role, findings: &ErrorLog) ->
     pools.filter(|pool| is_key_valid(cluster, pool, "role", findings)).collect()
 }
 
-/// True if all of a cluster's pools and roles were read without errors. Otherwise a role may only appear to be missing.
+/// True if all of a cluster's pools and roles were read without errors. Otherwise a role may only
+/// appear to be missing.
 fn all_roles_valid(cluster: &Cluster, findings: &ErrorLog) -> bool {
     findings.is_reachable(&["cluster", &cluster.name, "pool"])
         && cluster.pools.values().all(|pool| is_key_valid(cluster, pool, "role", findings))
@@ -80,7 +82,8 @@ fn check_role(cluster: &Cluster, pool: &Pool, findings: &ErrorLog) {
     }
 }
 
-/// Checks the pool's memory against the minimum for its role, or against the lowest minimum if the role is invalid.
+/// Checks the pool's memory against the minimum for its role, or against the lowest minimum if the
+/// role is invalid.
 fn check_memory(cluster: &Cluster, pool: &Pool, findings: &ErrorLog) {
     let path = ["cluster", &cluster.name, "pool", &pool.name, "resources", "memory"];
     let is_engine_valid = findings.is_valid(&["cluster", &cluster.name, "engine"]);
@@ -138,7 +141,10 @@ fn check_control(cluster: &Cluster, findings: &ErrorLog) {
         let error = StackError::new(format!("cluster `{}` has two `control` pools", cluster.name))
             .label(role(second), "second pool")
             .label(role(first), "first pool")
-            .help("all control members form one quorum. Put all control members in a single pool. To place them in separate zones, set `spread = \"zone\"` on the cluster");
+            .help(
+                "all control members form one quorum. Put all control members in a single pool. \
+                 To place them in separate zones, set `spread = \"zone\"` on the cluster",
+            );
         findings.report_conflict(error);
         return;
     }
@@ -153,15 +159,16 @@ fn check_control(cluster: &Cluster, findings: &ErrorLog) {
         let error = StackError::new("a `control` pool must have an odd number of members")
             .label(span, "even number")
             .help(format!(
-                "a quorum needs a majority, so {nodes} members tolerate {tolerated}, the same as {lower}. Set `nodes` to \
-                 {lower} or {}",
+                "a quorum needs a majority, so {nodes} members tolerate {tolerated}, the same as \
+                 {lower}. Set `nodes` to {lower} or {}",
                 nodes + 1
             ));
         findings.report_conflict(error);
     }
 }
 
-/// Returns the pool that bootstraps the cluster. Reports an error if no pool or more than one pool qualifies.
+/// Returns the pool that bootstraps the cluster. Reports an error if no pool or more than one pool
+/// qualifies.
 fn bootstrap_pool<'a>(cluster: &'a Cluster, findings: &ErrorLog) -> Option<&'a Pool> {
     if !all_roles_valid(cluster, findings) {
         return None;
@@ -196,7 +203,8 @@ fn bootstrap_pool<'a>(cluster: &'a Cluster, findings: &ErrorLog) -> Option<&'a P
     Some(first)
 }
 
-/// Returns the help text for a cluster with two `mixed` pools, suggesting only roles that the engine supports.
+/// Returns the help text for a cluster with two `mixed` pools, suggesting only roles that the
+/// engine supports.
 fn two_mixed_pools_help(engine: EngineKind) -> String {
     let roles = driver(engine).info().roles;
     let others = [Role::Storage, Role::Compute].into_iter();
@@ -213,7 +221,8 @@ fn two_mixed_pools_help(engine: EngineKind) -> String {
     if fixes.is_empty() { "merge the two pools".to_owned() } else { fixes.join(", or ") }
 }
 
-/// Checks that the pool that bootstraps the cluster has a pod for each metadata quorum member. `key` sets the quorum size.
+/// Checks that the pool that bootstraps the cluster has a pod for each metadata quorum member.
+/// `key` sets the quorum size.
 fn check_voter_count(cluster: &Cluster, key: &str, findings: &ErrorLog) {
     let Some(first) = bootstrap_pool(cluster, findings) else { return };
     let (voter, member) = (driver(cluster.engine).info().terms.voter, member_term(cluster));
@@ -224,13 +233,15 @@ fn check_voter_count(cluster: &Cluster, key: &str, findings: &ErrorLog) {
         let error = StackError::new(message)
             .label(span, format!("more {voter}s than {member}s"))
             .help(format!(
-                "each {voter} needs its own {member}. Set `{key} = 1`, or scale the pool out to 3 members"
+                "each {voter} needs its own {member}. Set `{key} = 1`, or scale the pool out to 3 \
+                 members"
             ));
         findings.report_conflict(error);
     }
 }
 
-/// Checks that a cluster has at least one data-bearing node, and that no replication factor exceeds the number of those nodes.
+/// Checks that a cluster has at least one data-bearing node, and that no replication factor exceeds
+/// the number of those nodes.
 fn check_replication(cluster: &Cluster, findings: &ErrorLog) {
     if !findings.is_reachable(&["cluster", &cluster.name, "pool"]) {
         return;
@@ -289,12 +300,13 @@ fn check_replication(cluster: &Cluster, findings: &ErrorLog) {
             .label(path, "more replicas than members")
             .help(match max_replicas(&count.key, data_members) {
                 None => format!(
-                    "each replica needs its own member, and `{key}` must be at least {}. Add members",
+                    "each replica needs its own member, and `{key}` must be at least {}. Add \
+                     members",
                     count.key.min
                 ),
                 Some(max) => format!(
-                    "each replica needs its own member. Add members or, if the cluster has not been created yet, set \
-                     `{key} = {max}` in `[cluster.{}.{engine}]`",
+                    "each replica needs its own member. Add members or, if the cluster has not \
+                     been created yet, set `{key} = {max}` in `[cluster.{}.{engine}]`",
                     cluster.name
                 ),
             });
@@ -302,7 +314,8 @@ fn check_replication(cluster: &Cluster, findings: &ErrorLog) {
     }
 }
 
-/// Returns the highest replication factor that `key` allows with `data_members` data nodes, or `None` if there are too few.
+/// Returns the highest replication factor that `key` allows with `data_members` data nodes, or
+/// `None` if there are too few.
 fn max_replicas(key: &CountKey, data_members: u32) -> Option<u32> {
     let must_round_down = key.odd.is_some() && data_members.is_multiple_of(2);
     Some(data_members - u32::from(must_round_down)).filter(|max| *max >= key.min)
@@ -335,11 +348,12 @@ fn report_missing_pool(
     findings.report_conflict(error);
 }
 
-/// The most database pods that all modules together may declare, because a few lines of `for_each` can multiply pods by accident.
-/// Pods that the stack file declares directly do not count.
+/// The most database pods that all modules together may declare, because a few lines of `for_each`
+/// can multiply pods by accident. Pods that the stack file declares directly do not count.
 const MODULE_MEMBERS_MAX: u64 = 10_000;
 
-/// Reports an error at the pool that takes the total number of pods in modules over [`MODULE_MEMBERS_MAX`].
+/// Reports an error at the pool that takes the total number of pods in modules over
+/// [`MODULE_MEMBERS_MAX`].
 pub(super) fn check_module_total(stack: &Stack, findings: &ErrorLog) {
     let is_in_module = |name: &str| {
         name.rsplit_once('.').is_some_and(|(module, _)| stack.modules.contains(module))

@@ -22,7 +22,8 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     }
 }
 
-/// Returns the entries that rename a resource, each with its position among all `[[moved]]` entries.
+/// Returns the entries that rename a resource, each with its position among all `[[moved]]`
+/// entries.
 fn entries(stack: &Stack) -> impl Iterator<Item = (usize, &ResourceMove)> {
     let is_module = |index: &usize| {
         stack.moved_modules.binary_search_by_key(index, |entry| entry.index).is_ok()
@@ -55,7 +56,8 @@ fn check_addresses(entry: &ResourceMove, index: usize, findings: &ErrorLog) -> O
     None
 }
 
-/// Rejects two `[[moved]]` entries with the same `from` or the same `to`, because a name belongs to only one resource.
+/// Rejects two `[[moved]]` entries with the same `from` or the same `to`, because a name belongs to
+/// only one resource.
 fn check_duplicate(
     stack: &Stack,
     entry: &ResourceMove,
@@ -97,13 +99,14 @@ fn check_source(
     .label(entry_span(findings, index, "from"), "moved from here")
     .label(findings.key_span(&key_path(from)), "declared here");
     let help = format!(
-        "remove the declaration or this `[[moved]]` entry. If `{from}` is now a different resource, give it a name \
-         that has not been used before"
+        "remove the declaration or this `[[moved]]` entry. If `{from}` is now a different \
+         resource, give it a name that has not been used before"
     );
     Some(error.help(help))
 }
 
-/// Checks that a `[[moved]]` entry leads to a declared resource, directly or through further renames.
+/// Checks that a `[[moved]]` entry leads to a declared resource, directly or through further
+/// renames.
 fn check_destination(
     stack: &Stack,
     entry: &ResourceMove,
@@ -125,8 +128,8 @@ fn check_destination(
             let error =
                 StackError::new("a `[[moved]]` entry cannot move a pool to a different cluster");
             let error = error.label(to_span, format!("not in cluster `{old}`"));
-            let help = "members cannot change clusters. Keep the pool in its cluster, or rename the whole cluster with \
-                 `[[moved]]`";
+            let help = "members cannot change clusters. Keep the pool in its cluster, or rename \
+                        the whole cluster with `[[moved]]`";
             return Some(error.help(help));
         }
     }
@@ -138,7 +141,8 @@ fn check_destination(
             Some(suggestion) => format!("did you mean `{suggestion}`?"),
             None => {
                 format!(
-                    "declare `{to}`. If that resource has been removed, remove this `[[moved]]` entry too"
+                    "declare `{to}`. If that resource has been removed, remove this `[[moved]]` \
+                     entry too"
                 )
             }
         };

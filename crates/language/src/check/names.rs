@@ -1,4 +1,5 @@
-//! Checks that cluster, pool and tier names, and the object names composed from them, are valid and unique.
+//! Checks that cluster, pool and tier names, and the object names composed from them, are valid and
+//! unique.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -39,8 +40,8 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     }
 }
 
-/// Returns the base name of a cluster's or tier's Kubernetes objects. For a resource in a module, dots become hyphens:
-/// `site-b.main` gives `site-b-main`.
+/// Returns the base name of a cluster's or tier's Kubernetes objects. For a resource in a module,
+/// dots become hyphens: `site-b.main` gives `site-b-main`.
 fn object_base_name(stack: &Stack, name: &str) -> String {
     let module = name.rsplit_once('.').map(|(module, _)| module);
     let is_in_module = module.is_some_and(|module| stack.modules.contains(module));
@@ -75,8 +76,8 @@ fn check_tier(stack: &Stack, tier: &str, findings: &ErrorLog) {
         let error = StackError::new(format!("the name {} is too long", quoted(&composed)))
             .label(span, format!("{} characters with the stack name", composed.len()))
             .help(format!(
-                "a tier's StorageClass is named `STACK-TIER`, which is limited to {max} characters. Shorten the stack \
-                 name or the tier name"
+                "a tier's StorageClass is named `STACK-TIER`, which is limited to {max} \
+                 characters. Shorten the stack name or the tier name"
             ));
         findings.report_conflict(error);
     }
@@ -105,8 +106,9 @@ fn check_pools(stack: &Stack, cluster: &Cluster, in_use: &mut NamesInUse, findin
             let error = StackError::new(format!("the name {} is too long", quoted(&composed)))
                 .label(span.clone(), format!("{} characters with the cluster name", composed.len()))
                 .help(format!(
-                    "pods are named `CLUSTER-POOL-N`, and Kubernetes adds a suffix that limits `CLUSTER-POOL` to \
-                     {POOL_NAME_MAX} characters. Shorten the cluster name or the pool name"
+                    "pods are named `CLUSTER-POOL-N`, and Kubernetes adds a suffix that limits \
+                     `CLUSTER-POOL` to {POOL_NAME_MAX} characters. Shorten the cluster name or \
+                     the pool name"
                 ));
             findings.report_conflict(error);
         }

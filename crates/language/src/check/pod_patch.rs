@@ -1,4 +1,5 @@
-//! Rejects a `pod.patch` that changes what the database or tsinfra depends on, or that produces an incomplete container.
+//! Rejects a `pod.patch` that changes what the database or tsinfra depends on, or that produces an
+//! incomplete container.
 
 use std::collections::BTreeSet;
 
@@ -118,7 +119,8 @@ fn check_cluster(cluster: &Cluster, findings: &ErrorLog) {
     }
 }
 
-/// Returns a pool's workload without the cluster's addresses and options. The planner also checks the real pod template.
+/// Returns a pool's workload without the cluster's addresses and options. The planner also checks
+/// the real pod template.
 fn workload(cluster: &Cluster, pool: &Pool) -> Workload {
     let spec = ClusterSpec {
         version: cluster.version.clone(),
@@ -145,7 +147,8 @@ struct PatchCheck<'a> {
     is_complete: bool,
     /// The database containers of all pools, if the patch is the cluster's.
     shared_with: Option<&'a BTreeSet<&'static str>>,
-    /// The place, message and help of each problem. A place is a path below `spec`, with one key per line.
+    /// The place, message and help of each problem. A place is a path below `spec`, with one key
+    /// per line.
     problems: Vec<(String, String, String)>,
 }
 
@@ -187,7 +190,8 @@ impl PatchCheck<'_> {
                 self.report(
                     format!("volumes\n{index}\nname"),
                     format!("volume {} is managed by tsinfra", quoted(name)),
-                    "use a different name. To configure a member's own volumes, set the pool's `storage`",
+                    "use a different name. To configure a member's own volumes, set the pool's \
+                     `storage`",
                 );
             }
         }
@@ -259,7 +263,8 @@ impl PatchCheck<'_> {
         reject(
             &["startupProbe"],
             &["exec", "grpc", "httpGet", "tcpSocket"],
-            "change only the timing of the startup probe. tsinfra uses the probe to detect that a member has started",
+            "change only the timing of the startup probe. tsinfra uses the probe to detect that a \
+             member has started",
         );
         for (index, variable) in items(container, "env").iter().enumerate() {
             let name = name_of(variable);
@@ -295,7 +300,8 @@ impl PatchCheck<'_> {
             && namesakes.iter().any(|namesake| namesake.get("image").is_none())
         {
             let help = format!(
-                "add `image` to run a new container. To patch the database container of pool `{}`, use the name `{}`",
+                "add `image` to run a new container. To patch the database container of pool \
+                 `{}`, use the name `{}`",
                 self.pool.name, self.workload.container
             );
             self.report(
@@ -306,7 +312,8 @@ impl PatchCheck<'_> {
         }
     }
 
-    /// Rejects the database's ports in any container, because all containers of a pod share one network namespace.
+    /// Rejects the database's ports in any container, because all containers of a pod share one
+    /// network namespace.
     fn check_ports(&mut self, place: &str, container: &Value) {
         for (index, port) in items(container, "ports").iter().enumerate() {
             let mut own = self.workload.ports.iter();
@@ -316,7 +323,8 @@ impl PatchCheck<'_> {
                 self.report(
                     format!("{place}\nports\n{index}"),
                     format!("the database uses port {} with the name `{}`", own.number, own.name),
-                    "use a different port number and name. To reach the database from outside, set `expose`",
+                    "use a different port number and name. To reach the database from outside, \
+                     set `expose`",
                 );
             }
         }

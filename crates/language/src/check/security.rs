@@ -8,7 +8,8 @@ use tsinfra_model::stack::{Cluster, RunAsUser, Stack};
 use crate::diagnostics::StackError;
 use crate::findings::ErrorLog;
 
-/// Rejects a non-root `user` if the vendor's image needs root. Skips custom images, whose requirements are unknown.
+/// Rejects a non-root `user` if the vendor's image needs root. Skips custom images, whose
+/// requirements are unknown.
 pub(super) fn check_users(stack: &Stack, findings: &ErrorLog) {
     let is_root_only = |cluster: &&Cluster| {
         driver(cluster.engine).info().image_needs_root && cluster.image.repository.is_none()
@@ -30,7 +31,8 @@ pub(super) fn check_users(stack: &Stack, findings: &ErrorLog) {
                 let message =
                     format!("the default image of engine `{}` must run as root", cluster.engine);
                 let error = StackError::new(message).label(span, "non-root user").help(
-                    "remove `user`, or set `image.repository` to an image that can run as a non-root user",
+                    "remove `user`, or set `image.repository` to an image that can run as a \
+                     non-root user",
                 );
                 findings.report_conflict(error);
             }
@@ -60,7 +62,10 @@ pub(super) fn check_passwords(stack: &Stack, findings: &ErrorLog) {
             ))
             .label(span(cluster), "used again here")
             .label(span(first), "first used here")
-            .help("give each cluster its own Secret, or remove `generate` and create the Secret yourself"),
+            .help(
+                "give each cluster its own Secret, or remove `generate` and create the Secret \
+                 yourself",
+            ),
             None if cluster.generates_password && secret.ends_with(CERTIFICATES_SUFFIX) => {
                 StackError::new(format!("the Secret name `{secret}` is reserved for certificates"))
                     .label(span(cluster), "reserved")

@@ -1,5 +1,6 @@
-//! Checks the volumes that a pod has besides its data volume, such as a WAL volume. The engine must support each extra volume,
-//! and the extra volume must be lost or retained together with the data volume.
+//! Checks the volumes that a pod has besides its data volume, such as a WAL volume. The engine must
+//! support each extra volume, and the extra volume must be lost or retained together with the data
+//! volume.
 
 use db_engine::cluster::VolumeContent;
 use db_engine::drivers::driver;
@@ -18,7 +19,8 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     }
 }
 
-/// Checks that the engine supports an extra volume, such as a WAL volume, given the pool's role and settings.
+/// Checks that the engine supports an extra volume, such as a WAL volume, given the pool's role and
+/// settings.
 fn check_engine_support(tier_use: &TierUse<'_>, findings: &ErrorLog) {
     let TierUse { cluster, pool, content, .. } = tier_use;
     let cluster_settings = ["cluster", &cluster.name, cluster.engine.as_str(), "settings"];
@@ -38,8 +40,8 @@ fn check_engine_support(tier_use: &TierUse<'_>, findings: &ErrorLog) {
     }
 }
 
-/// Checks that a member's volumes are all local or all CSI, and have the same reclaim policy. One volume is useless
-/// without the others.
+/// Checks that a member's volumes are all local or all CSI, and have the same reclaim policy. One
+/// volume is useless without the others.
 fn check_same_lifecycle(stack: &Stack, tier_use: &TierUse<'_>, findings: &ErrorLog) {
     let data_use = tier_use.data_volume();
     let tier = |tier_use: &TierUse<'_>| stack.storage.get(&tier_use.storage.tier);
@@ -59,22 +61,23 @@ fn check_same_lifecycle(stack: &Stack, tier_use: &TierUse<'_>, findings: &ErrorL
         (
             format!("a member's data and its {content} would be on different kinds of storage"),
             [describe_kind(separate), describe_kind(data)],
-            "a node failure would lose the local volume, and the CSI volume is unusable without it. Use `local` tiers \
-             for both volumes, or `csi` tiers for both volumes",
+            "a node failure would lose the local volume, and the CSI volume is unusable without \
+             it. Use `local` tiers for both volumes, or `csi` tiers for both volumes",
         )
     } else if data.reclaim != separate.reclaim {
         (
             format!("a member's data and its {content} would have different reclaim policies"),
             [describe_reclaim(separate), describe_reclaim(data)],
-            "only one of a member's two volumes would be retained when the PVCs are deleted, and it is unusable alone. Use \
-             tiers with the same `reclaim`",
+            "only one of a member's two volumes would be retained when the PVCs are deleted, and \
+             it is unusable alone. Use tiers with the same `reclaim`",
         )
     } else {
         return;
     };
     let help = match tier_use.content {
         VolumeContent::Logs => {
-            "tsinfra moves, retains and deletes a member's volumes together. Use tiers with the same `kind` and `reclaim`"
+            "tsinfra moves, retains and deletes a member's volumes together. Use tiers with the \
+             same `kind` and `reclaim`"
         }
         _ => help,
     };

@@ -1,5 +1,6 @@
-//! Checks the database settings that a stack passes through to the engine. Rejects settings that tsinfra manages itself, and
-//! names or values that cannot be written to the engine's configuration.
+//! Checks the database settings that a stack passes through to the engine. Rejects settings that
+//! tsinfra manages itself, and names or values that cannot be written to the engine's
+//! configuration.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use super::known_settings::KnownSettings;
 use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
 
-/// The maximum length of a database setting's value, in bytes. All of a pod's settings must fit in its manifest.
+/// The maximum length of a database setting's value, in bytes. All of a pod's settings must fit in
+/// its manifest.
 const VALUE_BYTES_MAX: usize = 4096;
 
 pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
@@ -51,8 +53,9 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     }
 }
 
-/// Rejects options that cannot work if tsinfra runs SQL through the database's CLI inside a pod. `connect` bypasses the pods, and
-/// TLS is rejected because it is unknown how the CLI presents a certificate.
+/// Rejects options that cannot work if tsinfra runs SQL through the database's CLI inside a pod.
+/// `connect` bypasses the pods, and TLS is rejected because it is unknown how the CLI presents a
+/// certificate.
 fn check_commands(cluster: &Cluster, findings: &ErrorLog) {
     let (engine, title) = (driver(cluster.engine), cluster.engine.title());
     let engine_path = ["cluster", &cluster.name, cluster.engine.as_str()];
@@ -76,8 +79,8 @@ fn check_commands(cluster: &Cluster, findings: &ErrorLog) {
     }
 }
 
-/// Rejects `credentials` if the engine uses client certificates or no authentication, because the database then never checks a
-/// password.
+/// Rejects `credentials` if the engine uses client certificates or no authentication, because the
+/// database then never checks a password.
 fn check_certificates(cluster: &Cluster, findings: &ErrorLog) {
     if driver(cluster.engine).info().insecure_key.is_none() || cluster.credentials.is_none() {
         return;
@@ -85,7 +88,8 @@ fn check_certificates(cluster: &Cluster, findings: &ErrorLog) {
     let credentials_path = ["cluster", &cluster.name, "credentials"];
     let (message, label) = if cluster.is_insecure {
         (
-            "`credentials` has no effect: without certificates, the database does not check passwords",
+            "`credentials` has no effect: without certificates, the database does not check \
+             passwords",
             "would not protect the database",
         )
     } else {
@@ -100,7 +104,8 @@ fn check_certificates(cluster: &Cluster, findings: &ErrorLog) {
     findings.report_conflict(error);
 }
 
-/// Rejects `durability` if the engine does not support that key, or if a database setting contradicts its value.
+/// Rejects `durability` if the engine does not support that key, or if a database setting
+/// contradicts its value.
 fn check_durability(cluster: &Cluster, findings: &ErrorLog) {
     let Some(declared) = cluster.durability else { return };
     let path = ["cluster", &cluster.name, "durability"];
@@ -145,7 +150,8 @@ fn check_migration_speed(cluster: &Cluster, findings: &ErrorLog) {
     }
 }
 
-/// Checks the names of settings that come from Secrets. Rejects a Secret for any setting whose value `plan` must read.
+/// Checks the names of settings that come from Secrets. Rejects a Secret for any setting whose
+/// value `plan` must read.
 fn check_secrets(
     cluster: &Cluster,
     known: &KnownSettings,
@@ -228,7 +234,8 @@ fn check_settings(
     check_values(settings, path, findings);
 }
 
-/// Rejects setting values that are too long or contain newlines or other control characters, regardless of the engine.
+/// Rejects setting values that are too long or contain newlines or other control characters,
+/// regardless of the engine.
 fn check_values(settings: &BTreeMap<String, String>, path: &[&str], findings: &ErrorLog) {
     for (name, value) in settings {
         let mut path = path.to_vec();

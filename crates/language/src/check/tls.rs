@@ -26,7 +26,8 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     }
 }
 
-/// Returns why a cluster cannot use its `tls` table, and the fix. `generated` has the names of the Secrets that tsinfra manages.
+/// Returns why a cluster cannot use its `tls` table, and the fix. `generated` has the names of the
+/// Secrets that tsinfra manages.
 fn problem(cluster: &Cluster, generated: &BTreeSet<String>) -> Option<(String, String)> {
     let engine = driver(cluster.engine);
     if let Err(unsupported) = engine.check_tls(&cluster.version) {
@@ -42,7 +43,8 @@ fn problem(cluster: &Cluster, generated: &BTreeSet<String>) -> Option<(String, S
         let title = cluster.engine.title();
         return Some((
             format!(
-                "{title} does not support `tls.secret`: its members and tsinfra log in with certificates that tsinfra issues"
+                "{title} does not support `tls.secret`: its members and tsinfra log in with \
+                 certificates that tsinfra issues"
             ),
             "remove `secret`. To add names to the certificates, set `tls.names`".to_owned(),
         ));

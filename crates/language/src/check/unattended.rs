@@ -1,4 +1,5 @@
-//! Checks that `[unattended]` allows the work that other tables request, so that no schedule is silently ignored.
+//! Checks that `[unattended]` allows the work that other tables request, so that no schedule is
+//! silently ignored.
 
 use db_engine::cluster::VolumeContent;
 use tsinfra_model::stack::unattended::Repair;
@@ -10,7 +11,8 @@ use crate::findings::ErrorLog;
 /// The longest stack name. A CronJob's name has at most 52 characters, and starts with `tsinfra-`.
 const STACK_NAME_MAX: usize = 44;
 
-/// The largest stack that a CronJob stores, in bytes of JSON. Compressed, it must fit in 256 KiB of annotations.
+/// The largest stack that a CronJob stores, in bytes of JSON. Compressed, it must fit in 256 KiB of
+/// annotations.
 const STORED_BYTES_MAX: usize = 1024 * 1024;
 
 pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
@@ -69,7 +71,8 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     let bytes = stack.to_stored().len();
     if bytes > STORED_BYTES_MAX {
         let message = format!(
-            "the expanded stack is too large for a CronJob: {bytes} bytes (the limit is {STORED_BYTES_MAX})"
+            "the expanded stack is too large for a CronJob: {bytes} bytes (the limit is \
+             {STORED_BYTES_MAX})"
         );
         report(&["unattended"], &message, "split the stack into several stacks", findings);
     }

@@ -1,5 +1,5 @@
-//! Checks that tiers are declared, that directories do not overlap, and that there are enough volumes of sufficient
-//! size.
+//! Checks that tiers are declared, that directories do not overlap, and that there are enough
+//! volumes of sufficient size.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,7 +14,8 @@ use tsinfra_model::stack::{
 use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
 
-/// Checks that storage tiers do not overlap, and that each pool's tier is declared and has enough large volumes.
+/// Checks that storage tiers do not overlap, and that each pool's tier is declared and has enough
+/// large volumes.
 pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     let uses = uses_by_tier(stack, findings);
     check_tiers_declared(stack, findings);
@@ -47,7 +48,8 @@ pub(super) struct TierUse<'a> {
 }
 
 impl<'a> TierUse<'a> {
-    /// Returns the volume requests of all pools in the stack: one for each pool's data, and one for each extra volume.
+    /// Returns the volume requests of all pools in the stack: one for each pool's data, and one for
+    /// each extra volume.
     pub(super) fn all(stack: &'a Stack) -> impl Iterator<Item = Self> {
         let pools = stack
             .clusters
@@ -88,7 +90,8 @@ impl<'a> TierUse<'a> {
     }
 }
 
-/// Groups the pools' volume requests by storage tier. Skips pools with an invalid `storage` or `nodes`.
+/// Groups the pools' volume requests by storage tier. Skips pools with an invalid `storage` or
+/// `nodes`.
 fn uses_by_tier<'a>(stack: &'a Stack, findings: &ErrorLog) -> BTreeMap<&'a str, Vec<TierUse<'a>>> {
     let mut uses: BTreeMap<&str, Vec<TierUse<'_>>> = BTreeMap::new();
     for tier_use in TierUse::all(stack) {
@@ -187,12 +190,16 @@ fn report_overlap(
         StackError::new(format!("{path} and {other} on node {node} overlap"))
             .label(entry_span(current), "this directory")
             .label(entry_span(earlier), "overlaps this directory")
-            .help("one member would write inside another member's directory. Use directories that are not nested")
+            .help(
+                "one member would write inside another member's directory. Use directories that \
+                 are not nested",
+            )
     };
     findings.report_conflict(error);
 }
 
-/// Checks that no two tiers use the same path on the same nodes, which would assign each directory twice.
+/// Checks that no two tiers use the same path on the same nodes, which would assign each directory
+/// twice.
 fn check_pattern_overlap(stack: &Stack, findings: &ErrorLog) {
     let mut seen = BTreeMap::new();
     for (name, tier) in &stack.storage {
@@ -208,7 +215,10 @@ fn check_pattern_overlap(stack: &Stack, findings: &ErrorLog) {
             let error = StackError::new(message)
                 .label(path_span(name), "declared again here")
                 .label(path_span(first), "first declared here")
-                .help("two members would write to the same directory. Give each tier its own directories");
+                .help(
+                    "two members would write to the same directory. Give each tier its own \
+                     directories",
+                );
             findings.report_conflict(error);
         }
     }
@@ -236,8 +246,8 @@ fn check_allowed_paths(stack: &Stack, findings: &ErrorLog) {
     }
 }
 
-/// Requires `paths` if a tier creates or wipes directories. Otherwise a typo could create or wipe any directory, as
-/// root.
+/// Requires `paths` if a tier creates or wipes directories. Otherwise a typo could create or wipe
+/// any directory, as root.
 fn check_paths_required(stack: &Stack, findings: &ErrorLog) {
     if !stack.paths.is_empty() || !findings.is_valid(&["stack", "paths"]) {
         return;
@@ -257,12 +267,13 @@ fn check_paths_required(stack: &Stack, findings: &ErrorLog) {
             }
             let name = quoted(name);
             let error = StackError::new(format!(
-                "tier {name} {verb} directories on nodes, but the stack does not restrict them with `paths`"
+                "tier {name} {verb} directories on nodes, but the stack does not restrict them \
+                 with `paths`"
             ))
             .label(findings.value_span(&key_path), format!("{verb} directories"))
             .help(format!(
-                "list the allowed parent directories in `[stack]`, such as `paths = [\"/mnt/disks\"]`, or set \
-                 `{instead}`, which does not modify directories"
+                "list the allowed parent directories in `[stack]`, such as `paths = \
+                 [\"/mnt/disks\"]`, or set `{instead}`, which does not modify directories"
             ));
             findings.report_conflict(error);
         }
@@ -277,7 +288,10 @@ fn check_path_allowed(stack: &Stack, path: &str, key_path: &[&str], findings: &E
     let error = StackError::new(message)
         .label(findings.value_span(key_path), "not allowed")
         .label(findings.value_span(&["stack", "paths"]), "allowed directories")
-        .help("choose a directory inside one of the `paths` entries, or add this directory to `paths`");
+        .help(
+            "choose a directory inside one of the `paths` entries, or add this directory to \
+             `paths`",
+        );
     findings.report_conflict(error);
 }
 
@@ -341,8 +355,8 @@ fn report_too_few(
             if uses.iter().any(|tier_use| tier_use.content == VolumeContent::Logs) {
                 "a member's logs need their own volume. Declare more volumes, or reduce `nodes`"
             } else {
-                "a member's data and its write-ahead log each need their own volume. Declare more volumes, or reduce \
-             `nodes`"
+                "a member's data and its write-ahead log each need their own volume. Declare more \
+                 volumes, or reduce `nodes`"
             },
         )
     } else {
@@ -372,7 +386,8 @@ fn report_too_few(
     findings.report_conflict(error.label(volumes_span, available).help(help));
 }
 
-/// The most pools that a "too few volumes" error points at. The totals in the error message still count all pools.
+/// The most pools that a "too few volumes" error points at. The totals in the error message still
+/// count all pools.
 const LABELS_MAX: usize = 4;
 
 fn check_capacity(uses: &[TierUse<'_>], tier: &str, capacity: Quantity, findings: &ErrorLog) {

@@ -13,7 +13,8 @@ pub struct Label {
 }
 
 impl Label {
-    /// Creates a label for a span of source text. Any text in the span that looks like a secret is redacted when printed.
+    /// Creates a label for a span of source text. Any text in the span that looks like a secret is
+    /// redacted when printed.
     pub(super) fn new(span: Range<usize>, text: &str) -> Self {
         Self { span, text: text.to_owned(), is_unredacted: false }
     }
@@ -59,7 +60,8 @@ impl StackError {
     }
 }
 
-/// The category of a stack error. The codes appear in the JSON output of `validate`, and `explain` describes them.
+/// The category of a stack error. The codes appear in the JSON output of `validate`, and `explain`
+/// describes them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ErrorCode {
     Toml,
@@ -100,12 +102,12 @@ impl ErrorCode {
     pub fn description(self) -> &'static str {
         match self {
             Self::Toml => {
-                "The file is not valid TOML at this position. tsinfra parses the rest of the \
-                 file as far as it can, so fix this error first."
+                "The file is not valid TOML at this position. tsinfra parses the rest of the file \
+                 as far as it can, so fix this error first."
             }
             Self::UnknownKey => {
-                "A TOML table contains a key that it does not accept. The error message lists the valid keys. Run \
-                 `tsinfra explain KEY` for a description of a key."
+                "A TOML table contains a key that it does not accept. The error message lists the \
+                 valid keys. Run `tsinfra explain KEY` for a description of a key."
             }
             Self::MissingKey => {
                 "A required key is missing from the table. The error message shows the line to add."
@@ -114,17 +116,17 @@ impl ErrorCode {
                 "The value has the wrong type for its key, for example a string instead of a table."
             }
             Self::InvalidValue => {
-                "The value has the correct type but is invalid. For example, the value is out of range, is not one of \
-                 the allowed values, or is a name that Kubernetes or the database does not accept."
+                "The value has the correct type but is invalid. For example, the value is out of \
+                 range, is not one of the allowed values, or is a name that Kubernetes or the \
+                 database does not accept."
             }
             Self::Conflict => {
-                "Values that are valid individually conflict with each other. For example, a \
-                 pool refers to an undeclared tier, or a cluster has fewer members than \
-                 replicas."
+                "Values that are valid individually conflict with each other. For example, a pool \
+                 refers to an undeclared tier, or a cluster has fewer members than replicas."
             }
             Self::Module => {
-                "A module cannot be read or is called incorrectly, or an expression or input \
-                 does not have a valid value."
+                "A module cannot be read or is called incorrectly, or an expression or input does \
+                 not have a valid value."
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Source excerpts for errors, truncated to the terminal width and with control characters escaped.
 //!
-//! miette prints lines verbatim, regardless of length and content. It therefore receives a synthetic text with the same
-//! line numbers, in which only the lines near a label have content.
+//! miette prints lines verbatim, regardless of length and content. It therefore receives a
+//! synthetic text with the same line numbers, in which only the lines near a label have content.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,7 +12,8 @@ use tsinfra_model::wording::escape_untrusted;
 use crate::diagnostics::error::Label;
 use crate::diagnostics::lines::Lines;
 
-/// The width in columns of the margin left of a printed source line, excluding the digits of the line number.
+/// The width in columns of the margin left of a printed source line, excluding the digits of the
+/// line number.
 const GUTTER: usize = 6;
 
 /// The width of the connector between the underline and the label's text.
@@ -20,7 +21,8 @@ const LABEL_LEAD: usize = 5;
 
 const ELLIPSIS: &str = "...";
 
-/// How many bytes of a source line are considered for display on each side of a label. More than any terminal's width.
+/// How many bytes of a source line are considered for display on each side of a label. More than
+/// any terminal's width.
 const NEAR_BYTES: usize = 400;
 
 /// The lines near the labels of one error, safe to print.
@@ -33,7 +35,8 @@ pub(super) struct Excerpt {
 }
 
 impl Excerpt {
-    /// Builds the source excerpt for one error. Also returns the span of each label within the excerpt.
+    /// Builds the source excerpt for one error. Also returns the span of each label within the
+    /// excerpt.
     pub(super) fn new(
         file_name: &str,
         lines: &Lines<'_>,
@@ -116,7 +119,8 @@ impl Excerpt {
     }
 }
 
-/// Shortens a file name to fit its line. Keeps the end of the path, which is the more informative part.
+/// Shortens a file name to fit its line. Keeps the end of the path, which is the more informative
+/// part.
 fn shorten_file_name(file_name: &str, width: usize) -> String {
     let name = escape_untrusted(file_name);
     let keep = width.saturating_sub(30) / 2;
@@ -137,7 +141,8 @@ struct Cells {
 }
 
 impl Cells {
-    /// Converts only the part of a line around `offset` that could fit on screen, because a line may be a megabyte long.
+    /// Converts only the part of a line around `offset` that could fit on screen, because a line
+    /// may be a megabyte long.
     fn near(line: &str, offset: usize) -> Self {
         let from = line.floor_char_boundary(offset.saturating_sub(NEAR_BYTES));
         let to = line.ceil_char_boundary(offset.saturating_add(NEAR_BYTES).min(line.len()));
@@ -159,8 +164,9 @@ impl Cells {
         Self { cells, truncated: (from > 0, to < line.len()) }
     }
 
-    /// Returns the range of characters to underline for `span`, at least one. The label's text starts at the middle of the
-    /// underline, so the range is shortened until its middle is at most `ahead` columns from its start.
+    /// Returns the range of characters to underline for `span`, at least one. The label's text
+    /// starts at the middle of the underline, so the range is shortened until its middle is at most
+    /// `ahead` columns from its start.
     fn range(&self, span: &Range<usize>, line_start: usize, ahead: usize) -> Range<usize> {
         let cell = |offset: usize| self.cells.partition_point(|(at, ..)| *at < offset);
         let last = self.cells.len() - 1;
@@ -175,7 +181,8 @@ impl Cells {
         from..end
     }
 
-    /// Returns the range of characters to print: the whole source line if it fits, or else the part around the label.
+    /// Returns the range of characters to print: the whole source line if it fits, or else the part
+    /// around the label.
     fn window(
         &self,
         label_range: Option<&Range<usize>>,
@@ -208,7 +215,8 @@ impl Cells {
         from..to.max(from + 1)
     }
 
-    /// Appends the characters in `window` to `text`. Returns each one's offset in the appended text, then the end offset.
+    /// Appends the characters in `window` to `text`. Returns each one's offset in the appended
+    /// text, then the end offset.
     fn write(&self, window: &Range<usize>, text: &mut String) -> Vec<usize> {
         let base = text.len();
         let mut offsets = Vec::with_capacity(window.len() + 1);
@@ -246,8 +254,8 @@ impl SourceCode for Excerpt {
             *contents.span(),
             contents.line(),
             column,
-            // The number of lines shown, which miette uses to merge nearby labels. Its own count covers the whole file
-            // up to here.
+            // The number of lines shown, which miette uses to merge nearby labels. Its own count
+            // covers the whole file up to here.
             contents.data().iter().filter(|byte| **byte == b'\n').count(),
         )))
     }

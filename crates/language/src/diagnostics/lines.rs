@@ -10,7 +10,8 @@ pub(super) struct SourceLine<'a> {
     /// The byte offset of the line in the file.
     pub(super) start: usize,
     text: &'a str,
-    /// The terminator of a possibly secret value that continues from an earlier line, if there is one.
+    /// The terminator of a possibly secret value that continues from an earlier line, if there is
+    /// one.
     open_value: OpenValue,
 }
 
@@ -47,7 +48,8 @@ impl<'a> Lines<'a> {
 }
 
 impl SourceLine<'_> {
-    /// Returns the line with secrets redacted, preserving byte offsets. The file spans in `unredacted` are left visible.
+    /// Returns the line with secrets redacted, preserving byte offsets. The file spans in
+    /// `unredacted` are left visible.
     pub(super) fn redacted(&self, unredacted: &[Range<usize>]) -> String {
         let line = self.text.strip_suffix('\r').unwrap_or(self.text);
         let mut redacted = redact_line(line, self.open_value);

@@ -14,10 +14,12 @@ pub(crate) fn quoted(text: &str) -> String {
     }
 }
 
-/// Masks secrets in a line of source text, preserving byte offsets. Masks the value after a key such as `password`, with or
-/// without `=` or `:`, and any part of that value that continues from an earlier line.
+/// Masks secrets in a line of source text, preserving byte offsets. Masks the value after a key
+/// such as `password`, with or without `=` or `:`, and any part of that value that continues from
+/// an earlier line.
 ///
-/// A line with a secret is always an error, because no stack key accepts one, but the error must not print the secret.
+/// A line with a secret is always an error, because no stack key accepts one, but the error must
+/// not print the secret.
 pub(crate) fn redact_line(line: &str, open: OpenValue) -> String {
     if let Some(delimiter) = still_open(line, open) {
         let end = line.find(delimiter).unwrap_or(line.len());
@@ -59,8 +61,9 @@ pub(crate) fn redact_line(line: &str, open: OpenValue) -> String {
     redacted
 }
 
-/// Returns the offset of a secret that follows its key without `=` or `:`, as in `password hunter2`. Inside a comment, the secret
-/// must be the last word, because anything longer is prose.
+/// Returns the offset of a secret that follows its key without `=` or `:`, as in
+/// `password hunter2`. Inside a comment, the secret must be the last word, because anything longer
+/// is prose.
 fn value_without_separator(line: &str) -> Option<usize> {
     let comment = line.find('#').unwrap_or(line.len());
     let lower = line.to_ascii_lowercase();
@@ -77,7 +80,8 @@ fn value_without_separator(line: &str) -> Option<usize> {
     SECRET_WORDS.iter().filter_map(found).min()
 }
 
-/// Characters that cannot start an unquoted secret after a key. Quoted and bracketed values are redacted by other rules.
+/// Characters that cannot start an unquoted secret after a key. Quoted and bracketed values are
+/// redacted by other rules.
 const PUNCTUATION: [char; 13] = ['=', ':', ',', ';', '#', '|', ')', ']', '}', '{', '[', '"', '\''];
 
 /// The terminator of an unfinished multi-line value that may be a secret.
@@ -86,16 +90,19 @@ pub(crate) type OpenValue = Option<&'static str>;
 /// A marker used in place of a closing delimiter when a secret value takes up the whole next line.
 const NEXT_LINE: &str = "\n";
 
-/// A marker used in place of a closing delimiter when a secret is a YAML block, which spans all following indented lines.
+/// A marker used in place of a closing delimiter when a secret is a YAML block, which spans all
+/// following indented lines.
 const BLOCK: &str = "\n\n";
 
-/// Returns the terminator of the multi-line secret `open` if the secret continues into `line`, or else `None`.
+/// Returns the terminator of the multi-line secret `open` if the secret continues into `line`, or
+/// else `None`.
 pub(super) fn still_open(line: &str, open: OpenValue) -> OpenValue {
     let continues = line.trim().is_empty() || line.starts_with([' ', '\t']);
     open.filter(|delimiter| *delimiter != BLOCK || continues)
 }
 
-/// Returns the terminator of a possibly secret value that is still unfinished at the end of `line`, if any.
+/// Returns the terminator of a possibly secret value that is still unfinished at the end of `line`,
+/// if any.
 pub(super) fn open_after(line: &str, open: OpenValue) -> OpenValue {
     match still_open(line, open) {
         Some(BLOCK) => Some(BLOCK),
@@ -120,7 +127,8 @@ pub(super) fn open_after(line: &str, open: OpenValue) -> OpenValue {
 const SECRET_WORDS: [&str; 8] =
     ["pass", "pwd", "token", "secret", "credential", "accesskey", ".key", "license"];
 
-/// Returns the offsets of `word` in a lowercase line, skipping matches that are not secrets, such as `pass` in `passed`.
+/// Returns the offsets of `word` in a lowercase line, skipping matches that are not secrets, such
+/// as `pass` in `passed`.
 fn secret_offsets<'a>(lower: &'a str, word: &'a str) -> impl Iterator<Item = usize> + use<'a> {
     const HARMLESS: [&str; 4] = ["passed", "passes", "passing", "passive"];
     let offsets = lower.match_indices(word).map(|(at, _)| at);
@@ -132,7 +140,8 @@ fn secret_offsets<'a>(lower: &'a str, word: &'a str) -> impl Iterator<Item = usi
     })
 }
 
-/// Returns the offset of the first hint that a line holds a secret: a word such as `token`, or a URL with credentials.
+/// Returns the offset of the first hint that a line holds a secret: a word such as `token`, or a
+/// URL with credentials.
 fn first_secret_offset(line: &str) -> Option<usize> {
     const SHORTEST: usize = 3;
     // Fast path for files with a million short lines.

@@ -1,5 +1,5 @@
-//! The concatenation of a stack's sources: its own file, its modules and external inputs. One offset identifies both a
-//! source and a position in it.
+//! The concatenation of a stack's sources: its own file, its modules and external inputs. One
+//! offset identifies both a source and a position in it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +11,8 @@ use crate::diagnostics::error::{Label, StackError};
 pub(crate) struct Sources {
     text: String,
     files: Vec<SourceFile>,
-    /// Maps the start offset of each `${...}` expression to the span where the expression's value was set.
+    /// Maps the start offset of each `${...}` expression to the span where the expression's value
+    /// was set.
     value_origins: BTreeMap<usize, Range<usize>>,
 }
 
@@ -29,7 +30,8 @@ impl Sources {
         Self { text: text.to_owned(), files: vec![file], value_origins: BTreeMap::new() }
     }
 
-    /// Appends a source and returns its start offset. `used_at` is the module call that includes it, if any.
+    /// Appends a source and returns its start offset. `used_at` is the module call that includes
+    /// it, if any.
     pub(crate) fn add(&mut self, name: &str, text: &str, used_at: Option<Range<usize>>) -> usize {
         self.text.push('\n');
         let start = self.text.len();
@@ -66,8 +68,9 @@ impl Sources {
         self.file(0).0
     }
 
-    /// Adds labels to an error for the origin of an invalid value and for the enclosing module call. Also widens spans
-    /// to character boundaries, because the parsed text may have had narrower characters at the same offsets.
+    /// Adds labels to an error for the origin of an invalid value and for the enclosing module
+    /// call. Also widens spans to character boundaries, because the parsed text may have had
+    /// narrower characters at the same offsets.
     pub(super) fn with_origin_labels(&self, mut error: StackError) -> StackError {
         for label in &mut error.labels {
             label.span.start = self.text.floor_char_boundary(label.span.start);
@@ -93,7 +96,8 @@ impl Sources {
         error
     }
 
-    /// Returns a deduplication key for an error. All instances of a module give the same key for the same error.
+    /// Returns a deduplication key for an error. All instances of a module give the same key for
+    /// the same error.
     pub(super) fn dedup_key(&self, error: &StackError) -> (String, Option<usize>, String) {
         let offset = error.labels.first().map(|label| label.span.start);
         let file = offset.map_or(0, |offset| self.file_at(offset));

@@ -2,7 +2,8 @@
 
 use super::lookup::{KeyEntry, find_by_path, normalize_name};
 
-/// Pairs the end of a stack key's path with other tools' names for that key. Aliases are lowercase and have no separators.
+/// Pairs the end of a stack key's path with other tools' names for that key. Aliases are lowercase
+/// and have no separators.
 pub const ALIASES: [(&str, &[&str]); 23] = [
     ("cluster.pool.nodes", &["replicas", "replicacount", "members", "scaleout", "scalein"]),
     ("cluster.image.repository", &["registry"]),

@@ -45,7 +45,8 @@ const OPTIONS: Key =
 const IMAGE: Key = Key::new(
     "image",
     ValueType::Text,
-    "The image of the Jobs that run restic. The image must contain restic 0.17 or later, and BusyBox.",
+    "The image of the Jobs that run restic. The image must contain restic 0.17 or later, and \
+     BusyBox.",
 )
 .default("`docker.io/restic/restic:0.18.1`")
 .example("\"ghcr.io/restic/restic:0.18.1\"");
@@ -87,15 +88,16 @@ const KEYS: [Key; 11] = [
     Key::new(
         "schedule",
         ValueType::Text,
-        "When unattended runs take the backup, as a cron expression. Requires `backup` in `unattended.allow`.",
+        "When unattended runs take the backup, as a cron expression. Requires `backup` in \
+         `unattended.allow`.",
     )
     .default("only `tsinfra backup` takes the backup")
     .example("\"0 2 * * *\""),
     Key::new(
         "drill",
         ValueType::Text,
-        "When unattended runs verify the newest backup with a drill, as a cron expression. Requires `drill` in \
-         `unattended.allow`.",
+        "When unattended runs verify the newest backup with a drill, as a cron expression. \
+         Requires `drill` in `unattended.allow`.",
     )
     .default("only `tsinfra drill` verifies backups")
     .example("\"0 4 * * 0\""),

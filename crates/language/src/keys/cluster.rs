@@ -10,8 +10,8 @@ use super::{engine, pod, pool};
 pub(super) const CLUSTER: Key = Key::new(
     "cluster",
     ValueType::Named("NAME", cluster),
-    "Declares a database cluster, which consists of one or more pools of members. A member is \
-     one database pod and its volumes.",
+    "Declares a database cluster, which consists of one or more pools of members. A member is one \
+     database pod and its volumes.",
 );
 
 fn cluster() -> Vec<Key> {
@@ -55,9 +55,9 @@ const COMMON_KEYS: [Key; 10] = [
     Key::new(
         "durability",
         ValueType::Keyword(|| Durability::ALL.map(Durability::as_str).into()),
-        "Controls when IoTDB or TDengine acknowledges a write. `sync` waits until the \
-         write-ahead log is on disk. `async` is faster but risks data loss: a power failure or a \
-         killed process can lose acknowledged rows.",
+        "Controls when IoTDB or TDengine acknowledges a write. `sync` waits until the write-ahead \
+         log is on disk. `async` is faster but risks data loss: a power failure or a killed \
+         process can lose acknowledged rows.",
     )
     .default("`sync` for a new cluster; an existing cluster keeps its mode")
     .example("\"sync\""),
@@ -87,16 +87,17 @@ const COMMON_KEYS: [Key; 10] = [
         "credentials",
         ValueType::Table(|| CREDENTIALS.into()),
         "Names the Secret with the credentials that tsinfra uses to log in to the database. \
-         tsinfra sets the password of `root` from this Secret. KaiwuDB does not accept this key, because tsinfra logs in to KaiwuDB with a client \
-         certificate.",
+         tsinfra sets the password of `root` from this Secret. KaiwuDB does not accept this key, \
+         because tsinfra logs in to KaiwuDB with a client certificate.",
     )
     .default("the vendor's default user")
     .example("{ secret = \"history-root\" }"),
     Key::new(
         "connect",
         ValueType::Table(|| CONNECT.into()),
-        "Makes tsinfra connect to the database at a URL instead of through port forwarding. Use `connect` if the \
-         database is directly reachable, or if you lack the permission to forward ports.",
+        "Makes tsinfra connect to the database at a URL instead of through port forwarding. Use \
+         `connect` if the database is directly reachable, or if you lack the permission to \
+         forward ports.",
     )
     .default("port forwarding to a pod")
     .example("{ url = \"https://gate.plant.local/history\" }"),
@@ -111,7 +112,8 @@ const COMMON_KEYS: [Key; 10] = [
     .example("\"16Mi\""),
 ];
 
-/// The `pool` and `expose` tables of a cluster, kept separate so that they are listed after the engine-specific tables.
+/// The `pool` and `expose` tables of a cluster, kept separate so that they are listed after the
+/// engine-specific tables.
 const NESTED_TABLES: [Key; 2] = [
     Key::new(
         "pool",
@@ -139,9 +141,8 @@ const IMAGE: [Key; 4] = [
     Key::new(
         "tag",
         ValueType::Text,
-        "The image tag, optionally followed by an `@sha256:` digest. If the tag names a \
-         different release than `version`, the plan warns and runs its version checks against the \
-         tag.",
+        "The image tag, optionally followed by an `@sha256:` digest. If the tag names a different \
+         release than `version`, the plan warns and runs its version checks against the tag.",
     )
     .example("\"2.0.5-standalone\""),
     Key::new(
@@ -209,17 +210,20 @@ const EXPOSE: [Key; 4] = [
     .example("\"node-port\""),
     Key::new(
         "ports",
-        ValueType::List(&ValueType::Keyword(|| ClientProtocol::ALL.map(ClientProtocol::as_str).into())),
-        "The protocols that the client Service offers. IoTDB has `native`, `rest` and `mqtt`, TDengine has `rest` and \
-         `native`, and KaiwuDB has `native` and `ui`. Adding or removing `mqtt` restarts the DataNodes.",
+        ValueType::List(&ValueType::Keyword(|| {
+            ClientProtocol::ALL.map(ClientProtocol::as_str).into()
+        })),
+        "The protocols that the client Service offers. IoTDB has `native`, `rest` and `mqtt`, \
+         TDengine has `rest` and `native`, and KaiwuDB has `native` and `ui`. Adding or removing \
+         `mqtt` restarts the DataNodes.",
     )
     .default("`native` for IoTDB; all protocols for TDengine and KaiwuDB")
     .example("[\"native\"]"),
     Key::new(
         "port",
         ValueType::Number(1, 65_535),
-        "The port to open on every Kubernetes node for the first protocol. Requires `kind = \"node-port\"`. The API \
-         server accepts 30000 to 32767 by default.",
+        "The port to open on every Kubernetes node for the first protocol. Requires `kind = \
+         \"node-port\"`. The API server accepts 30000 to 32767 by default.",
     )
     .default("assigned by Kubernetes")
     .example("32668"),
@@ -235,16 +239,18 @@ const NETWORK_TABLES: [Key; 2] = [
     Key::new(
         "metrics",
         ValueType::Table(|| METRICS.into()),
-        "Enables the database's Prometheus exporter, and lets Prometheus discover the members. `tsinfra alerts` and \
-         `tsinfra dashboard` print alerting rules and a Grafana dashboard for these metrics.",
+        "Enables the database's Prometheus exporter, and lets Prometheus discover the members. \
+         `tsinfra alerts` and `tsinfra dashboard` print alerting rules and a Grafana dashboard \
+         for these metrics.",
     )
     .default("no discovery")
     .example("{ discovery = \"pod-monitor\", labels = { release = \"prometheus\" } }"),
     Key::new(
         "network_policy",
         ValueType::Table(|| NETWORK_POLICY.into()),
-        "Creates a NetworkPolicy that admits only the cluster's members, tsinfra's Jobs, and the listed clients and \
-         scrapers. The policy has an effect only if the network plugin enforces NetworkPolicies.",
+        "Creates a NetworkPolicy that admits only the cluster's members, tsinfra's Jobs, and the \
+         listed clients and scrapers. The policy has an effect only if the network plugin \
+         enforces NetworkPolicies.",
     )
     .default("no NetworkPolicy")
     .example("{ clients = [{ namespace = \"ingest\" }] }"),
@@ -254,16 +260,17 @@ const METRICS: [Key; 2] = [
     Key::new(
         "discovery",
         ValueType::Keyword(|| Discovery::ALL.map(Discovery::as_str).into()),
-        "How Prometheus finds the members. `pod-monitor` creates a PodMonitor for Prometheus Operator. `annotations` \
-         sets the `prometheus.io` annotations on the pods, which Prometheus Operator ignores.",
+        "How Prometheus finds the members. `pod-monitor` creates a PodMonitor for Prometheus \
+         Operator. `annotations` sets the `prometheus.io` annotations on the pods, which \
+         Prometheus Operator ignores.",
     )
     .required()
     .example("\"pod-monitor\""),
     Key::new(
         "labels",
         ValueType::Pairs,
-        "Labels to set on the PodMonitor. kube-prometheus-stack selects only PodMonitors whose `release` label is the \
-         name of its Helm release.",
+        "Labels to set on the PodMonitor. kube-prometheus-stack selects only PodMonitors whose \
+         `release` label is the name of its Helm release.",
     )
     .example("{ release = \"prometheus\" }"),
 ];
@@ -286,7 +293,8 @@ const SOURCE: [Key; 4] = [
     Key::new(
         "namespace_labels",
         ValueType::Pairs,
-        "The labels of the namespaces whose pods may connect. An empty table selects all namespaces.",
+        "The labels of the namespaces whose pods may connect. An empty table selects all \
+         namespaces.",
     )
     .example("{ team = \"plant\" }"),
     Key::new(
@@ -299,7 +307,8 @@ const SOURCE: [Key; 4] = [
     Key::new(
         "cidr",
         ValueType::Text,
-        "The IP addresses that may connect, for clients outside Kubernetes. Cannot be combined with the other keys.",
+        "The IP addresses that may connect, for clients outside Kubernetes. Cannot be combined \
+         with the other keys.",
     )
     .example("\"10.20.0.0/16\""),
 ];
@@ -334,7 +343,8 @@ const TLS_KEYS: [Key; 3] = [
         "secret",
         ValueType::Text,
         "The name of an existing Secret with the PEM files `tls.crt`, `tls.key` and `ca.crt`, as \
-         cert-manager writes it. After the certificate changes, `apply` performs a rolling restart.",
+         cert-manager writes it. After the certificate changes, `apply` performs a rolling \
+         restart.",
     )
     .only_for(EngineKind::Iotdb)
     .example("\"history-tls\""),

@@ -1,5 +1,5 @@
-//! The keys of the engine-specific tables `[cluster.NAME.ENGINE]` and `[cluster.NAME.database.NAME]`, derived from each
-//! engine.
+//! The keys of the engine-specific tables `[cluster.NAME.ENGINE]` and
+//! `[cluster.NAME.database.NAME]`, derived from each engine.
 
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
@@ -47,10 +47,9 @@ pub(crate) fn keys(engine: EngineKind) -> Vec<Key> {
     );
     let dialect = dialect.default("`kwdb`").example("\"znbase\"");
     let insecure = driver.info().insecure_key.map(|name| {
-        let description =
-            "If `true`, the cluster runs without TLS certificates, and any client that can reach it \
-             can read, change and delete all data. The value cannot change after the cluster is \
-             created.";
+        let description = "If `true`, the cluster runs without TLS certificates, and any client \
+                           that can reach it can read, change and delete all data. The value \
+                           cannot change after the cluster is created.";
         Key::new(name, ValueType::Bool, description).default("`false`").example("true")
     });
     let settings = Key::new(
@@ -72,20 +71,21 @@ pub(crate) fn keys(engine: EngineKind) -> Vec<Key> {
 fn count_key(count: &EngineCount) -> Key {
     let description = match count.kind {
         CountKind::SchemaReplicas => {
-            "The replication factor for schema: the number of DataNodes that store each schema region. The replication \
-             factor cannot change after the cluster's first start."
+            "The replication factor for schema: the number of DataNodes that store each schema \
+             region. The replication factor cannot change after the cluster's first start."
         }
         CountKind::DataReplicas if count.key.odd.is_some() => {
-            "The replication factor: the number of members that store each range. The factor must be 3, 5 or 7, \
-             because replicas need a majority. You can increase the factor, but not decrease it."
+            "The replication factor: the number of members that store each range. The factor must \
+             be 3, 5 or 7, because replicas need a majority. You can increase the factor, but not \
+             decrease it."
         }
         CountKind::DataReplicas => {
-            "The replication factor for data: the number of DataNodes that store each data region. The replication \
-             factor cannot change after the cluster's first start."
+            "The replication factor for data: the number of DataNodes that store each data region. \
+             The replication factor cannot change after the cluster's first start."
         }
         CountKind::Voters => {
-            "The number of mnodes, which store the cluster's metadata. The number must be 1 or 3, because mnodes need \
-             a majority."
+            "The number of mnodes, which store the cluster's metadata. The number must be 1 or 3, \
+             because mnodes need a majority."
         }
     };
     let default = match ((count.default)(1), (count.default)(3)) {
@@ -110,9 +110,10 @@ pub(super) const DATABASES: Key = Key::new(
     ValueType::Named("NAME", || {
         EngineKind::ALL.into_iter().flat_map(engine_database_keys).collect()
     }),
-    "Declares a database inside the cluster. tsinfra creates the database and alters it if possible, but \
-     never drops it. Undeclared databases and omitted options are left unchanged. In IoTDB, a name such as \
-     `\"root.plant\"` uses the tree model, and a name such as `plant` uses the table model.",
+    "Declares a database inside the cluster. tsinfra creates the database and alters it if \
+     possible, but never drops it. Undeclared databases and omitted options are left unchanged. \
+     In IoTDB, a name such as `\"root.plant\"` uses the tree model, and a name such as `plant` \
+     uses the table model.",
 );
 
 /// Returns an engine's database keys, marked as specific to that engine.
@@ -124,12 +125,12 @@ fn engine_database_keys(engine: EngineKind) -> Vec<Key> {
 fn replicas_key(key: &CountKey, is_inherited: bool) -> Key {
     let description = match (key.min, key.max, key.odd.is_some()) {
         (1, Some(3), true) => {
-            "The replication factor of the database: the number of members that store a copy of its data. The factor \
-             must be 1 or 3."
+            "The replication factor of the database: the number of members that store a copy of \
+             its data. The factor must be 1 or 3."
         }
         (3, Some(7), true) => {
-            "The replication factor of the database: the number of members that store a copy of its data. The factor \
-             must be 3, 5 or 7."
+            "The replication factor of the database: the number of members that store a copy of \
+             its data. The factor must be 3, 5 or 7."
         }
         _ => {
             "The replication factor of the database: the number of members that store a copy of \
@@ -155,11 +156,11 @@ fn option_key(option: &DatabaseOption) -> Key {
 pub(crate) fn database_keys(keys: &DatabaseKeys) -> Vec<Key> {
     let replicas = keys.replicas.as_ref().map(|key| replicas_key(key, keys.inherits_replicas));
     let description = if keys.retention_is_retroactive {
-        "The retention period of the database, in days. Shortening the retention period causes data loss, because \
-             older data is deleted, and requires `--consent`."
+        "The retention period of the database, in days. Shortening the retention period causes \
+         data loss, because older data is deleted, and requires `--consent`."
     } else {
-        "The retention period of the database, in days. A new value applies only to tables \
-             that are created afterwards."
+        "The retention period of the database, in days. A new value applies only to tables that \
+         are created afterwards."
     };
     let keep = keys.retention_key.map(|name| {
         Key::new(name, ValueType::Days, description)
@@ -169,8 +170,8 @@ pub(crate) fn database_keys(keys: &DatabaseKeys) -> Vec<Key> {
     let groups = keys.groups.as_ref().map(|key| {
         number_key(
             key,
-            "The number of vgroups (shards) of the database. The number of vgroups cannot change after the database is \
-             created.",
+            "The number of vgroups (shards) of the database. The number of vgroups cannot change \
+             after the database is created.",
         )
         .default("the engine's default")
     });

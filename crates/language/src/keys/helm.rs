@@ -2,12 +2,13 @@
 
 use super::lookup::normalize_name;
 
-/// Each piece of advice, with the keys that it applies to. The keys are lowercase, without separators and without a leading `extra`.
+/// Each piece of advice, with the keys that it applies to. The keys are lowercase, without
+/// separators and without a leading `extra`.
 const ADVICE: [(&[&str], &str); 9] = [
     (
         &["antiaffinity", "podantiaffinity", "podantiaffinitypreset", "topologyspreadconstraints"],
-        "to run at most one member of a pool on each node, set `spread = \"node\"` in the cluster. For other rules, set \
-         `spec.affinity` in `pod.patch`",
+        "to run at most one member of a pool on each node, set `spread = \"node\"` in the \
+         cluster. For other rules, set `spec.affinity` in `pod.patch`",
     ),
     (
         &["affinity", "nodeaffinity", "podaffinity"],
@@ -15,8 +16,8 @@ const ADVICE: [(&[&str], &str); 9] = [
     ),
     (
         &["env", "envs", "envvars", "envfrom", "environment"],
-        "set `env` of the database container in `pod.patch`. For `TZ`, set `timezone` in the cluster. For database \
-         settings, use `settings`",
+        "set `env` of the database container in `pod.patch`. For `TZ`, set `timezone` in the \
+         cluster. For database settings, use `settings`",
     ),
     (
         &["sidecars", "containers", "initcontainers"],
@@ -28,8 +29,8 @@ const ADVICE: [(&[&str], &str); 9] = [
     ),
     (
         &["probes", "startupprobe", "readinessprobe", "livenessprobe"],
-        "set the probe of the database container in `pod.patch`. To wait longer for a member, set the pool's \
-         `ready_within`",
+        "set the probe of the database container in `pod.patch`. To wait longer for a member, set \
+         the pool's `ready_within`",
     ),
     (
         &["securitycontext", "podsecuritycontext", "containersecuritycontext"],

@@ -44,7 +44,8 @@ pub enum ValueType {
     /// A table of scalars with arbitrary keys.
     Pairs,
     Table(fn() -> Vec<Key>),
-    /// A map from user-chosen names to tables with the given keys. The string stands for the name in the manual, such as `POOL`.
+    /// A map from user-chosen names to tables with the given keys. The string stands for the name
+    /// in the manual, such as `POOL`.
     Named(&'static str, fn() -> Vec<Key>),
     /// An array of tables with these keys, written as `[[NAME]]`.
     Tables(fn() -> Vec<Key>),
@@ -110,8 +111,8 @@ impl Key {
         Self { value_type, ..self }
     }
 
-    /// Documents the key as specific to one engine, in the manual and the schema. `check` rejects it for other
-    /// engines.
+    /// Documents the key as specific to one engine, in the manual and the schema. `check` rejects
+    /// it for other engines.
     pub(crate) const fn only_for(mut self, engine: EngineKind) -> Self {
         self.engine = Some(engine);
         self
@@ -119,7 +120,8 @@ impl Key {
 }
 
 impl ValueType {
-    /// Returns the keys allowed in a value of this type, or `None` if the value is not a table or a collection of tables.
+    /// Returns the keys allowed in a value of this type, or `None` if the value is not a table or a
+    /// collection of tables.
     pub fn keys(self) -> Option<Vec<Key>> {
         match self {
             Self::Table(keys) | Self::Named(_, keys) | Self::Tables(keys) => Some(keys()),

@@ -9,7 +9,8 @@ pub struct KeyEntry {
     pub key: Key,
 }
 
-/// Lists every configuration key in `tables`, including nested keys. Each table comes before the keys inside it.
+/// Lists every configuration key in `tables`, including nested keys. Each table comes before the
+/// keys inside it.
 pub fn entries(tables: &[Key]) -> Vec<KeyEntry> {
     let mut entries = Vec::new();
     collect(tables, &[], &mut entries);
@@ -28,7 +29,8 @@ fn collect(keys: &[Key], parent_path: &[&'static str], entries: &mut Vec<KeyEntr
     }
 }
 
-/// Returns the entries that match a path such as `nodes`, `pool.nodes` or `cluster.history.pool.data.nodes`.
+/// Returns the entries that match a path such as `nodes`, `pool.nodes` or
+/// `cluster.history.pool.data.nodes`.
 pub fn find_by_path(entries: &[KeyEntry], text: &str) -> Vec<KeyEntry> {
     let text = text.trim_matches(|ch: char| "[]()`\"' ".contains(ch));
     let words: Vec<&str> = text.split('.').collect();
@@ -40,7 +42,8 @@ pub fn normalize_name(word: &str) -> String {
     word.chars().filter(|ch| ch.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 
-/// Returns the configuration keys whose name or allowed values match `text`. If none match, searches their descriptions.
+/// Returns the configuration keys whose name or allowed values match `text`. If none match,
+/// searches their descriptions.
 pub fn search(entries: &[KeyEntry], text: &str) -> Vec<KeyEntry> {
     // Treat singular and plural as equal.
     let stem = |word: &str| word.trim_end_matches('s').to_lowercase();
@@ -69,7 +72,8 @@ pub fn search(entries: &[KeyEntry], text: &str) -> Vec<KeyEntry> {
     }
 }
 
-/// True if `words` matches the end of the key path `path`. `words` may omit user-chosen names, such as a pool's name.
+/// True if `words` matches the end of the key path `path`. `words` may omit user-chosen names, such
+/// as a pool's name.
 fn matches_suffix(path: &[&str], words: &[&str]) -> bool {
     let (Some((last, path)), Some((word, words))) = (path.split_last(), words.split_last()) else {
         return words.is_empty();

@@ -5,8 +5,8 @@ use super::key::{Key, ValueType, words};
 pub(crate) const INPUTS: Key = Key::new(
     "inputs",
     ValueType::Named("INPUT", || INPUT.into()),
-    "Declares an input variable. A stack gets the value from `--set`, an `--inputs` file or an environment variable. A \
-     module gets the value from the stack or module that calls it.",
+    "Declares an input variable. A stack gets the value from `--set`, an `--inputs` file or an \
+     environment variable. A module gets the value from the stack or module that calls it.",
 );
 
 pub(crate) const MODULE: Key = Key::new(
@@ -18,8 +18,9 @@ pub(crate) const MODULE: Key = Key::new(
 pub(super) const OUTPUTS: Key = Key::new(
     "outputs",
     ValueType::Pairs,
-    "Declares the output values of a module. The caller reads the outputs as `${module.NAME.outputs.KEY}`. An \
-     output can contain the address of one of the module's clusters, as `${cluster.NAME.address}`.",
+    "Declares the output values of a module. The caller reads the outputs as \
+     `${module.NAME.outputs.KEY}`. An output can contain the address of one of the module's \
+     clusters, as `${cluster.NAME.address}`.",
 );
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,12 +78,17 @@ const INPUT: [Key; 7] = [
         "A regular expression that the entire value of a `string` input must match.",
     )
     .example("\"[a-z-]+\""),
-    Key::new("allowed", ValueType::List(&ValueType::Any), "The values that a `string` input accepts.")
-        .example("[\"small\", \"large\"]"),
+    Key::new(
+        "allowed",
+        ValueType::List(&ValueType::Any),
+        "The values that a `string` input accepts.",
+    )
+    .example("[\"small\", \"large\"]"),
     Key::new(
         "help",
         ValueType::Text,
-        "A description of the input. tsinfra shows the description if the value is missing or invalid.",
+        "A description of the input. tsinfra shows the description if the value is missing or \
+         invalid.",
     )
     .example("\"the number of DataNodes\""),
 ];
@@ -97,16 +103,15 @@ const CALL: [Key; 3] = [
     .required()
     .example("\"../modules/iotdb-ha\"")
     .if_missing(
-        "`source = \"../modules/iotdb-ha\"`, the directory that contains the \
-         module's `module.toml`",
+        "`source = \"../modules/iotdb-ha\"`, the directory that contains the module's \
+         `module.toml`",
     ),
     Key::new("inputs", ValueType::Pairs, "The values of the module's inputs.")
         .example("{ nodes = 5, tier = \"${storage.ssd}\" }"),
     Key::new(
         "for_each",
         ValueType::Any,
-        "Creates one instance of the module for each item of a list, or for each key of a \
-         table.",
+        "Creates one instance of the module for each item of a list, or for each key of a table.",
     )
     .example("[\"north\", \"south\"]"),
 ];

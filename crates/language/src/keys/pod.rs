@@ -29,7 +29,8 @@ const GROUP: Key = Key::new(
 const SERVICE_ACCOUNT: Key = Key::new(
     "service_account",
     ValueType::Text,
-    "The name of an existing ServiceAccount for the pods. The ServiceAccount's token is not mounted.",
+    "The name of an existing ServiceAccount for the pods. The ServiceAccount's token is not \
+     mounted.",
 )
 .default("the namespace's `default` ServiceAccount")
 .example("\"history\"");
@@ -38,8 +39,8 @@ const SERVICE_ACCOUNT: Key = Key::new(
 pub(super) const TIMEZONE: Key = Key::new(
     "timezone",
     ValueType::Text,
-    "The time zone of the database containers (`TZ`), as an IANA name. A change causes a rolling restart. TDengine's time \
-     zone cannot change after the cluster's first start.",
+    "The time zone of the database containers (`TZ`), as an IANA name. A change causes a rolling \
+     restart. TDengine's time zone cannot change after the cluster's first start.",
 )
 .default("UTC for TDengine; otherwise the image's time zone")
 .example("\"Asia/Shanghai\"");
@@ -51,8 +52,8 @@ pub(crate) const POD: [Key; 10] = [
     Key::new(
         "node_selector",
         ValueType::Pairs,
-        "The labels that a Kubernetes node must have to run the pods (`nodeSelector`). Use `node_selector` for node \
-         affinity, for example to pin pods to a zone.",
+        "The labels that a Kubernetes node must have to run the pods (`nodeSelector`). Use \
+         `node_selector` for node affinity, for example to pin pods to a zone.",
     )
     .example("{ disktype = \"ssd\" }"),
     Key::new(
@@ -62,8 +63,12 @@ pub(crate) const POD: [Key; 10] = [
          taints.",
     )
     .example("[{ key = \"dedicated\", operator = \"Exists\" }]"),
-    Key::new("priority_class", ValueType::Text, "The name of an existing PriorityClass for the pods.")
-        .example("\"databases\""),
+    Key::new(
+        "priority_class",
+        ValueType::Text,
+        "The name of an existing PriorityClass for the pods.",
+    )
+    .example("\"databases\""),
     Key::new("labels", ValueType::Pairs, "Additional labels to set on the pods.")
         .example("{ team = \"plant\" }"),
     Key::new("annotations", ValueType::Pairs, "Annotations to set on the pods.")
@@ -74,19 +79,22 @@ pub(crate) const POD: [Key; 10] = [
     Key::new(
         "seccomp",
         ValueType::Bool,
-        "If `false`, the pods request no seccomp profile instead of `RuntimeDefault`. OpenShift's `anyuid` SCC requires \
-         `false`, and the `restricted` Pod Security level requires `true`.",
+        "If `false`, the pods request no seccomp profile instead of `RuntimeDefault`. OpenShift's \
+         `anyuid` SCC requires `false`, and the `restricted` Pod Security level requires `true`.",
     )
     .default("`true`")
     .example("false"),
     Key::new(
         "patch",
         ValueType::Pairs,
-        "A strategic merge patch of the pod template, with the Kubernetes field names under `metadata` and `spec`. Use \
-         `patch` for environment variables, volumes, sidecars, init containers, affinity and probes. A change causes a \
-         rolling restart.",
+        "A strategic merge patch of the pod template, with the Kubernetes field names under \
+         `metadata` and `spec`. Use `patch` for environment variables, volumes, sidecars, init \
+         containers, affinity and probes. A change causes a rolling restart.",
     )
-    .example("{ spec.containers = [{ name = \"datanode\", env = [{ name = \"EXTRA\", value = \"1\" }] }] }"),
+    .example(
+        "{ spec.containers = [{ name = \"datanode\", env = [{ name = \"EXTRA\", value = \"1\" }] \
+         }] }",
+    ),
 ];
 
 const TOLERATION: [Key; 5] = [

@@ -5,7 +5,8 @@ use db_engine::cluster::{Role, ScaleOut, VolumeContent};
 use super::key::{Key, ValueType};
 use super::pod;
 
-/// The most pods in a pool. The limit bounds the length of pod names and the cost of reading the cluster's live state.
+/// The most pods in a pool. The limit bounds the length of pod names and the cost of reading the
+/// cluster's live state.
 pub(crate) const NODES_MAX: u32 = 1000;
 
 pub(crate) const POOL: [Key; 10] = [
@@ -21,9 +22,9 @@ pub(crate) const POOL: [Key; 10] = [
     Key::new(
         "nodes",
         ValueType::Number(1, NODES_MAX as i64),
-        "The number of members (database pods) in the pool, not the number of Kubernetes nodes. Increase `nodes` to \
-         scale out, or decrease it to scale in. An IoTDB `control` pool needs an odd number, because \
-         ConfigNodes need a majority.",
+        "The number of members (database pods) in the pool, not the number of Kubernetes nodes. \
+         Increase `nodes` to scale out, or decrease it to scale in. An IoTDB `control` pool needs \
+         an odd number, because ConfigNodes need a majority.",
     )
     .required()
     .example("3"),
@@ -38,9 +39,9 @@ pub(crate) const POOL: [Key; 10] = [
     Key::new(
         "resources",
         ValueType::Table(|| RESOURCES.into()),
-        "The CPU and memory of each member. `cpu` and `memory` set both the request and the limit; `requests` and `limits` \
-         set them separately. tsinfra derives IoTDB's Java heap size from the memory limit. A change causes a rolling \
-         restart.",
+        "The CPU and memory of each member. `cpu` and `memory` set both the request and the \
+         limit; `requests` and `limits` set them separately. tsinfra derives IoTDB's Java heap \
+         size from the memory limit. A change causes a rolling restart.",
     )
     .default("2 CPUs and 4 GiB; 1 CPU and 2 GiB for a `control` pool")
     .example("{ cpu = \"4\", memory = \"16Gi\" }"),
@@ -51,22 +52,23 @@ pub(crate) const POOL: [Key; 10] = [
          and `migrate` moves whole regions or vgroups to the new members. `split` also adds \
          shards: it adds IoTDB region groups for new series (if the release supports that), and \
          splits vgroups in TDengine's enterprise edition. KaiwuDB always rebalances \
-         automatically: `migrate` waits for the rebalancing, and `split` first splits large ranges.",
+         automatically: `migrate` waits for the rebalancing, and `split` first splits large \
+         ranges.",
     )
     .default("`none`")
     .example("\"migrate\""),
     Key::new(
         "settings",
         ValueType::Pairs,
-        "Database configuration settings for this pool only, in the engine's own names and \
-         units. KaiwuDB does not accept pool settings.",
+        "Database configuration settings for this pool only, in the engine's own names and units. \
+         KaiwuDB does not accept pool settings.",
     )
     .example("{ dn_max_connection_for_internal_service = 200 }"),
     Key::new(
         "pod",
         ValueType::Table(|| pod::POD.into()),
-        "Sets scheduling options, metadata and the user for the pods of this pool. tsinfra \
-         merges these options into the cluster's `pod` options.",
+        "Sets scheduling options, metadata and the user for the pods of this pool. tsinfra merges \
+         these options into the cluster's `pod` options.",
     )
     .example("{ node_selector = { disktype = \"ssd\" } }"),
     Key::new(
@@ -120,8 +122,8 @@ const VOLUME: [Key; 3] = [
     Key::new(
         "size",
         ValueType::Bytes,
-        "The size that each member's PVC requests. Increasing the size starts a volume expansion, which the \
-         StorageClass must allow. A volume cannot shrink.",
+        "The size that each member's PVC requests. Increasing the size starts a volume expansion, \
+         which the StorageClass must allow. A volume cannot shrink.",
     )
     .required()
     .example("\"200Gi\"")
@@ -129,8 +131,8 @@ const VOLUME: [Key; 3] = [
     Key::new(
         "max_size",
         ValueType::Bytes,
-        "The size up to which unattended runs expand a volume that is 80% full. Requires `expand-volumes` in \
-         `unattended.allow`.",
+        "The size up to which unattended runs expand a volume that is 80% full. Requires \
+         `expand-volumes` in `unattended.allow`.",
     )
     .default("no automatic expansion")
     .example("\"1Ti\""),
@@ -189,7 +191,8 @@ const LIMITS: [Key; 3] = [
     Key::new(
         "ephemeral_storage",
         ValueType::Bytes,
-        "The ephemeral storage limit of each member. The kubelet evicts a pod whose logs and temporary files exceed it.",
+        "The ephemeral storage limit of each member. The kubelet evicts a pod whose logs and \
+         temporary files exceed it.",
     )
     .default("no limit")
     .example("\"10Gi\"")

@@ -1,10 +1,12 @@
-//! Generates the JSON Schema that editors use for completion, documentation and validation of stacks.
+//! Generates the JSON Schema that editors use for completion, documentation and validation of
+//! stacks.
 
 use serde_json::{Map, Value, json};
 
 use super::key::{Key, ValueType};
 
-/// The JSON Schema `$ref` for a `${...}` expression, which can replace a value in a module or in a stack with inputs.
+/// The JSON Schema `$ref` for a `${...}` expression, which can replace a value in a module or in a
+/// stack with inputs.
 const EXPRESSION: &str = "#/definitions/expression";
 
 pub fn schema(title: &str, tables: &[Key]) -> Value {

@@ -32,8 +32,8 @@ const TIER: [Key; 14] = [
     Key::new(
         "kind",
         ValueType::Keyword(|| vec!["local", "csi"]),
-        "The kind of volumes in the tier. `local` uses directories on Kubernetes nodes, and \
-         `csi` uses volumes that a CSI driver provisions on demand.",
+        "The kind of volumes in the tier. `local` uses directories on Kubernetes nodes, and `csi` \
+         uses volumes that a CSI driver provisions on demand.",
     )
     .required()
     .example("\"local\"")
@@ -50,8 +50,8 @@ const TIER: [Key; 14] = [
     .example("\"retain\"")
     // There is no default for `csi`, because tsinfra must not guess whether to delete data.
     .if_missing(
-        "`reclaim = \"retain\"` to keep the data when its PVC is deleted, or \
-         `reclaim = \"delete\"` to delete it",
+        "`reclaim = \"retain\"` to keep the data when its PVC is deleted, or `reclaim = \
+         \"delete\"` to delete it",
     ),
     Key::new(
         "volumes",
@@ -78,8 +78,8 @@ const TIER: [Key; 14] = [
     Key::new(
         "per_node",
         ValueType::Number(1, PER_NODE_MAX),
-        "The number of local volumes on each Kubernetes node that `nodes` selects. If `per_node` is greater than 1, \
-         `path` must contain `{index}`.",
+        "The number of local volumes on each Kubernetes node that `nodes` selects. If `per_node` \
+         is greater than 1, `path` must contain `{index}`.",
     )
     .default("1")
     .example("4"),
@@ -101,9 +101,9 @@ const TIER: [Key; 14] = [
     Key::new(
         "recycle",
         ValueType::Keyword(|| words(&RECYCLE_MODES)),
-        "Controls how a released volume of a `local` tier is wiped before another member uses it. With `manual`, you \
-         wipe the directory yourself. With `scrub`, a Job wipes the directory after you confirm with \
-         `--consent`. `scrub` requires `paths` in `[stack]`.",
+        "Controls how a released volume of a `local` tier is wiped before another member uses it. \
+         With `manual`, you wipe the directory yourself. With `scrub`, a Job wipes the directory \
+         after you confirm with `--consent`. `scrub` requires `paths` in `[stack]`.",
     )
     .default("`manual`")
     .example("\"scrub\""),
@@ -115,21 +115,19 @@ const TIER: [Key; 14] = [
     )
     .example("\"ebs.csi.aws.com\"")
     .if_missing(
-        "`provisioner = \"ebs.csi.aws.com\"`, or `class` with the name of an existing \
-         StorageClass",
+        "`provisioner = \"ebs.csi.aws.com\"`, or `class` with the name of an existing StorageClass",
     ),
     Key::new(
         "class",
         ValueType::Text,
-        "The name of an existing StorageClass for a `csi` tier. `class` cannot be combined with `provisioner`, \
-         `parameters`, `expandable` or `binding`.",
+        "The name of an existing StorageClass for a `csi` tier. `class` cannot be combined with \
+         `provisioner`, `parameters`, `expandable` or `binding`.",
     )
     .example("\"gp3\""),
     Key::new(
         "parameters",
         ValueType::Pairs,
-        "The StorageClass parameters of a `csi` tier, which Kubernetes passes to the CSI \
-         driver.",
+        "The StorageClass parameters of a `csi` tier, which Kubernetes passes to the CSI driver.",
     )
     .example("{ type = \"gp3\" }"),
     Key::new(
@@ -143,9 +141,10 @@ const TIER: [Key; 14] = [
     Key::new(
         "binding",
         ValueType::Keyword(|| words(&BINDINGS)),
-        "The `volumeBindingMode` of a `csi` tier's StorageClass. `wait-for-first-consumer` provisions a volume after \
-         its pod is scheduled, in a location that the pod can reach. `immediate` provisions a volume as soon as \
-         the PVC exists, which suits drivers that are not topology-aware.",
+        "The `volumeBindingMode` of a `csi` tier's StorageClass. `wait-for-first-consumer` \
+         provisions a volume after its pod is scheduled, in a location that the pod can reach. \
+         `immediate` provisions a volume as soon as the PVC exists, which suits drivers that are \
+         not topology-aware.",
     )
     .default("`wait-for-first-consumer`")
     .example("\"immediate\""),

@@ -8,8 +8,8 @@ use super::key::{Key, ValueType};
 pub(super) const UNATTENDED: Key = Key::new(
     "unattended",
     ValueType::Table(|| KEYS.into()),
-    "Installs a CronJob that takes scheduled backups and makes the repairs in `allow`. Each run uses the stack \
-     that a person last applied. Every other change waits for a person.",
+    "Installs a CronJob that takes scheduled backups and makes the repairs in `allow`. Each run \
+     uses the stack that a person last applied. Every other change waits for a person.",
 )
 .default("tsinfra runs only when you run it");
 
@@ -17,32 +17,47 @@ pub(crate) const IMAGE_EXAMPLE: &str =
     concat!("\"REGISTRY/tsinfra:", env!("CARGO_PKG_VERSION"), "\"");
 
 const KEYS: [Key; 8] = [
-    Key::new("image", ValueType::Text, "The container image of the tsinfra release that applies the stack.")
-        .required()
-        .example("\"registry.plant.local/tsinfra:0.1.1\"")
-        .error_example(IMAGE_EXAMPLE),
+    Key::new(
+        "image",
+        ValueType::Text,
+        "The container image of the tsinfra release that applies the stack.",
+    )
+    .required()
+    .example("\"registry.plant.local/tsinfra:0.1.1\"")
+    .error_example(IMAGE_EXAMPLE),
     Key::new(
         "allow",
         ValueType::List(&ValueType::Keyword(|| Repair::ALL.map(Repair::as_str).into())),
-        "The kinds of work that a run may do. With an empty list, runs only report what needs attention.",
+        "The kinds of work that a run may do. With an empty list, runs only report what needs \
+         attention.",
     )
     .required()
     .example("[\"backup\", \"restore-objects\"]")
     .error_example("[\"restore-objects\"]"),
-    Key::new("every", ValueType::Duration, "The interval between runs. It must divide an hour or a day evenly.")
-        .default("`10m`")
-        .example("\"30m\""),
+    Key::new(
+        "every",
+        ValueType::Duration,
+        "The interval between runs. It must divide an hour or a day evenly.",
+    )
+    .default("`10m`")
+    .example("\"30m\""),
     Key::new(
         "window",
         ValueType::Table(|| WINDOW_KEYS.into()),
-        "The maintenance window. A run starts a step that restarts a serving member or moves data only if the step \
-         is expected to finish inside the window.",
+        "The maintenance window. A run starts a step that restarts a serving member or moves data \
+         only if the step is expected to finish inside the window.",
     )
     .default("any time")
-    .example("{ days = [\"sat\"], from = \"02:00\", to = \"06:00\", timezone = \"Asia/Shanghai\" }"),
-    Key::new("timezone", ValueType::Text, "The IANA time zone of each backup's `schedule` and `drill`.")
-        .default("the time zone of `window`, or `UTC`")
-        .example("\"Europe/Berlin\""),
+    .example(
+        "{ days = [\"sat\"], from = \"02:00\", to = \"06:00\", timezone = \"Asia/Shanghai\" }",
+    ),
+    Key::new(
+        "timezone",
+        ValueType::Text,
+        "The IANA time zone of each backup's `schedule` and `drill`.",
+    )
+    .default("the time zone of `window`, or `UTC`")
+    .example("\"Europe/Berlin\""),
     Key::new(
         "notify",
         ValueType::Table(|| NOTIFY_KEYS.into()),
@@ -53,12 +68,17 @@ const KEYS: [Key; 8] = [
     Key::new(
         "replace_after",
         ValueType::Duration,
-        "How long a member's Node must have been deleted before `replace-member` replaces the member.",
+        "How long a member's Node must have been deleted before `replace-member` replaces the \
+         member.",
     )
     .default("`1h`")
     .example("\"6h\""),
-    Key::new("pull_secrets", ValueType::List(&ValueType::Text), "The names of the Secrets for pulling `image`.")
-        .example("[\"registry-login\"]"),
+    Key::new(
+        "pull_secrets",
+        ValueType::List(&ValueType::Text),
+        "The names of the Secrets for pulling `image`.",
+    )
+    .example("[\"registry-login\"]"),
 ];
 
 const WINDOW_KEYS: [Key; 4] = [

@@ -18,7 +18,8 @@ pub(super) struct StackLocation {
 }
 
 impl StackLocation {
-    /// Reads the location from the `[stack]` table. Invalid values are reported when that table is parsed.
+    /// Reads the location from the `[stack]` table. Invalid values are reported when that table is
+    /// parsed.
     pub(super) fn read(stack: Option<&TomlNode<'_>>) -> Self {
         let text = |key: &str| stack?.get_ref().get(key)?.get_ref().as_str().map(str::to_owned);
         Self {

@@ -24,7 +24,8 @@ pub(super) struct ModuleCall<'t> {
     pub(super) for_each: Option<TomlNode<'t>>,
 }
 
-/// Sorts module calls so that each comes after the calls whose outputs it uses. Also returns the calls stuck on a cycle.
+/// Sorts module calls so that each comes after the calls whose outputs it uses. Also returns the
+/// calls stuck on a cycle.
 pub(super) fn sort_by_dependency(
     calls: Vec<ModuleCall<'_>>,
 ) -> (Vec<ModuleCall<'_>>, Vec<ModuleCall<'_>>) {
@@ -141,7 +142,8 @@ pub(super) fn for_each_entries<'t>(
             })
             .collect(),
         _ => {
-            let help = "use a list such as `[\"north\", \"south\"]`, or a table whose keys are the instance names";
+            let help = "use a list such as `[\"north\", \"south\"]`, or a table whose keys are \
+                        the instance names";
             report("`for_each` must be a list or a table".to_owned(), each.span(), help);
             return Vec::new();
         }
@@ -152,8 +154,8 @@ pub(super) fn for_each_entries<'t>(
             DeValue::String(text) => text.clone().into_owned(),
             DeValue::Integer(number) => number.as_str().to_owned(),
             _ => {
-                let help = "use `[\"north\", \"south\"]`. To set values per instance, use a table such as `{ north = { \
-                     nodes = 5 } }`";
+                let help = "use `[\"north\", \"south\"]`. To set values per instance, use a table \
+                            such as `{ north = { nodes = 5 } }`";
                 report(
                     "a `for_each` list must contain only instance names".to_owned(),
                     key.span(),

@@ -1,4 +1,5 @@
-//! Splits strings into literal text and expressions such as `${inputs.nodes}`. `$${` is a literal `${`.
+//! Splits strings into literal text and expressions such as `${inputs.nodes}`. `$${` is a literal
+//! `${`.
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StringSegment<'a> {

@@ -1,4 +1,5 @@
-//! Converts inputs from the command line, files and environment variables to TOML values with their own spans.
+//! Converts inputs from the command line, files and environment variables to TOML values with their
+//! own spans.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,8 +22,8 @@ pub struct ExternalInput {
     pub value: String,
     /// The value's origin for error messages, such as `--set` or a file name.
     pub origin: String,
-    /// True if the value is offered to all stacks, as an environment variable is. A stack that does not declare the input then
-    /// ignores the value instead of reporting an error.
+    /// True if the value is offered to all stacks, as an environment variable is. A stack that does
+    /// not declare the input then ignores the value instead of reporting an error.
     pub is_global: bool,
 }
 
@@ -41,7 +42,8 @@ pub(super) fn parse_inputs<'t>(
         }
         let kind = declared.and_then(|input| input.get_ref().get("type")?.get_ref().as_str());
         let kind = kind.map(lookalikes::fold_keyword).unwrap_or_default();
-        // Prefix the name, so that a value that may be a secret is redacted as it would be in a stack.
+        // Prefix the name, so that a value that may be a secret is redacted as it would be in a
+        // stack.
         let key = format!("{name} = ");
         let start =
             sources.add(&external.origin, &format!("{key}{}", external.value), None) + key.len();
@@ -62,8 +64,9 @@ pub(crate) fn input_names(all: &[ExternalInput], entries: &DeTable<'_>) -> Input
     InputNames { defaulted: declared.filter(|name| !set.contains(name)).collect(), set }
 }
 
-/// Finds the declared input that an external value sets, and returns its name and declaration. An environment variable's name may
-/// be uppercase and may use `_` for `-`, because shells do not allow `-` in names.
+/// Finds the declared input that an external value sets, and returns its name and declaration. An
+/// environment variable's name may be uppercase and may use `_` for `-`, because shells do not
+/// allow `-` in names.
 fn find_declaration<'a, 't>(
     entries: &'a DeTable<'t>,
     external: &ExternalInput,
@@ -78,7 +81,8 @@ fn find_declaration<'a, 't>(
     exact.map(|(name, input)| (&**name.get_ref(), input)).or_else(loose_match)
 }
 
-/// Parses a value of the declared type. A string needs no quotes, even if it looks like a number, such as `1.10`.
+/// Parses a value of the declared type. A string needs no quotes, even if it looks like a number,
+/// such as `1.10`.
 fn parse_value<'t>(raw: &'t str, kind: &str) -> DeValue<'t> {
     match DeValue::parse(raw).map(Spanned::into_inner) {
         Ok(value @ (DeValue::String(_) | DeValue::Array(_) | DeValue::Table(_))) => value,
@@ -88,7 +92,8 @@ fn parse_value<'t>(raw: &'t str, kind: &str) -> DeValue<'t> {
     }
 }
 
-/// Parses an unquoted list such as `[north,south]`, left when a shell strips the quotes. The brackets are optional.
+/// Parses an unquoted list such as `[north,south]`, left when a shell strips the quotes. The
+/// brackets are optional.
 fn parse_bare_list(raw: &str) -> Option<DeValue<'_>> {
     let inner = raw.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(raw);
     let is_plain = |word: &&str| !word.is_empty() && !word.contains(|ch| "[]{}\"'= ".contains(ch));

@@ -24,7 +24,8 @@ pub struct ReadContext<'a> {
     pub read: &'a dyn Fn(&Path) -> Result<String, Box<dyn Error>>,
     /// Fetches a remote module and returns its local directory.
     pub fetch: &'a dyn Fn(&RemoteModule) -> Result<PathBuf, Box<dyn Error>>,
-    /// The input values set outside the stack file, such as with `--set`. For duplicate names, the last value wins.
+    /// The input values set outside the stack file, such as with `--set`. For duplicate names, the
+    /// last value wins.
     pub inputs: Vec<ExternalInput>,
 }
 

@@ -17,13 +17,15 @@ use crate::keys::Key;
 use crate::keys::module::{INPUT_TYPES, INPUTS, InputType};
 use crate::reader::{TomlTable, Value};
 
-/// Substrings of an input name that indicate a secret. A stack may reference Secrets but must not contain secrets.
+/// Substrings of an input name that indicate a secret. A stack may reference Secrets but must not
+/// contain secrets.
 const SECRET_WORDS: [&str; 4] = ["password", "passwd", "pwd", "token"];
 
 /// Suffixes of an input name that indicate the name of a Secret rather than its content.
 const SECRET_NAME_SUFFIXES: [&str; 3] = ["secret", "secretname", "secretref"];
 
-/// The most "unknown input" errors that are reported. The limit exists because each error lists all declared inputs.
+/// The most "unknown input" errors that are reported. The limit exists because each error lists all
+/// declared inputs.
 const UNKNOWN_MAX: usize = 20;
 
 const PATTERN_BYTES_MAX: usize = 1 << 20;
@@ -94,8 +96,8 @@ fn parse_spec(name: &str, value: &Value<'_>) -> Option<InputSpec> {
             "input {} looks like a secret, and a stack must not contain secrets",
             quoted(name)
         );
-        let help = "accept the name of a Kubernetes Secret instead, in an input such as `password_secret`, and pass it to \
-             `credentials = { secret = ... }`";
+        let help = "accept the name of a Kubernetes Secret instead, in an input such as \
+                    `password_secret`, and pass it to `credentials = { secret = ... }`";
         value.findings().report_module_error(
             StackError::new(message).label(value.key_span(), "name suggests a secret").help(help),
         );
@@ -117,7 +119,8 @@ fn parse_spec(name: &str, value: &Value<'_>) -> Option<InputSpec> {
     })
 }
 
-/// Rejects constraints that do not fit the input's type, such as `min` on a string, because they would be silently ignored.
+/// Rejects constraints that do not fit the input's type, such as `min` on a string, because they
+/// would be silently ignored.
 fn check_limits(table: &TomlTable<'_>, kind: InputType) {
     let has_size = matches!(kind, InputType::Integer | InputType::Quantity | InputType::Duration);
     let sizes = (has_size, "`integer`, `quantity` or `duration`");
@@ -134,7 +137,8 @@ fn check_limits(table: &TomlTable<'_>, kind: InputType) {
     }
 }
 
-/// Validates a value against its input's declaration. Errors refer to the value by the input's name.
+/// Validates a value against its input's declaration. Errors refer to the value by the input's
+/// name.
 fn is_valid_input(name: &str, node: &TomlNode<'_>, spec: &InputSpec, findings: &ErrorLog) -> bool {
     let path = ["inputs".to_owned(), name.to_owned()];
     // Another instance of the module may have had an invalid value.
@@ -143,7 +147,8 @@ fn is_valid_input(name: &str, node: &TomlNode<'_>, spec: &InputSpec, findings: &
     !findings.is_invalid_at(&path)
 }
 
-/// Reads an integer, quantity or duration as a number for range checks. Returns `None` for other input types.
+/// Reads an integer, quantity or duration as a number for range checks. Returns `None` for other
+/// input types.
 fn numeric_value(value: &Value<'_>, kind: InputType) -> Option<i128> {
     match kind {
         InputType::Integer => {

@@ -13,7 +13,8 @@ pub fn reference_page(dir: &str, text: &str) -> Option<String> {
     let description = description.filter(|line| !line.starts_with(':')).map(str::trim);
     let description = description.collect::<Vec<&str>>().join(" ");
     let mut page = format!(
-        "# {dir}\n\n{description}\n\n```toml\n[module.NAME]\nsource = \"../modules/{dir}\"\ninputs = {{ ... }}\n```\n"
+        "# {dir}\n\n{description}\n\n```toml\n[module.NAME]\nsource = \
+         \"../modules/{dir}\"\ninputs = {{ ... }}\n```\n"
     );
     let inputs = table.get("inputs").and_then(|inputs| inputs.get_ref().as_table());
     page.push_str("\n| Input | Type | Default | |\n|---|---|---|---|\n");
@@ -43,8 +44,8 @@ pub fn reference_page(dir: &str, text: &str) -> Option<String> {
     Some(page)
 }
 
-/// Escapes text for a Markdown table cell. A `|` or a newline would end the cell, and a `<` outside code would start
-/// HTML.
+/// Escapes text for a Markdown table cell. A `|` or a newline would end the cell, and a `<` outside
+/// code would start HTML.
 fn escape_cell(text: &str) -> String {
     let line = text.lines().map(str::trim).collect::<Vec<&str>>().join(" ").replace('|', "\\|");
     let parts = line.split('`').zip([false, true].into_iter().cycle());

@@ -20,7 +20,8 @@ pub(super) const BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The names that expressions can refer to in one stack or module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ExpressionScope<'t> {
-    /// The input values by name. `None` marks an invalid or missing value whose error was already reported.
+    /// The input values by name. `None` marks an invalid or missing value whose error was already
+    /// reported.
     pub(super) inputs: Inputs<'t>,
     /// The key and value of the current `for_each` entry.
     pub(super) each: Option<(TomlNode<'t>, TomlNode<'t>)>,
@@ -44,8 +45,8 @@ fn eval_error(message: String, help: impl Into<String>) -> EvalError {
 }
 
 impl<'t> ExpressionScope<'t> {
-    /// Evaluates the `${...}` expressions in a string. If the whole string is one expression, the result keeps its own type, such
-    /// as integer, and comes with the span where the value was set.
+    /// Evaluates the `${...}` expressions in a string. If the whole string is one expression, the
+    /// result keeps its own type, such as integer, and comes with the span where the value was set.
     pub(super) fn evaluate(
         &self,
         text: &str,
@@ -115,7 +116,8 @@ impl<'t> ExpressionScope<'t> {
             _ => return Err(invalid_reference(expression)),
         };
         let mut node = root.ok_or_else(|| {
-            let help = "`each.key` and `each.value` are available only in the `inputs` of a module that has `for_each`";
+            let help = "`each.key` and `each.value` are available only in the `inputs` of a \
+                        module that has `for_each`";
             eval_error(format!("{} is not available here", quoted(expression)), help)
         })?;
         for name in rest {
@@ -132,8 +134,12 @@ impl<'t> ExpressionScope<'t> {
 
     fn cluster_attribute(&self, name: &str, attribute: &str) -> Result<TomlNode<'t>, EvalError> {
         let clusters = self.clusters.as_ref().ok_or_else(|| {
-            let help = "a cluster's address is available only in the `[outputs]` of the module that declares the cluster";
-            eval_error(format!("{} is not available here", quoted(&format!("cluster.{name}.{attribute}"))), help)
+            let help = "a cluster's address is available only in the `[outputs]` of the module \
+                        that declares the cluster";
+            eval_error(
+                format!("{} is not available here", quoted(&format!("cluster.{name}.{attribute}"))),
+                help,
+            )
         })?;
         let cluster =
             clusters.get(name).ok_or_else(|| unknown_name("cluster", name, clusters.keys()))?;
@@ -181,8 +187,8 @@ fn not_a_scalar(expression: &str) -> EvalError {
 }
 
 fn invalid_reference(expression: &str) -> EvalError {
-    let help = "use `inputs.NAME`, `storage.TIER` or `module.NAME.outputs.NAME`. With `for_each`, you can also use \
-         `each.key` and `each.value`";
+    let help = "use `inputs.NAME`, `storage.TIER` or `module.NAME.outputs.NAME`. With `for_each`, \
+                you can also use `each.key` and `each.value`";
     eval_error(format!("invalid reference {}", quoted(expression)), help)
 }
 

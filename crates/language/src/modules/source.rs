@@ -1,4 +1,5 @@
-//! Parses a module's `source`: a directory relative to the caller, an OCI artifact or a directory in a Git repository.
+//! Parses a module's `source`: a directory relative to the caller, an OCI artifact or a directory
+//! in a Git repository.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -41,7 +42,8 @@ const OCI: &str = "oci://";
 const GIT: &str = "git::";
 
 impl RemoteModule {
-    /// Parses a source into a remote location and a directory in it. Returns `None` for a local directory.
+    /// Parses a source into a remote location and a directory in it. Returns `None` for a local
+    /// directory.
     ///
     /// # Errors
     /// Fails if the source is invalid.

@@ -1,5 +1,5 @@
-//! Extracts and merges the top-level tables of stacks and modules. No table is dropped without an error, because a plan
-//! would then delete what the table declares.
+//! Extracts and merges the top-level tables of stacks and modules. No table is dropped without an
+//! error, because a plan would then delete what the table declares.
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -12,14 +12,16 @@ use crate::reader::Value;
 
 const MODULE_TABLES: [&str; 6] = ["inputs", "outputs", "storage", "cluster", "module", "moved"];
 
-/// Rejects a module's top-level tables if they are unknown or are allowed only in a stack, such as `[target]`.
+/// Rejects a module's top-level tables if they are unknown or are allowed only in a stack, such as
+/// `[target]`.
 pub(super) fn check_module_tables(entries: &DeTable<'_>, findings: &ErrorLog) {
     for key in entries.keys().filter(|key| !MODULE_TABLES.contains(&key.get_ref().as_ref())) {
         let name = key.get_ref();
         let help = match name.as_ref() {
             "stack" | "target" => "set `stack` and `target` in the stack file that uses the module",
             _ => {
-                "a module can contain only `inputs`, `outputs`, `storage`, `cluster`, `module` and `moved`"
+                "a module can contain only `inputs`, `outputs`, `storage`, `cluster`, `module` and \
+                 `moved`"
             }
         };
         let error = StackError::new(format!("{} is not allowed in a module", quoted(name)));
@@ -57,8 +59,8 @@ pub(super) fn take_array<'t>(
     }
 }
 
-/// Removes and returns the TOML value at `key`. `check_type` uses the normal stack reader, so a type error has the same wording
-/// with or without modules.
+/// Removes and returns the TOML value at `key`. `check_type` uses the normal stack reader, so a
+/// type error has the same wording with or without modules.
 fn take<'t>(
     entries: &mut DeTable<'t>,
     key: &'static str,

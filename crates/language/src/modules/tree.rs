@@ -1,4 +1,5 @@
-//! Helpers that merge TOML values, estimate their size, and shift their spans into the concatenated text of all stack files.
+//! Helpers that merge TOML values, estimate their size, and shift their spans into the concatenated
+//! text of all stack files.
 
 use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
@@ -18,7 +19,8 @@ pub(super) const QUALIFIED_MARKER: char = '\u{f8ff}';
 /// The estimated size of a value without its text, in bytes.
 const NODE_BYTES: usize = 64;
 
-/// Returns a placeholder for a value that could not be evaluated. Reading it fails, but the resulting errors are suppressed.
+/// Returns a placeholder for a value that could not be evaluated. Reading it fails, but the
+/// resulting errors are suppressed.
 pub(super) fn placeholder<'t>(span: Range<usize>, findings: &ErrorLog) -> TomlNode<'t> {
     findings.suppress(span.start..span.end.max(span.start + 1));
     Spanned::new(span, DeValue::Array(DeArray::new()))
@@ -38,8 +40,8 @@ pub(super) fn estimated_size(value: &DeValue<'_>) -> usize {
         }
 }
 
-/// Returns the spans of a TOML value and of all nested values. One span is not enough, because the span of a `[header]` table
-/// does not cover the table's entries.
+/// Returns the spans of a TOML value and of all nested values. One span is not enough, because the
+/// span of a `[header]` table does not cover the table's entries.
 pub(super) fn all_spans(node: &TomlNode<'_>) -> Vec<Range<usize>> {
     let inner: Vec<&TomlNode<'_>> = match node.get_ref() {
         DeValue::Array(items) => items.iter().collect(),

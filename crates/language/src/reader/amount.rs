@@ -1,4 +1,5 @@
-//! Lenient parsing of quantities and durations, such as `5 GiB`, `15 minutes` or a number without a unit.
+//! Lenient parsing of quantities and durations, such as `5 GiB`, `15 minutes` or a number without a
+//! unit.
 
 use toml::de::DeValue;
 use tsinfra_model::stack::duration;
@@ -9,7 +10,8 @@ use crate::diagnostics::quoted;
 use crate::keys::ValueType;
 use crate::lookalikes;
 
-/// The smallest size accepted without a unit (1Mi). Larger sizes with fractional bytes are rounded up to a multiple of 1Mi.
+/// The smallest size accepted without a unit (1Mi). Larger sizes with fractional bytes are rounded
+/// up to a multiple of 1Mi.
 const PLAUSIBLE_BYTES_MIN: u64 = 1024 * 1024;
 
 /// The CPU count from which a request is rejected as a mistake, because no node has that many CPUs.
@@ -176,8 +178,9 @@ fn normalize_unit(text: &str) -> String {
     }
 }
 
-/// Returns both interpretations of a quantity such as `1.500Gi`, because `.` is a thousands separator in many
-/// countries. A real fraction is unlikely to end in 0, or to spell a round number such as 1024 or 1536.
+/// Returns both interpretations of a quantity such as `1.500Gi`, because `.` is a thousands
+/// separator in many countries. A real fraction is unlikely to end in 0, or to spell a round number
+/// such as 1024 or 1536.
 fn ambiguous_readings(text: &str) -> Option<(String, String)> {
     let (number, unit) = split_unit(&normalize_unit(text));
     let (integer_part, fraction) = number.split_once('.')?;

@@ -275,8 +275,8 @@ impl<'a> Value<'a> {
         words.iter().find(|(word, _)| *word == suggestion).map(|(_, choice)| *choice)
     }
 
-    /// Like [`Self::keyword`], but describes each keyword in the help text. Keywords for which `meaning` returns `None` are
-    /// accepted but not suggested.
+    /// Like [`Self::keyword`], but describes each keyword in the help text. Keywords for which
+    /// `meaning` returns `None` are accepted but not suggested.
     pub(crate) fn keyword_described<T: Copy>(
         &self,
         what: &str,
@@ -356,7 +356,8 @@ impl<'a> Value<'a> {
         items.map(|(index, item)| self.child(&index.to_string(), item.span(), item)).collect()
     }
 
-    /// Converts a value to JSON without checking it. Kubernetes has no floats or dates in the fields that a stack passes on.
+    /// Converts a value to JSON without checking it. Kubernetes has no floats or dates in the
+    /// fields that a stack passes on.
     pub(crate) fn json(&self) -> serde_json::Value {
         to_json(self.raw())
     }
@@ -374,8 +375,8 @@ impl<'a> Value<'a> {
         Some(if ascii.parse::<f64>().is_ok() { ascii } else { text })
     }
 
-    /// True if the value is a table written in braces or under a `[header]`. False for a table implied by dotted keys, which is
-    /// recognized by having the same span as its key.
+    /// True if the value is a table written in braces or under a `[header]`. False for a table
+    /// implied by dotted keys, which is recognized by having the same span as its key.
     pub(crate) fn is_inline_table(&self) -> bool {
         self.value.get_ref().is_table() && self.span() != self.key_span()
     }
@@ -429,8 +430,8 @@ fn one_of(choices: impl Iterator<Item = String>) -> String {
     }
 }
 
-/// Returns the value as an integer, also if it is quoted or has a zero fraction. An integer literal that overflows
-/// becomes `i128::MAX`.
+/// Returns the value as an integer, also if it is quoted or has a zero fraction. An integer literal
+/// that overflows becomes `i128::MAX`.
 fn as_integer(value: &DeValue<'_>) -> Option<i128> {
     match value {
         DeValue::Integer(integer) => Some(parse_integer(integer).unwrap_or(i128::MAX)),

@@ -43,8 +43,8 @@ pub(super) fn read(name: String, table: &TomlTable<'_>) -> BackupSpec {
 }
 
 fn read_schedule(value: &Value<'_>) -> Option<CronSchedule> {
-    let help = "use minute, hour, day of the month, month and day of the week, such as `0 2 * * *` \
-                for 02:00 every day";
+    let help = "use minute, hour, day of the month, month and day of the week, such as `0 2 * * \
+                *` for 02:00 every day";
     value.parse_text("cron expression", CronSchedule::parse, help)
 }
 

@@ -16,8 +16,7 @@ use crate::reader::{TomlTable, Value};
 const KWDB: &str = "kwdb";
 
 const URL_HELP: &str = "use the database's REST endpoint, as `http://HOST:PORT` or \
-                        `https://HOST:PORT`. Put the user name and password in the `credentials` \
-                        Secret";
+     `https://HOST:PORT`. Put the user name and password in the `credentials` Secret";
 
 const VERSION: TextFormat<'_> = TextFormat {
     check: version,
@@ -25,7 +24,8 @@ const VERSION: TextFormat<'_> = TextFormat {
            `image.tag`",
 };
 
-/// The lowest allowed `migration_speed`, in bytes per second. Anything slower would not move a typical node's data within days.
+/// The lowest allowed `migration_speed`, in bytes per second. Anything slower would not move a
+/// typical node's data within days.
 const MIGRATION_SPEED_MIN: u64 = 1 << 20;
 
 /// Reads a cluster. The stack must already have its name and its backups.

@@ -1,5 +1,5 @@
-//! Parses the engine-specific tables `[cluster.NAME.ENGINE]` and `[cluster.NAME.database.NAME]`, whose keys each engine
-//! defines.
+//! Parses the engine-specific tables `[cluster.NAME.ENGINE]` and `[cluster.NAME.database.NAME]`,
+//! whose keys each engine defines.
 
 use db_engine::cluster::{DatabaseSpec, EngineKind};
 use db_engine::drivers::driver;
@@ -31,7 +31,8 @@ pub(super) fn read(table: &TomlTable<'_>, cluster: &mut Cluster) {
     for engine in EngineKind::known_or_all(engine) {
         read_engine_table(table, cluster, engine);
     }
-    // Database keys depend on the engine. With the wrong engine, valid keys would be reported as errors.
+    // Database keys depend on the engine. With the wrong engine, valid keys would be reported as
+    // errors.
     if let Some(engine) = engine {
         read_databases(table, cluster, engine);
         reject_other_engines(table, engine);
@@ -71,7 +72,8 @@ fn read_engine_table(table: &TomlTable<'_>, cluster: &mut Cluster, engine: Engin
     }
 }
 
-/// Returns the `Cluster` field that stores the given count: schema replicas, data replicas or metadata quorum size.
+/// Returns the `Cluster` field that stores the given count: schema replicas, data replicas or
+/// metadata quorum size.
 fn count_field(cluster: &mut Cluster, kind: CountKind) -> &mut u32 {
     match kind {
         CountKind::SchemaReplicas => &mut cluster.schema_replication,
@@ -80,7 +82,8 @@ fn count_field(cluster: &mut Cluster, kind: CountKind) -> &mut u32 {
     }
 }
 
-/// Reads a count, such as a replication factor. Reports an error if it is out of range, or is even but must be odd.
+/// Reads a count, such as a replication factor. Reports an error if it is out of range, or is even
+/// but must be odd.
 fn read_count(table: &TomlTable<'_>, key: &CountKey) -> Option<u32> {
     let value = table.get(key.name)?;
     let number: u32 = value.number(key.range)?;
@@ -155,8 +158,8 @@ fn parse_days(text: &str, min: u32, max: u32) -> Result<u32, DaysError> {
     if (min..=max).contains(&days) { Ok(days) } else { Err(DaysError::OutOfRange { min, max }) }
 }
 
-/// Validates a database name, and rejects the names of built-in databases. The rules are stricter than those of the engines,
-/// which accept more characters in quoted names.
+/// Validates a database name, and rejects the names of built-in databases. The rules are stricter
+/// than those of the engines, which accept more characters in quoted names.
 fn validate_database_name(
     name: &str,
     engine: EngineKind,
@@ -183,7 +186,8 @@ fn validate_database_name(
     Err(Unsupported::new(reason, help))
 }
 
-/// Rejects the options that the engine has but a stack cannot set. Returns their keys, so that they are not reported as unknown.
+/// Rejects the options that the engine has but a stack cannot set. Returns their keys, so that they
+/// are not reported as unknown.
 fn reject_unsupported_options(database: &Value<'_>, keys: &DatabaseKeys) -> Vec<Key> {
     let mut rejected = Vec::new();
     for (name, help) in keys.unsupported_options {

@@ -1,10 +1,11 @@
-//! Specific messages for common TOML errors: unquoted strings, syntax from other languages and Markdown fences.
+//! Specific messages for common TOML errors: unquoted strings, syntax from other languages and
+//! Markdown fences.
 
 use crate::diagnostics::{StackError, quoted, redact_line};
 use crate::lookalikes;
 
-/// Diagnoses a common error in a line, and suggests the correct TOML. `start` and `at` are the file offsets of the line
-/// and of the error. Returns `None` for an unrecognized error.
+/// Diagnoses a common error in a line, and suggests the correct TOML. `start` and `at` are the file
+/// offsets of the line and of the error. Returns `None` for an unrecognized error.
 pub(super) fn diagnose(line: &str, start: usize, at: usize) -> Option<StackError> {
     let (text, at) = (line.trim(), at.min(start + line.len()));
     if text.starts_with("```") {
@@ -79,8 +80,8 @@ fn detect_foreign_syntax(line: &str, at: usize) -> Option<(usize, String, String
         );
     }
     if code.trim_start() == "}" || code.ends_with('{') && !code.contains('=') {
-        let help = "start each table with its full name in brackets, such as `[cluster.plant]`. A table ends at the next \
-             header";
+        let help = "start each table with its full name in brackets, such as `[cluster.plant]`. A \
+                    table ends at the next header";
         return hint(code.len() - 1, "found HCL syntax, but a stack must be TOML", help);
     }
     let near = line.floor_char_boundary(at.saturating_sub(ESCAPE_MAX));

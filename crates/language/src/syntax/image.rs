@@ -43,7 +43,8 @@ pub(super) fn read(table: &TomlTable<'_>) -> Image {
     }
 }
 
-/// Validates a full image reference such as `busybox:1.37.0`, with an optional registry, port and digest.
+/// Validates a full image reference such as `busybox:1.37.0`, with an optional registry, port and
+/// digest.
 fn reference(text: &str) -> Result<(), TextError> {
     let (reference, digest) = match text.split_once('@') {
         Some((reference, digest)) => (reference, format!("@{digest}")),

@@ -17,7 +17,8 @@ const RESERVED: [&str; 7] = [
     "apps.kubernetes.io/pod-index",
 ];
 
-/// The label and annotation key prefixes that users may not set: tsinfra's own and the Kubernetes ApplySet prefix.
+/// The label and annotation key prefixes that users may not set: tsinfra's own and the Kubernetes
+/// ApplySet prefix.
 const RESERVED_PREFIXES: [&str; 2] = ["tsinfra.dev/", "applyset.kubernetes.io/"];
 
 pub(super) fn read_labels(value: &Value<'_>) -> BTreeMap<String, String> {
@@ -74,7 +75,8 @@ fn reject_reserved(key: &str, kind: &str, value: &Value<'_>) {
     if RESERVED.contains(&key) || RESERVED_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
         let message = format!("{kind} {} is reserved", quoted(key));
         let error = StackError::new(message).label(value.key_span(), "reserved").help(
-            "tsinfra and Kubernetes use reserved keys to identify their pods. Choose a different key",
+            "tsinfra and Kubernetes use reserved keys to identify their pods. Choose a different \
+             key",
         );
         value.report(error);
     }

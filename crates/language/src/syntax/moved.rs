@@ -6,8 +6,9 @@ use tsinfra_model::stack::moves::{ModuleMove, ResourceMove};
 use crate::diagnostics::quoted;
 use crate::reader::Value;
 
-const ADDRESS_HELP: &str = "use `cluster.NAME`, `cluster.NAME.pool.POOL`, `storage.TIER` or `module.NAME`, without brackets. Inside a \
-     module, an address starts with `module.NAME.`";
+const ADDRESS_HELP: &str = "use `cluster.NAME`, `cluster.NAME.pool.POOL`, `storage.TIER` or \
+                            `module.NAME`, without brackets. Inside a module, an address starts \
+                            with `module.NAME.`";
 
 /// Reads all entries. An invalid entry becomes a placeholder, so that indexes still match the file.
 pub(super) fn read(entries: &Value<'_>) -> (Vec<ResourceMove>, Vec<ModuleMove>) {

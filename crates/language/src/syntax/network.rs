@@ -92,7 +92,8 @@ fn read_source(value: &Value<'_>) -> Option<TrafficSource> {
     }
     // An entry with only unknown keys has its own error.
     if !selects_pods && value.named_entries().is_empty() {
-        let help = "add `namespace`, `labels` or `cidr`. To admit all pods of the stack's namespace, use `{ labels = {} }`";
+        let help = "add `namespace`, `labels` or `cidr`. To admit all pods of the stack's \
+                    namespace, use `{ labels = {} }`";
         value.report_invalid("the entry selects no source", "empty", help);
     }
     let mut namespaces = table.get("namespace_labels").as_ref().map(read_labels);

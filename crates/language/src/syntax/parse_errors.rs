@@ -7,14 +7,15 @@ use toml::de::Error;
 use super::hints;
 use crate::diagnostics::{Lines, StackError, quoted};
 
-/// Returns each syntax error with the span that it may affect. Reports only the first error of a line, because the
-/// others follow from it.
+/// Returns each syntax error with the span that it may affect. Reports only the first error of a
+/// line, because the others follow from it.
 pub(crate) fn describe_errors(text: &str, errors: &[Error]) -> Vec<(StackError, Range<usize>)> {
     let mut reported = Vec::new();
     if errors.is_empty() {
         return reported;
     }
-    // The end of the last reported line, and the end of the section under the last duplicate header.
+    // The end of the last reported line, and the end of the section under the last duplicate
+    // header.
     let mut line_end = 0;
     let mut duplicate_end = 0;
     let lines = Lines::new(text);
@@ -56,7 +57,8 @@ pub(crate) fn describe_errors(text: &str, errors: &[Error]) -> Vec<(StackError, 
 /// The most syntax errors that are reported. A file with more errors is probably not a stack file.
 const ERRORS_MAX: usize = 200;
 
-/// Returns the offset of the next table header after `start`. A syntax error may affect everything up to there.
+/// Returns the offset of the next table header after `start`. A syntax error may affect everything
+/// up to there.
 pub(super) fn section_end(text: &str, start: usize) -> usize {
     text[start..].find("\n[").map_or(text.len() + 1, |at| start + at + 1)
 }
@@ -70,7 +72,8 @@ pub(super) fn clamp_span(text: &str, span: Range<usize>) -> Range<usize> {
 /// Returns the message and help text for a parser error. Common errors get tsinfra's own wording.
 fn describe_error(message: &str, at: &str) -> (String, Option<&'static str>) {
     if message.starts_with("duplicate key") {
-        let help = "each key and table header may appear only once. Merge the duplicates, or rename one of them";
+        let help = "each key and table header may appear only once. Merge the duplicates, or \
+                    rename one of them";
         return (format!("duplicate key {}", quoted(at)), Some(help));
     }
     let help = match message {

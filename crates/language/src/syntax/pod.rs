@@ -45,8 +45,8 @@ fn read_user(value: &Value<'_>) -> Option<RunAsUser> {
         return Some(RunAsUser::Platform);
     }
     let help = format!(
-        "use a numeric user ID without quotes, such as 1000. If the platform assigns the ID, as OpenShift does, use \
-         `{PLATFORM}`"
+        "use a numeric user ID without quotes, such as 1000. If the platform assigns the ID, as \
+         OpenShift does, use `{PLATFORM}`"
     );
     value.report_invalid(format!("invalid user {}", quoted(&text)), "expected an integer", help);
     None

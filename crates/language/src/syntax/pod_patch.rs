@@ -26,7 +26,8 @@ const LIST_KEYS: [(&str, &str); 9] = [
     ("topologySpreadConstraints", "topologyKey"),
 ];
 
-/// Reads a patch into `pod`. A field that has a stack key is merged into that key, so that every check of the key covers it.
+/// Reads a patch into `pod`. A field that has a stack key is merged into that key, so that every
+/// check of the key covers it.
 pub(super) fn read(value: &Value<'_>, pod: &mut PodOptions) {
     for (key, value) in known_entries(value, &["metadata", "spec"]) {
         if key == "spec" {
@@ -153,7 +154,9 @@ fn unknown_key_help(key: &str, fields: &[&'static str]) -> String {
         return format!("did you mean `{field}`?");
     }
     if key.starts_with('$') {
-        return "remove the key. A pod patch can add and change fields, but does not support directives".to_owned();
+        return "remove the key. A pod patch can add and change fields, but does not support \
+                directives"
+            .to_owned();
     }
     if fields.contains(&"spec") && shape_at(&[key.to_owned()]) != FieldShape::Unsupported {
         return format!("use `spec.{key}`");

@@ -12,7 +12,8 @@ use crate::diagnostics::StackError;
 use crate::findings::KeySpans;
 use crate::reader::{TomlTable, Value};
 
-/// The shortest allowed termination grace period, in seconds. A database pod killed sooner may not have flushed its data.
+/// The shortest allowed termination grace period, in seconds. A database pod killed sooner may not
+/// have flushed its data.
 const GRACE_SECONDS_MIN: u64 = 120;
 
 const GIB: u64 = 1024 * 1024 * 1024;

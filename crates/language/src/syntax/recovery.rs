@@ -1,7 +1,8 @@
-//! Recovers from TOML syntax errors by blanking out the broken parts, so that the rest of the file is validated and all errors
-//! are reported at once.
+//! Recovers from TOML syntax errors by blanking out the broken parts, so that the rest of the file
+//! is validated and all errors are reported at once.
 //!
-//! A blanked-out part is called a hole. It is as long as the text it replaces, so offsets do not change. Checks skip holes.
+//! A blanked-out part is called a hole. It is as long as the text it replaces, so offsets do not
+//! change. Checks skip holes.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,19 +14,23 @@ use super::parse_errors::{clamp_span, section_end};
 use crate::findings::{ErrorLog, KeyPath};
 use crate::keys;
 
-/// The most broken parts of a file that are blanked out. A file with more is probably not a stack file.
+/// The most broken parts of a file that are blanked out. A file with more is probably not a stack
+/// file.
 const HOLES_MAX: usize = 50;
 
-/// The most syntax errors in one parse for which recovery is attempted, because each error requires a search of its line.
+/// The most syntax errors in one parse for which recovery is attempted, because each error requires
+/// a search of its line.
 const ERRORS_MAX: usize = 500;
 
-/// The total bytes that error recovery may re-parse. A large file gets only a few passes, and a small file as many as it needs.
+/// The total bytes that error recovery may re-parse. A large file gets only a few passes, and a
+/// small file as many as it needs.
 const BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// A text with its syntax errors blanked out.
 pub(super) struct RecoveredText {
     pub(super) text: String,
-    /// The syntax errors from all parsing passes. Some errors stop the parser, so later errors appear only in a later pass.
+    /// The syntax errors from all parsing passes. Some errors stop the parser, so later errors
+    /// appear only in a later pass.
     pub(super) errors: Vec<Error>,
     /// The blanked-out parts of the text, by start offset.
     holes: BTreeMap<usize, Hole>,
@@ -43,13 +48,16 @@ enum HoleKind {
     Value,
     /// A broken line, with the key that the line probably set.
     Line(Option<String>),
-    /// A broken table header and the lines under it, with the key path that the header may have declared.
+    /// A broken table header and the lines under it, with the key path that the header may have
+    /// declared.
     Section(KeyPath),
 }
 
-/// Blanks out the parts of a TOML text that have syntax errors. Returns `None` if there are no errors or recovery fails.
+/// Blanks out the parts of a TOML text that have syntax errors. Returns `None` if there are no
+/// errors or recovery fails.
 pub(super) fn recover(text: &str, errors: &[Error]) -> Option<RecoveredText> {
-    // A file without any `=` is in another language, and its first error is as informative as all of them.
+    // A file without any `=` is in another language, and its first error is as informative as all
+    // of them.
     if errors.is_empty() || errors.len() > ERRORS_MAX || !text.contains('=') {
         return None;
     }
@@ -91,8 +99,9 @@ fn stops_parser(error: &Error) -> bool {
 }
 
 impl RecoveredText {
-    /// Blanks out the syntax error at offset `at`: first only the value, and in a later pass the whole line. Returns `true` if
-    /// nothing on the line was blanked out before, or `None` if recovery fails.
+    /// Blanks out the syntax error at offset `at`: first only the value, and in a later pass the
+    /// whole line. Returns `true` if nothing on the line was blanked out before, or `None` if
+    /// recovery fails.
     fn blank_out(&mut self, text: &str, at: usize, pass: usize, is_new: bool) -> Option<bool> {
         let at = clamp_span(text, at..at).start;
         let start = text[..at].rfind('\n').map_or(0, |at| at + 1);
@@ -101,7 +110,8 @@ impl RecoveredText {
         let enclosing_hole =
             self.holes.values().find(|hole| !hole.is_value() && hole.span.contains(&start));
         if let Some(hole) = enclosing_hole {
-            // In the same pass, this follows from the same error. In a later pass, the hole itself broke the text.
+            // In the same pass, this follows from the same error. In a later pass, the hole itself
+            // broke the text.
             return (hole.pass == pass).then_some(false);
         }
         let existing_pass = self.holes.range(start..=end).next().map(|(_, hole)| hole.pass);
@@ -130,7 +140,8 @@ impl RecoveredText {
         (self.holes.len() <= HOLES_MAX).then_some(existing_pass.is_none())
     }
 
-    /// Records the spans and key paths of the blanked-out text in `findings`, so that later checks skip them.
+    /// Records the spans and key paths of the blanked-out text in `findings`, so that later checks
+    /// skip them.
     pub(super) fn mark_holes(&self, findings: &ErrorLog) {
         let (document, _) = DeTable::parse_recoverable(&self.text);
         for hole in self.holes.values() {
@@ -192,7 +203,8 @@ fn is_header(line: &str) -> bool {
     line.trim_start().starts_with('[') || (line.trim_end().ends_with('{') && !line.contains('='))
 }
 
-/// Returns the key path that a section may declare: its header's path, or the parent path if the header is invalid.
+/// Returns the key path that a section may declare: its header's path, or the parent path if the
+/// header is invalid.
 fn section_path(header: &str) -> Option<KeyPath> {
     let name = header.split('#').next().unwrap_or_default();
     let name = name.trim_matches(|ch: char| !ch.is_alphanumeric());

@@ -27,7 +27,8 @@ pub(super) fn check(constraint: &Value<'_>) {
     if text.split(',').any(|bound| satisfies(bound, current) == Ok(false)) {
         let message =
             format!("the stack requires tsinfra {}, but this is version {current}", text.trim());
-        let help = "use a matching version of tsinfra. If the stack works with this version, update `requires`";
+        let help = "use a matching version of tsinfra. If the stack works with this version, \
+                    update `requires`";
         constraint.report_invalid(message, "excludes this version", help);
     }
 }

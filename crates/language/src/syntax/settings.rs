@@ -8,7 +8,8 @@ use crate::keys::engine::SECRET_KEY;
 use crate::names::{self, TextError, TextFormat};
 use crate::reader::Value;
 
-/// Returns the literal settings as strings for the engine's configuration, and the settings that come from Secrets.
+/// Returns the literal settings as strings for the engine's configuration, and the settings that
+/// come from Secrets.
 pub(super) fn read(value: &Value<'_>) -> (BTreeMap<String, String>, BTreeMap<String, SecretKey>) {
     let (mut literals, mut secrets) = (BTreeMap::new(), BTreeMap::new());
     for (name, value) in value.named_entries() {

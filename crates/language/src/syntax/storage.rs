@@ -69,8 +69,8 @@ fn read_reclaim(value: &Value<'_>) -> Option<Reclaim> {
 fn check_local_reclaim(value: &Value<'_>) {
     if read_reclaim(value) == Some(Reclaim::Delete) {
         let message = "a local tier does not support `reclaim = \"delete\"`";
-        let help = "no provisioner deletes directories on nodes, so a released volume would become \
-                    `Failed`. Set `reclaim = \"retain\"` and wipe the directory manually";
+        let help = "no provisioner deletes directories on nodes, so a released volume would \
+                    become `Failed`. Set `reclaim = \"retain\"` and wipe the directory manually";
         value.report_invalid(message, "not supported for local volumes", help);
     }
 }
@@ -82,14 +82,15 @@ fn read_local(table: &TomlTable<'_>) -> TierKind {
     for key in SELECTOR_KEYS {
         if let Some(value) = table.get(key) {
             let message = format!("`{key}` cannot be used with `volumes`");
-            let help = "either list each volume in `volumes`, or describe identical volumes with `nodes`, `path` and \
-                 `capacity`";
+            let help = "either list each volume in `volumes`, or describe identical volumes with \
+                        `nodes`, `path` and `capacity`";
             value.report_invalid(message, "conflicts with `volumes`", help);
         }
     }
     let list = volumes.list();
     if list.is_empty() && volumes.is_valid() {
-        let help = "add entries such as `{ node = \"worker-1\", path = \"/mnt/ssd0\", capacity = \"200Gi\" }`";
+        let help = "add entries such as `{ node = \"worker-1\", path = \"/mnt/ssd0\", capacity = \
+                    \"200Gi\" }`";
         volumes.report_invalid("the tier has no volumes", "empty", help);
     }
     TierKind::Local(list.iter().map(read_volume).collect())
@@ -116,7 +117,8 @@ fn read_capacity(table: &TomlTable<'_>) -> Quantity {
 pub(super) fn read_paths(value: &Value<'_>) -> Vec<String> {
     let list = value.list();
     if list.is_empty() && value.is_valid() {
-        let help = "list directories, such as `[\"/mnt/disks\"]`, or remove `paths` to allow any directory";
+        let help = "list directories, such as `[\"/mnt/disks\"]`, or remove `paths` to allow any \
+                    directory";
         value.report_invalid(
             "`paths` is empty, so no directory is allowed for local volumes",
             "empty",
@@ -179,7 +181,8 @@ fn read_local_on_nodes(table: &TomlTable<'_>) -> TierKind {
     TierKind::LocalOnNodes { labels, path, per_node, capacity: read_capacity(table) }
 }
 
-/// Checks that a volume path contains `{index}` if `per_node` is above 1, and contains no other placeholder.
+/// Checks that a volume path contains `{index}` if `per_node` is above 1, and contains no other
+/// placeholder.
 fn check_pattern(value: &Value<'_>, path: &str, per_node: u32) {
     if path.replace("{index}", "").contains(['{', '}']) {
         let message =
@@ -191,7 +194,8 @@ fn check_pattern(value: &Value<'_>, path: &str, per_node: u32) {
         );
     } else if !path.is_empty() && per_node > 1 && !path.contains("{index}") {
         let message = format!("{per_node} volumes on each node would share one directory");
-        let help = "add `{index}` to the path. `{index}` expands to 0, 1, ... for each of the `per_node` volumes";
+        let help = "add `{index}` to the path. `{index}` expands to 0, 1, ... for each of the \
+                    `per_node` volumes";
         value.report_invalid(message, "missing `{index}`", help);
     }
 }
@@ -214,8 +218,8 @@ fn read_csi(table: &TomlTable<'_>) -> TierKind {
     for key in ["provisioner", "parameters", "expandable", "binding"] {
         if let Some(value) = table.get(key) {
             let message = format!("`{key}` cannot be used with `class`");
-            let help = "tsinfra does not modify an existing StorageClass. Remove the key that conflicts with `class`, \
-                or remove `class` to create a new StorageClass";
+            let help = "tsinfra does not modify an existing StorageClass. Remove the key that \
+                        conflicts with `class`, or remove `class` to create a new StorageClass";
             value.report_invalid(message, "conflicts with `class`", help);
         }
     }

@@ -16,7 +16,8 @@ const NAME: TextFormat<'_> = TextFormat {
            Omit the scheme and the port",
 };
 
-/// The maximum length of `tls.names`. Public CAs have the same limit, and some clients reject much larger certificates.
+/// The maximum length of `tls.names`. Public CAs have the same limit, and some clients reject much
+/// larger certificates.
 const NAMES_MAX: usize = 100;
 
 /// Reads the table. `engine` is `None` if the cluster's engine is invalid.
@@ -25,7 +26,8 @@ pub(super) fn read(value: &Value<'_>, engine: Option<EngineKind>) -> Option<TlsS
     let generate = table.get("generate").and_then(|value| Some((value.boolean()?, value)));
     if let Some(secret) = table.get("secret") {
         if let Some((true, value)) = &generate {
-            let help = "remove `generate` to use your Secret, or remove `secret` to let tsinfra issue the certificate";
+            let help = "remove `generate` to use your Secret, or remove `secret` to let tsinfra \
+                        issue the certificate";
             let message = "`generate = true` conflicts with `secret`";
             value.report_invalid(message, "conflicts with `secret`", help);
         }

@@ -1,6 +1,8 @@
-//! A copy of the catalogs in a ConfigMap. Reading a repository needs a Job, and `plan` and `status` create nothing.
+//! A copy of the catalogs in a ConfigMap. Reading a repository needs a Job, and `plan` and `status`
+//! create nothing.
 //!
-//! Every command that opens a repository refreshes the copy. Nothing is deleted on the evidence of the copy alone.
+//! Every command that opens a repository refreshes the copy. Nothing is deleted on the evidence of
+//! the copy alone.
 
 use serde_json::{Map, Value, json};
 
@@ -11,7 +13,8 @@ use crate::k8s::object::{Kind, ObjectKey};
 use crate::observed::{LiveObject, Observed};
 use crate::stack::{BackupSpec, Repository, Stack};
 
-/// The most backups that the copy lists for each `[backup.NAME]`. One entry takes about 250 of the ConfigMap's 1,048,576 bytes.
+/// The most backups that the copy lists for each `[backup.NAME]`. One entry takes about 250 of the
+/// ConfigMap's 1,048,576 bytes.
 const ENTRIES_MAX: usize = 3000;
 
 const ENTRIES: &str = "backups.json";
@@ -42,7 +45,8 @@ pub fn read_current(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> 
     read(stack, observed, backup).into_iter().filter(|summary| summary.series == series).collect()
 }
 
-/// Returns the ConfigMap for these backups. The stack's `state` owns it, so Kubernetes deletes the two together.
+/// Returns the ConfigMap for these backups. The stack's `state` owns it, so Kubernetes deletes the
+/// two together.
 pub fn manifest(
     key: &ObjectKey,
     repository: &Repository,

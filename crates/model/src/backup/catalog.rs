@@ -1,4 +1,5 @@
-//! The list of backups in a repository. It is built from the tags of restic's snapshots, so listing reads no manifest.
+//! The list of backups in a repository. It is built from the tags of restic's snapshots, so listing
+//! reads no manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,8 @@ use crate::k8s::fields::hex;
 use crate::stack::RestoreSource;
 use crate::wording::summarize_names;
 
-/// How long the files of a failed backup stay in the repository. Until then, a retry does not upload them again.
+/// How long the files of a failed backup stay in the repository. Until then, a retry does not
+/// upload them again.
 const ORPHAN_SECONDS: i64 = 7 * 86_400;
 
 /// A snapshot as `restic snapshots --json` lists it.
@@ -39,7 +41,8 @@ impl ResticSnapshot {
     }
 }
 
-/// The tag that marks tsinfra's snapshots. Other snapshots in the repository are never read or deleted.
+/// The tag that marks tsinfra's snapshots. Other snapshots in the repository are never read or
+/// deleted.
 const KIND: &str = "tsinfra";
 
 /// The tag with the time at which damage was found.
@@ -65,8 +68,8 @@ impl SnapshotKind {
     }
 }
 
-/// The backups to which one retention policy applies. A re-created cluster has a new ID, so its backups never displace those of
-/// its predecessor.
+/// The backups to which one retention policy applies. A re-created cluster has a new ID, so its
+/// backups never displace those of its predecessor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BackupSeries {
     pub stack: String,
@@ -98,7 +101,8 @@ pub struct BackupSummary {
     pub id: String,
     #[serde(flatten)]
     pub series: BackupSeries,
-    /// The start of the backup in Unix seconds. The backup has every row that was acknowledged before this time.
+    /// The start of the backup in Unix seconds. The backup has every row that was acknowledged
+    /// before this time.
     pub time: i64,
     /// The size of the files, before deduplication and compression.
     pub bytes: u64,
@@ -150,16 +154,16 @@ pub enum BackupChoiceError {
     #[error("backup {id} does not exist. {repository} has {known}")]
     UnknownId { id: String, repository: String, known: String },
     #[error(
-        "{repository} has the backups of several clusters. Set `at` to one of their IDs. The newest \
-         are {newest}"
+        "{repository} has the backups of several clusters. Set `at` to one of their IDs. The \
+         newest are {newest}"
     )]
     SeveralClusters { repository: String, newest: String },
     #[error("{repository} has no backup{origin}")]
     NoBackup { repository: String, origin: String },
     /// After a loss, the newest backup can be that of an empty replacement cluster.
     #[error(
-        "the newest backup, {}, has {} values, but backup {} of an earlier cluster has {}. Choose one \
-         of them with `at` or --at",
+        "the newest backup, {}, has {} values, but backup {} of an earlier cluster has {}. Choose \
+         one of them with `at` or --at",
         newest.id, newest.values, earlier.id, earlier.values
     )]
     EarlierIsLarger { newest: Box<BackupSummary>, earlier: Box<BackupSummary> },
@@ -260,8 +264,8 @@ impl Catalog {
         }
     }
 
-    /// Returns the snapshots to delete with the backups `expired`: first their manifests, then everything else. The second list
-    /// includes what failed backups of the series have left.
+    /// Returns the snapshots to delete with the backups `expired`: first their manifests, then
+    /// everything else. The second list includes what failed backups of the series have left.
     pub fn snapshots_to_delete(
         &self,
         series: &BackupSeries,

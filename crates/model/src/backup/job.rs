@@ -1,7 +1,8 @@
 //! Builds the Jobs in which restic runs.
 //!
-//! A Job has a fixed name, so only one backup or restore can use a member at a time. The Job has none of the stack's labels: it
-//! matches no Service, and an apply does not treat it as a leftover. It ends if tsinfra ends.
+//! A Job has a fixed name, so only one backup or restore can use a member at a time. The Job has
+//! none of the stack's labels: it matches no Service, and an apply does not treat it as a leftover.
+//! It ends if tsinfra ends.
 
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
@@ -22,13 +23,15 @@ pub const DEADLINE_SECONDS: u64 = 7 * 86_400;
 
 const VOLUME_MOUNT: &str = "/volume";
 
-/// The fields of a pod's or a container's security context that determine access to a member's files.
+/// The fields of a pod's or a container's security context that determine access to a member's
+/// files.
 const IDENTITY_FIELDS: [&str; 4] = ["runAsUser", "runAsGroup", "runAsNonRoot", "seLinuxOptions"];
 
-/// Returns the key of the Job for `subject`, which is a member's pod or the name of a repository's user.
+/// Returns the key of the Job for `subject`, which is a member's pod or the name of a repository's
+/// user.
 pub fn key(namespace: &str, subject: &str) -> ObjectKey {
-    // The hash also makes the host name unique among the users of a repository. restic removes a lock of its own host as soon as
-    // the process is gone.
+    // The hash also makes the host name unique among the users of a repository. restic removes a
+    // lock of its own host as soon as the process is gone.
     let hash = hex(&Sha256::digest(format!("{namespace}/{subject}")));
     ObjectKey::namespaced(Kind::Job, namespace, crate::names::backup_job_name(subject, &hash[..6]))
 }
@@ -67,7 +70,8 @@ pub fn inherited_spec(member: &Value) -> Value {
     Value::Object(copied.chain([("securityContext".to_owned(), Value::Object(security))]).collect())
 }
 
-/// Returns a Job that has access only to the repository. `inherited` is a result of [`inherited_spec`].
+/// Returns a Job that has access only to the repository. `inherited` is a result of
+/// [`inherited_spec`].
 pub fn for_repository(
     job: &ObjectKey,
     stack: &str,
@@ -84,7 +88,8 @@ pub fn for_repository(
         json!({ "name": "tmp", "mountPath": "/tmp" }),
         json!({ "name": "secret", "mountPath": "/secret" }),
     ];
-    // An optional Secret lets the script report that it is missing. Otherwise, the pod would wait for it.
+    // An optional Secret lets the script report that it is missing. Otherwise, the pod would wait
+    // for it.
     let secret = json!({ "secretName": repository.secret, "optional": true });
     let mut volumes = vec![
         json!({ "name": "tmp", "emptyDir": {} }),
@@ -165,8 +170,8 @@ impl StagingVolume {
     }
 }
 
-/// Returns a Job that runs beside a member, and mounts its volume. The member's pod owns the Job, so the Job never keeps the volume
-/// from a member that moves or is removed.
+/// Returns a Job that runs beside a member, and mounts its volume. The member's pod owns the Job,
+/// so the Job never keeps the volume from a member that moves or is removed.
 pub fn for_member(
     job: &ObjectKey,
     stack: &str,

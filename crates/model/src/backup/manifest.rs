@@ -1,4 +1,5 @@
-//! The manifest of a backup: everything that a restore needs apart from the files. It is stored as compressed JSON.
+//! The manifest of a backup: everything that a restore needs apart from the files. It is stored as
+//! compressed JSON.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -15,10 +16,12 @@ use serde::{Deserialize, Serialize};
 use super::catalog::BackupSummary;
 use crate::sealed::Format;
 
-/// A manifest with a different major version is rejected. Unknown fields of a later minor version are ignored.
+/// A manifest with a different major version is rejected. Unknown fields of a later minor version
+/// are ignored.
 pub const MANIFEST_FORMAT: Format = Format { major: 1, minor: 0 };
 
-/// The limit for an uncompressed manifest. A series takes about 700 bytes, including its fingerprints.
+/// The limit for an uncompressed manifest. A series takes about 700 bytes, including its
+/// fingerprints.
 pub const MANIFEST_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -36,14 +39,15 @@ pub struct BackupManifest {
     pub members: BTreeMap<String, MemberFiles>,
     /// The fingerprints of each database. The end of the last range is the database's cut-off time.
     pub fingerprints: BTreeMap<String, Vec<RangeFingerprint>>,
-    /// True if the replicas may have differed. The backup then has all replicas, and a restore can have more rows than the source
-    /// reported.
+    /// True if the replicas may have differed. The backup then has all replicas, and a restore can
+    /// have more rows than the source reported.
     pub has_every_replica: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberFiles {
-    /// The ID of the restic snapshot. It is also the files' checksum: the SHA-256 at the root of restic's hash tree.
+    /// The ID of the restic snapshot. It is also the files' checksum: the SHA-256 at the root of
+    /// restic's hash tree.
     pub snapshot: String,
     pub files: u64,
     pub bytes: u64,
@@ -128,7 +132,8 @@ impl BackupManifest {
         }
     }
 
-    /// Returns the number of values that a restore compares, and the number that changed during the backup.
+    /// Returns the number of values that a restore compares, and the number that changed during the
+    /// backup.
     pub fn counts(&self) -> (u64, u64) {
         let counts =
             self.fingerprints.values().flatten().map(|fingerprint| fingerprint.stable.counts());

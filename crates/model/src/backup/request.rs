@@ -1,4 +1,5 @@
-//! The requests through which a backup, a restore or a comparison of replicas accesses a database, and the pods of Jobs.
+//! The requests through which a backup, a restore or a comparison of replicas accesses a database,
+//! and the pods of Jobs.
 
 use db_engine::backup::{
     Backups, DatabaseDefinition, Definition, Definitions, ExportUnit, Fingerprint, Instruction,
@@ -16,7 +17,8 @@ use crate::observed::DatabaseScope;
 pub enum DataRequest<'a> {
     /// Sends one statement to any member.
     Query(&'a DatabaseScope, &'a Statement),
-    /// Runs a read-only command in the pod with this name. The response is a [`DataResponse::Query`].
+    /// Runs a read-only command in the pod with this name. The response is a
+    /// [`DataResponse::Query`].
     Command(&'a DatabaseScope, &'a str, &'a Statement),
     Definitions(&'a DatabaseScope),
     TimeBounds(&'a DatabaseScope, &'a DatabaseDefinition),
@@ -68,12 +70,14 @@ pub enum DataOperation<'a> {
         found: &'a DatabaseDefinition,
     },
     DeleteRows(&'a DatabaseDefinition, TimeRange),
-    /// Deletes the files in the member's staging directory. A Job does this itself, unless it is killed.
+    /// Deletes the files in the member's staging directory. A Job does this itself, unless it is
+    /// killed.
     Clean,
 }
 
 impl DataOperation<'_> {
-    /// Returns what the member must run. `password` is the random password of the users that the operation creates.
+    /// Returns what the member must run. `password` is the random password of the users that the
+    /// operation creates.
     pub fn instructions(
         self,
         engine: &dyn Backups,

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use super::catalog::BackupSummary;
 use crate::stack::Retention;
 
-/// Returns the IDs of the backups that no rule keeps. `backups` are those of one series, oldest first.
+/// Returns the IDs of the backups that no rule keeps. `backups` are those of one series, oldest
+/// first.
 ///
-/// A rule keeps the last backup of each of its most recent periods that have one, so a pause in the backups deletes nothing. The
-/// newest backup and the newest verified backup are always kept.
+/// A rule keeps the last backup of each of its most recent periods that have one, so a pause in the
+/// backups deletes nothing. The newest backup and the newest verified backup are always kept.
 pub fn expired(backups: &[BackupSummary], keep: Retention) -> BTreeSet<String> {
     if keep == Retention::default() {
         return BTreeSet::new();

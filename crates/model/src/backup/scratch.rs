@@ -1,6 +1,8 @@
-//! Derives the temporary stack of a drill: a copy of one cluster that shares no object and no volume with the original.
+//! Derives the temporary stack of a drill: a copy of one cluster that shares no object and no
+//! volume with the original.
 //!
-//! The stack is in the original's namespace, because a pod can use only the Secrets and PVCs of its own namespace.
+//! The stack is in the original's namespace, because a pod can use only the Secrets and PVCs of its
+//! own namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,7 +76,8 @@ pub fn stack(
     })
 }
 
-/// Returns `consents`, with each consent for the cluster `original` also given for its copy in the stack `copy`.
+/// Returns `consents`, with each consent for the cluster `original` also given for its copy in the
+/// stack `copy`.
 pub fn consents(consents: &[String], original: &Cluster, copy: &Stack) -> Vec<String> {
     let [from, to] =
         [&original.name, &copy.name].map(|name| ResourceAddress::cluster(name).to_string());

@@ -1,4 +1,5 @@
-//! The actions of backup and restore steps. The steps of one cluster run in sequence, and each passes its results to the next.
+//! The actions of backup and restore steps. The steps of one cluster run in sequence, and each
+//! passes its results to the next.
 
 use std::collections::BTreeSet;
 
@@ -20,11 +21,13 @@ pub struct BackupAction {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum BackupTask {
-    /// Starts the Jobs, opens the repository and lists its backups. With `create`, initializes a missing repository.
+    /// Starts the Jobs, opens the repository and lists its backups. With `create`, initializes a
+    /// missing repository.
     Open { jobs: JobPlacement, create: bool },
     /// Reads the definitions, and fingerprints the databases. `name` is that of `[backup.NAME]`.
     Survey { name: String },
-    /// Takes the stack lock, waits for replicas to catch up, and exports the data to the members' staging directories.
+    /// Takes the stack lock, waits for replicas to catch up, and exports the data to the members'
+    /// staging directories.
     Cut { every_replica: bool },
     /// Uploads the staging directories, and fingerprints the databases again.
     Upload,
@@ -42,7 +45,8 @@ pub enum BackupTask {
     Check,
     /// Stores in the repository that a drill has restored the backup `id` in `seconds`.
     Record { id: String, seconds: u64 },
-    /// Deletes the Jobs. With `name`, first refreshes the copy of the catalog of that `[backup.NAME]`.
+    /// Deletes the Jobs. With `name`, first refreshes the copy of the catalog of that
+    /// `[backup.NAME]`.
     Close { name: Option<String> },
 }
 
@@ -98,7 +102,8 @@ pub enum BackupResult {
     Created {
         backup: BackupSummary,
         added_bytes: u64,
-        /// The values that clients changed during the backup. The backup has them, but a restore cannot compare them.
+        /// The values that clients changed during the backup. The backup has them, but a restore
+        /// cannot compare them.
         changed_values: u64,
         omitted: Vec<String>,
     },

@@ -23,15 +23,18 @@ const CAUSE_CHARS_MAX: usize = 600;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WorkerCommand {
-    /// Keeps the Job running for two more minutes. Prints restic's last progress line, and then its last error.
+    /// Keeps the Job running for two more minutes. Prints restic's last progress line, and then its
+    /// last error.
     Heartbeat,
-    /// Opens the repository, and removes the locks of dead processes. With `create`, initializes a missing repository.
+    /// Opens the repository, and removes the locks of dead processes. With `create`, initializes a
+    /// missing repository.
     Open {
         create: bool,
     },
     /// Prints the snapshots as JSON.
     Snapshots,
-    /// Uploads the staging directory, and empties it. Prints the number of files, and then restic's summary.
+    /// Uploads the staging directory, and empties it. Prints the number of files, and then restic's
+    /// summary.
     Upload {
         host: String,
         tags: Vec<String>,
@@ -56,7 +59,8 @@ pub enum WorkerCommand {
     Prune,
     /// Reads and verifies all data in the repository.
     Check,
-    /// Prints the marks, one per line. Marks are stored on the member's volume, and let an interrupted restore continue.
+    /// Prints the marks, one per line. Marks are stored on the member's volume, and let an
+    /// interrupted restore continue.
     Marks,
     Mark(String),
     /// Removes all marks.
@@ -94,41 +98,50 @@ impl WorkerCommand {
             (repository.title(), &repository.secret, cause(&output.stderr));
         match (output.exit_code, self) {
             (NO_PASSWORD, _) => format!(
-                "Secret `{secret}` does not exist, or has no key `RESTIC_PASSWORD`. Create the Secret in the stack's namespace"
+                "Secret `{secret}` does not exist, or has no key `RESTIC_PASSWORD`. Create the \
+                 Secret in the stack's namespace"
             ),
             (NO_REPOSITORY, _) => format!(
-                "{title} is not a restic repository. Check `repository`. The first `tsinfra backup` creates the repository"
+                "{title} is not a restic repository. Check `repository`. The first `tsinfra \
+                 backup` creates the repository"
             ),
             (WRONG_PASSWORD, _) => format!(
-                "the password in Secret `{secret}` does not open {title}. Set `RESTIC_PASSWORD` to the password of the first backup"
+                "the password in Secret `{secret}` does not open {title}. Set `RESTIC_PASSWORD` \
+                 to the password of the first backup"
             ),
             (LOCKED, _) => format!(
-                "another restic process has locked {title}. Try again later: the lock of a dead process expires after 30 minutes. restic reported: {cause}"
+                "another restic process has locked {title}. Try again later: the lock of a dead \
+                 process expires after 30 minutes. restic reported: {cause}"
             ),
             (NOT_FOUND, _) => format!(
-                "the Job's image lacks restic or a BusyBox command. Mirror restic's own image without changes. The shell reported: {cause}"
+                "the Job's image lacks restic or a BusyBox command. Mirror restic's own image \
+                 without changes. The shell reported: {cause}"
             ),
             _ if cause.to_lowercase().contains("no space left") => format!(
                 "a disk is full. Free some space or expand the volume. restic reported: {cause}"
             ),
             (_, Self::Open { .. }) => format!(
-                "cannot open {title}. Check that the store is reachable, that the bucket exists, and that Secret `{secret}` has valid keys. restic reported: {cause}"
+                "cannot open {title}. Check that the store is reachable, that the bucket exists, \
+                 and that Secret `{secret}` has valid keys. restic reported: {cause}"
             ),
             _ if matches!(self, Self::Check) || is_damage(output) => format!(
-                "{title} is damaged or unreadable. Run `restic check --read-data` and `restic repair` on it, and take a new backup. restic reported: {cause}"
+                "{title} is damaged or unreadable. Run `restic check --read-data` and `restic \
+                 repair` on it, and take a new backup. restic reported: {cause}"
             ),
             (code, _) => format!("restic exited with code {code}: {cause}"),
         }
     }
 }
 
-/// True if a command failed because stored data is corrupt or missing. restic has no exit code for that.
+/// True if a command failed because stored data is corrupt or missing. restic has no exit code for
+/// that.
 pub fn is_damage(output: &CommandOutput) -> bool {
     let signs = ["verification failed", "wrong data returned", "not found in repository"];
     output.exit_code != 0 && signs.iter().any(|sign| output.stderr.contains(sign))
 }
 
-/// Extracts the distinct messages at the end of a command's error output. With `--json`, restic prints its errors as JSON.
+/// Extracts the distinct messages at the end of a command's error output. With `--json`, restic
+/// prints its errors as JSON.
 pub fn cause(errors: &str) -> String {
     let message = |line: &str| {
         let json: serde_json::Value = serde_json::from_str(line).unwrap_or_default();

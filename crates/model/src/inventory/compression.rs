@@ -1,4 +1,5 @@
-//! Compression of large states. A ConfigMap holds 1 MiB, which is the uncompressed state of about 4,000 members.
+//! Compression of large states. A ConfigMap holds 1 MiB, which is the uncompressed state of about
+//! 4,000 members.
 
 use std::io::{self, Read as _, Write as _};
 
@@ -11,7 +12,8 @@ use flate2::write::GzEncoder;
 /// The largest state, in bytes, that is stored uncompressed so that people and tools can read it.
 pub(super) const UNCOMPRESSED_MAX: usize = 512 * 1024;
 
-/// The maximum size of a stack's state after decompression, in bytes. tsinfra never writes a larger state.
+/// The maximum size of a stack's state after decompression, in bytes. tsinfra never writes a larger
+/// state.
 pub const BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 pub fn compress(text: &str) -> String {

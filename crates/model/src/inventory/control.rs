@@ -1,4 +1,5 @@
-//! The control record of unattended runs: the pause switch, the heartbeat, and what one run must know of earlier runs.
+//! The control record of unattended runs: the pause switch, the heartbeat, and what one run must
+//! know of earlier runs.
 //!
 //! All times are Unix seconds.
 
@@ -13,7 +14,8 @@ use crate::stack::Repair;
 #[serde(default)]
 pub struct Control {
     pub pause: Option<Pause>,
-    /// The acquisition time of a lock that a person is waiting for. The unattended run with that lock must stop.
+    /// The acquisition time of a lock that a person is waiting for. The unattended run with that
+    /// lock must stop.
     pub claimed_lock: String,
     pub heartbeat: Option<Heartbeat>,
     /// What needs a person, by a key that identifies the cause.
@@ -39,7 +41,8 @@ impl Control {
         self.attention.retain(|key, _| !attempts.contains_key(key));
     }
 
-    /// The key of a scheduled backup or drill in `last_done` and `attempts`. It equals the command in the history.
+    /// The key of a scheduled backup or drill in `last_done` and `attempts`. It equals the command
+    /// in the history.
     pub fn schedule_key(repair: Repair, backup: &str) -> String {
         format!("{repair} {backup}")
     }
@@ -61,7 +64,8 @@ pub struct Heartbeat {
     pub at: i64,
     /// What the run did, in sentences.
     pub summary: String,
-    /// The number of the newest run in the history when the stack was last checked. A later run may have resolved the findings.
+    /// The number of the newest run in the history when the stack was last checked. A later run may
+    /// have resolved the findings.
     pub checked_after: u64,
 }
 
@@ -73,7 +77,8 @@ pub struct Attention {
     pub last_seen: i64,
     /// True if the last check found the cause.
     pub is_active: bool,
-    /// True if the cause is certain to last, or two checks in a row have found it. Only then is it announced.
+    /// True if the cause is certain to last, or two checks in a row have found it. Only then is it
+    /// announced.
     pub is_confirmed: bool,
     pub has_event: bool,
     pub is_notified: bool,

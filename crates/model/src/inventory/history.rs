@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::record::ClusterRecord;
 use crate::stack::{MaintenanceWindow, Repair};
 
-/// The most runs that the history lists. A run without its plan takes at most about 2 KiB of the ConfigMap's 1 MiB.
+/// The most runs that the history lists. A run without its plan takes at most about 2 KiB of the
+/// ConfigMap's 1 MiB.
 pub const RUNS_MAX: usize = 200;
 
 /// The space for compressed plans, in bytes. A typical plan takes 2 to 10 KiB.
@@ -113,7 +114,8 @@ impl RunResult {
 }
 
 impl History {
-    /// Adds a run with the next number, or updates the run if an earlier call has added it. Returns the run's number.
+    /// Adds a run with the next number, or updates the run if an earlier call has added it. Returns
+    /// the run's number.
     pub fn record(&mut self, mut run: RunEntry) -> u64 {
         for text in [&mut run.actor, &mut run.command, &mut run.detail] {
             // JSON needs six bytes for a control character.

@@ -1,4 +1,5 @@
-//! Small JSON documents that tsinfra keeps in ConfigMaps beside the stack's state. Kubernetes deletes them with the state.
+//! Small JSON documents that tsinfra keeps in ConfigMaps beside the stack's state. Kubernetes
+//! deletes them with the state.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -10,7 +11,8 @@ use crate::sealed::{
     Format, SealError, {self},
 };
 
-/// The format version of the history and of the control record, which follows the same rules as that of the state.
+/// The format version of the history and of the control record, which follows the same rules as
+/// that of the state.
 pub const RECORD_FORMAT: Format = Format { major: 1, minor: 1 };
 
 /// The reason why the record in the ConfigMap `name` cannot be parsed.
@@ -31,7 +33,8 @@ pub trait ClusterRecord: Default + Serialize + DeserializeOwned {
         ObjectKey::namespaced(Kind::ConfigMap, namespace, format!("{state}.{}", Self::NAME))
     }
 
-    /// Parses the record. A missing ConfigMap is an empty record, but an unreadable one is an error.
+    /// Parses the record. A missing ConfigMap is an empty record, but an unreadable one is an
+    /// error.
     fn from_config_map(config_map: Option<&Value>) -> Result<Self, UnreadableRecord> {
         let Some(config_map) = config_map else { return Ok(Self::default()) };
         let text = config_map["data"][format!("{}.json", Self::NAME)].as_str().unwrap_or_default();

@@ -1,7 +1,9 @@
-//! Field-level operations on objects: the fields that a manifest sets, their owners, and differences between objects.
+//! Field-level operations on objects: the fields that a manifest sets, their owners, and
+//! differences between objects.
 //!
-//! Field paths follow server-side apply (structured-merge-diff). Elements of a keyed list are identified by their keys
-//! rather than their index, so paths do not change when another tool inserts an element.
+//! Field paths follow server-side apply (structured-merge-diff). Elements of a keyed list are
+//! identified by their keys rather than their index, so paths do not change when another tool
+//! inserts an element.
 //!
 //! Everything works on plain JSON, because typed structs would drop fields from newer API versions.
 
@@ -30,8 +32,8 @@ const SERVER_FIELDS: [&str; 8] = [
     ".status",
 ];
 
-/// Returns the leaf fields of an object: scalars, atomic lists and atomic maps. Omits `apiVersion`, `kind` and the
-/// fields that only the API server writes.
+/// Returns the leaf fields of an object: scalars, atomic lists and atomic maps. Omits `apiVersion`,
+/// `kind` and the fields that only the API server writes.
 pub fn leaves(object: &Value) -> BTreeMap<FieldPath, Value> {
     let mut found = BTreeMap::new();
     collect(&mut FieldPath::default(), object, None, &mut found);
@@ -88,8 +90,9 @@ fn collect(
     }
 }
 
-/// True if two keyed lists each have one element, and the elements share only some keys, including the first: for example, the
-/// same port with a different protocol. A diff then shows one changed element, not a removal and an addition.
+/// True if two keyed lists each have one element, and the elements share only some keys, including
+/// the first: for example, the same port with a different protocol. A diff then shows one changed
+/// element, not a removal and an addition.
 fn is_rekeyed(keys: &[&str], list: &[Value], counterpart: Option<&Value>) -> bool {
     match (list, counterpart.and_then(Value::as_array).map(Vec::as_slice), keys) {
         ([one], Some([other]), [first, _, ..]) => {
@@ -99,8 +102,8 @@ fn is_rekeyed(keys: &[&str], list: &[Value], counterpart: Option<&Value>) -> boo
     }
 }
 
-/// Returns whether a field is `apiVersion`, `kind` or written only by the API server. `depth` is the length of the
-/// field's path.
+/// Returns whether a field is `apiVersion`, `kind` or written only by the API server. `depth` is
+/// the length of the field's path.
 fn is_server_field(depth: usize, in_metadata: bool, field: &str) -> bool {
     match depth {
         1 => matches!(field, "apiVersion" | "kind" | "status"),
@@ -128,8 +131,8 @@ pub fn value_at<'a>(object: &'a Value, path: &FieldPath) -> Option<&'a Value> {
     Some(value)
 }
 
-/// Returns whether a live value matches the desired value, ignoring defaults that the API server added inside atomic
-/// lists.
+/// Returns whether a live value matches the desired value, ignoring defaults that the API server
+/// added inside atomic lists.
 fn satisfies(shape: MergeStrategy, desired: &Value, live: &Value) -> bool {
     match shape {
         MergeStrategy::AtomicMap => desired == live,
@@ -150,8 +153,8 @@ fn contains(live: &Value, desired: &Value) -> bool {
     }
 }
 
-/// Returns the fields that applying `manifest` would change in `live`: fields with a different value, and `owned`
-/// fields that the manifest no longer sets.
+/// Returns the fields that applying `manifest` would change in `live`: fields with a different
+/// value, and `owned` fields that the manifest no longer sets.
 pub fn changed_fields(manifest: &Value, live: &Value, owned: &BTreeSet<String>) -> Vec<String> {
     let (mut found, mut owned_and_set) = (BTreeSet::new(), 0);
     walk(manifest, Some(live), &mut |field| {
@@ -186,10 +189,12 @@ fn differs_from_live(field: &Field<'_>) -> bool {
     !field.counterpart.is_some_and(|live| satisfies(field.shape, field.value, live))
 }
 
-/// The field paths that a manifest sets, indexed to check quickly whether another path overlaps them.
+/// The field paths that a manifest sets, indexed to check quickly whether another path overlaps
+/// them.
 struct ManifestPaths {
     all: BTreeSet<String>,
-    /// The manifest's paths that also own everything below them. Excludes empty maps, which own none of the live map's entries.
+    /// The manifest's paths that also own everything below them. Excludes empty maps, which own
+    /// none of the live map's entries.
     closed: BTreeSet<String>,
 }
 
@@ -205,7 +210,8 @@ impl ManifestPaths {
         desired
     }
 
-    /// True if the manifest sets the field at path `name`, a field inside it, or an enclosing field as a whole.
+    /// True if the manifest sets the field at path `name`, a field inside it, or an enclosing field
+    /// as a whole.
     fn touches(&self, name: &str) -> bool {
         path::covered_by(&self.all, name).next().is_some() || path::is_covered(&self.closed, name)
     }
@@ -227,8 +233,8 @@ pub fn manifest_digest(manifest: &Value) -> String {
     hasher.hex()
 }
 
-/// Returns the hex SHA-256 of the live values of the `owned` fields. The digest changes if another manager takes over a
-/// field, even with the same value.
+/// Returns the hex SHA-256 of the live values of the `owned` fields. The digest changes if another
+/// manager takes over a field, even with the same value.
 pub fn digest_owned(owned: &BTreeSet<String>, live: &Value) -> String {
     let mut hasher = FieldHasher::default();
     walk(live, None, &mut |field| {
@@ -273,7 +279,8 @@ pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
-/// Returns the field paths in a `managedFields[].fieldsV1` set. See `fieldpath` in structured-merge-diff.
+/// Returns the field paths in a `managedFields[].fieldsV1` set. See `fieldpath` in
+/// structured-merge-diff.
 pub fn owned_paths(fields_v1: &Value) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     collect_owned(&mut FieldPath::default(), fields_v1, &mut found);

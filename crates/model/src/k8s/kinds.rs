@@ -1,4 +1,5 @@
-//! The table of Kubernetes kinds that tsinfra uses. It drives reads, stale-plan checks, deletion order, `forget` and RBAC.
+//! The table of Kubernetes kinds that tsinfra uses. It drives reads, stale-plan checks, deletion
+//! order, `forget` and RBAC.
 
 use std::fmt;
 
@@ -19,32 +20,39 @@ pub struct KindInfo {
     pub is_namespaced: bool,
     pub phase: KindPhase,
     pub lifecycle: KindLifecycle,
-    /// True if the API server may lack the kind, as with a custom resource. Listing a missing kind returns no objects.
+    /// True if the API server may lack the kind, as with a custom resource. Listing a missing kind
+    /// returns no objects.
     pub is_optional: bool,
     pub listing: KindListing,
     /// True if objects of the kind are listed only for stacks that have a local storage tier.
     pub needs_local_tier: bool,
-    /// True if tsinfra reads the objects' `managedFields`. They are not needed for kinds that tsinfra never applies.
+    /// True if tsinfra reads the objects' `managedFields`. They are not needed for kinds that
+    /// tsinfra never applies.
     pub tracks_managers: bool,
     /// Whether a controller reports `status.observedGeneration`.
     pub has_observed_generation: bool,
-    /// True if a takeover finds the objects by their pod selector, and the next plan replaces them with tsinfra's own.
+    /// True if a takeover finds the objects by their pod selector, and the next plan replaces them
+    /// with tsinfra's own.
     pub is_replaced_on_import: bool,
     pub rbac: &'static [PermissionRow],
-    /// The sort key of the kind's rules in generated RBAC roles. Kinds with equal values stay in declaration order.
+    /// The sort key of the kind's rules in generated RBAC roles. Kinds with equal values stay in
+    /// declaration order.
     pub rbac_section: u8,
 }
 
-/// The purpose of a Kubernetes kind in a stack, which determines when a destroy deletes its objects.
+/// The purpose of a Kubernetes kind in a stack, which determines when a destroy deletes its
+/// objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KindPhase {
     /// Objects that exist before the rest of the stack and outlast it, such as the Namespace.
     Environment,
     /// Objects that provide volumes. They are deleted after the PVCs that use them.
     Storage,
-    /// Objects that members depend on, such as Services. They are deleted after the members have stopped.
+    /// Objects that members depend on, such as Services. They are deleted after the members have
+    /// stopped.
     Support,
-    /// StatefulSets, pods and PVCs, which make up a cluster's members. Each of these kinds has its own deletion steps.
+    /// StatefulSets, pods and PVCs, which make up a cluster's members. Each of these kinds has its
+    /// own deletion steps.
     Members,
     /// The CronJob of unattended runs, and its permissions. They belong to no cluster.
     Automation,
@@ -55,32 +63,37 @@ pub enum KindPhase {
 pub enum KindLifecycle {
     /// The stack never owns the objects.
     External,
-    /// The objects belong to a controller or to a single run, so neither plans nor the state record them.
+    /// The objects belong to a controller or to a single run, so neither plans nor the state record
+    /// them.
     Transient,
     /// tsinfra itself changes the objects during a run, so they never make a plan stale.
     State,
-    /// The stack owns the objects. An outside change to one makes a plan stale, and `forget` stops managing them.
+    /// The stack owns the objects. An outside change to one makes a plan stale, and `forget` stops
+    /// managing them.
     Managed,
 }
 
 /// Which objects of a Kubernetes kind tsinfra lists before planning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KindListing {
-    /// Objects of the kind are only read by name. The roles from `tsinfra rbac` do not allow a plan to list them.
+    /// Objects of the kind are only read by name. The roles from `tsinfra rbac` do not allow a plan
+    /// to list them.
     Never,
-    /// The stack's objects are read by name. All others are listed for warnings, but only if the user may list them, because
-    /// roles that predate the kind must keep working.
+    /// The stack's objects are read by name. All others are listed for warnings, but only if the
+    /// user may list them, because roles that predate the kind must keep working.
     IfPermitted,
     /// The objects with the stack's label.
     Labeled,
-    /// All objects of the kind, because an object outside the stack may have a name that the stack needs.
+    /// All objects of the kind, because an object outside the stack may have a name that the stack
+    /// needs.
     All,
 }
 
 /// The verbs to create or update an object, which a dry run also needs.
 const WRITES: &[&str] = &["create", "patch"];
 
-/// Declares [`Kind`] and its table. An entry is `Name(apiVersion, resource, phase, lifecycle) { other fields } [RBAC]`.
+/// Declares [`Kind`] and its table. An entry is `Name(apiVersion, resource, phase, lifecycle) {
+/// other fields } [RBAC]`.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident($version:literal, $plural:literal, $phase:ident, $lifecycle:ident)
         { $($field:ident: $value:expr),* } [$($row:expr,)+])*) => {
@@ -140,8 +153,9 @@ kinds! {
             .apply(&["get", "watch", "create", "patch", "delete"]),
         HasBackups.to("run restic").apply(&["get", "create", "delete"]),
     ]
-    /// A volume. tsinfra creates volumes only for local tiers. All volumes are listed, because provisioned volumes lack
-    /// the stack's label, and any volume may already use a node's directory.
+    /// A volume. tsinfra creates volumes only for local tiers. All volumes are listed, because
+    /// provisioned volumes lack the stack's label, and any volume may already use a node's
+    /// directory.
     PersistentVolume("v1", "persistentvolumes", Storage, Managed) { is_namespaced: false } [
         Always.to("read the volumes that hold the members' data").read(&["get", "list"]),
         HasLocalTier.to("manage local volumes").dry_run(WRITES).apply(&["watch", "delete"]),
@@ -162,7 +176,8 @@ kinds! {
     Secret("v1", "secrets", Support, Managed) { listing: Never, rbac_section: 3 } [
         ReadsSecrets.to("read the database credentials and secret settings").on("secrets").read(&["get"]),
         GeneratesPasswords.to("create the Secret with a generated password").read(&["get"]).dry_run(WRITES).apply(&["delete"]),
-        IssuesCertificates.to("manage the TLS certificates, which grant `root` access to the database")
+        IssuesCertificates.to("manage the TLS certificates, which grant `root` access to the \
+             database")
             .read(&["get"]).dry_run(WRITES).apply(&["delete"]),
     ]
     /// The identity of unattended runs.

@@ -12,8 +12,8 @@ pub use super::kinds::Kind;
 
 pub const FIELD_MANAGER: &str = "tsinfra";
 pub const LABEL_STACK: &str = "tsinfra.dev/stack";
-/// Label: the ID of the ApplySet (KEP-3659) that lists the object. Unlike [`LABEL_STACK`], it distinguishes stacks with
-/// the same name in different namespaces.
+/// Label: the ID of the ApplySet (KEP-3659) that lists the object. Unlike [`LABEL_STACK`], it
+/// distinguishes stacks with the same name in different namespaces.
 pub const LABEL_PART_OF: &str = "applyset.kubernetes.io/part-of";
 pub const LABEL_CLUSTER: &str = "tsinfra.dev/cluster";
 pub const LABEL_POOL: &str = "tsinfra.dev/pool";
@@ -27,21 +27,25 @@ pub const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 pub const LABEL_TASK: &str = "tsinfra.dev/task";
 /// Label that Kubernetes sets on a Job's pods: the Job's name (stable since 1.27).
 pub const LABEL_JOB: &str = "batch.kubernetes.io/job-name";
-/// Label: the voting group of a pod (`control`, `storing` or `compute`). PodDisruptionBudgets select on it.
+/// Label: the voting group of a pod (`control`, `storing` or `compute`). PodDisruptionBudgets
+/// select on it.
 pub const LABEL_DOMAIN: &str = "tsinfra.dev/quorum-domain";
 /// Label: `true` on the pods that the client Service selects.
 pub const LABEL_SERVES: &str = "tsinfra.dev/serves-clients";
-/// Label of a StatefulSet that `tsinfra stop` scales to zero: the number of members that `tsinfra start` restores.
+/// Label of a StatefulSet that `tsinfra stop` scales to zero: the number of members that
+/// `tsinfra start` restores.
 pub const LABEL_STOPPED: &str = "tsinfra.dev/stopped";
 /// Marks a pod that another tool created, and that has not restarted since its import.
 pub const LABEL_INHERITED: &str = "tsinfra.dev/inherited";
 pub const LABEL_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// Annotation: `true` while the cluster's data is protected from deletion.
 pub const ANNOTATION_PROTECT: &str = "tsinfra.dev/protect";
-/// Annotation: the current stack address of a cluster, pool or tier that was renamed after its objects were created.
+/// Annotation: the current stack address of a cluster, pool or tier that was renamed after its
+/// objects were created.
 pub const ANNOTATION_CURRENT_ADDRESS: &str = "tsinfra.dev/called";
 
-/// Returns the name of the StatefulSet annotation that records the new name of the storage tier of a volume.
+/// Returns the name of the StatefulSet annotation that records the new name of the storage tier of
+/// a volume.
 pub const fn tier_address_annotation(content: VolumeContent) -> &'static str {
     match content {
         VolumeContent::Data => "tsinfra.dev/tier-called",
@@ -50,12 +54,14 @@ pub const fn tier_address_annotation(content: VolumeContent) -> &'static str {
     }
 }
 
-/// Annotation of a StatefulSet: the version of tsinfra's pod template format that produced it. The default is 1.
+/// Annotation of a StatefulSet: the version of tsinfra's pod template format that produced it. The
+/// default is 1.
 pub const ANNOTATION_TEMPLATE_REVISION: &str = "tsinfra.dev/template-revision";
-/// Annotation of a StatefulSet: the comma-separated controller revisions whose pods keep running with an outdated template,
-/// because only a tsinfra upgrade changed the template.
+/// Annotation of a StatefulSet: the comma-separated controller revisions whose pods keep running
+/// with an outdated template, because only a tsinfra upgrade changed the template.
 pub const ANNOTATION_PENDING_RESTART: &str = "tsinfra.dev/pending-restart";
-/// On a StatefulSet: the controller revisions that differ from the pod template only in settings that change without a restart.
+/// On a StatefulSet: the controller revisions that differ from the pod template only in settings
+/// that change without a restart.
 pub const ANNOTATION_ONLINE_REVISIONS: &str = "tsinfra.dev/no-restart";
 
 /// Annotation of a pod: the value of its cluster's `spread` key.
@@ -64,23 +70,27 @@ pub const ANNOTATION_SPREAD: &str = "tsinfra.dev/spread";
 /// Annotation of a pod: the digest of the `pod.patch` that its template includes.
 pub const ANNOTATION_POD_PATCH: &str = "tsinfra.dev/pod-patch";
 
-/// Annotation of a pod: the name of the database container, if it is not the engine's default container name.
+/// Annotation of a pod: the name of the database container, if it is not the engine's default
+/// container name.
 pub const ANNOTATION_CONTAINER: &str = "tsinfra.dev/container";
 
 /// Annotation of a PVC: the ID of the database cluster that the PVC's member belongs to.
 pub const ANNOTATION_DATABASE: &str = "tsinfra.dev/database-id";
 /// Annotation of a PVC: the ID that the database assigned to the PVC's member.
 pub const ANNOTATION_MEMBER: &str = "tsinfra.dev/member-id";
-/// On a PVC that tsinfra re-created for a released volume: the volume's name. The PVC has data, although it has no IDs yet.
+/// On a PVC that tsinfra re-created for a released volume: the volume's name. The PVC has data,
+/// although it has no IDs yet.
 pub const ANNOTATION_REBOUND: &str = "tsinfra.dev/rebound-to";
 
-/// Label on the PVC of a permanently lost member that must be replaced. The value is `true`, and becomes `told-ID`
-/// after tsinfra has requested the forced removal of the member with that ID.
+/// Label on the PVC of a permanently lost member that must be replaced. The value is `true`, and
+/// becomes `told-ID` after tsinfra has requested the forced removal of the member with that ID.
 pub const LABEL_FORCE_REMOVED: &str = "tsinfra.dev/given-up";
 
-/// Annotation of a Secret and of a pod template: a sequence number that increases each time certificates are issued.
+/// Annotation of a Secret and of a pod template: a sequence number that increases each time
+/// certificates are issued.
 pub const ANNOTATION_CERTIFICATES: &str = "tsinfra.dev/certificates";
-/// Annotation of a Secret: the sequence number of the oldest certificates that members may still use. Older ones expire sooner.
+/// Annotation of a Secret: the sequence number of the oldest certificates that members may still
+/// use. Older ones expire sooner.
 pub const ANNOTATION_RENEWED: &str = "tsinfra.dev/certificates-renewed";
 /// Annotation of a Secret: the comma-separated names that the certificates are valid for.
 pub const ANNOTATION_NAMES: &str = "tsinfra.dev/certificate-names";
@@ -98,7 +108,8 @@ pub const ANNOTATION_ALLOW: &str = "tsinfra.dev/allow";
 pub const ANNOTATION_WINDOW: &str = "tsinfra.dev/window";
 /// Annotation of a CronJob: the stack's `replace_after`, so that a plan shows its changes.
 pub const ANNOTATION_REPLACE_AFTER: &str = "tsinfra.dev/replace-after";
-/// Annotation of a CronJob: the schedules of backups and drills with their time zone, so that a plan shows their changes.
+/// Annotation of a CronJob: the schedules of backups and drills with their time zone, so that a
+/// plan shows their changes.
 pub const ANNOTATION_SCHEDULES: &str = "tsinfra.dev/schedules";
 /// Annotation of a CronJob: the tsinfra release that stored the stack.
 pub const ANNOTATION_RELEASE: &str = "tsinfra.dev/release";
@@ -106,10 +117,11 @@ pub const ANNOTATION_RELEASE: &str = "tsinfra.dev/release";
 /// The provisioner of StorageClasses whose volumes are provisioned statically.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
-/// Annotation of a PersistentVolume: the UID of its PVC. tsinfra deletes the volume's data after that PVC is deleted.
+/// Annotation of a PersistentVolume: the UID of its PVC. tsinfra deletes the volume's data after
+/// that PVC is deleted.
 pub const ANNOTATION_PURGE_WITH: &str = "tsinfra.dev/condemned-with";
-/// Annotation of a pod template: the time of the last `kubectl rollout restart`. kubectl always owns this field, and removing it
-/// would change the template's revision.
+/// Annotation of a pod template: the time of the last `kubectl rollout restart`. kubectl always
+/// owns this field, and removing it would change the template's revision.
 pub const ANNOTATION_RESTARTED: &str = "kubectl.kubernetes.io/restartedAt";
 
 /// The largest map that [`at`] searches linearly. A pod's `spec` is within this limit.
@@ -117,8 +129,8 @@ const SMALL_MAP: usize = 24;
 
 /// The kind, namespace and name of an object.
 ///
-/// Printed and parsed as the address that users write: `StatefulSet/tsdb/history-hot`, or `StorageClass/plant-ssd` for
-/// a cluster-scoped object.
+/// Printed and parsed as the address that users write: `StatefulSet/tsdb/history-hot`, or
+/// `StorageClass/plant-ssd` for a cluster-scoped object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectKey {
     pub kind: Kind,
@@ -133,7 +145,8 @@ impl ObjectKey {
         Self { kind, namespace: Some(namespace.to_owned()), name: name.into() }
     }
 
-    /// Returns whether this key has the kind and namespace of `prefix`, and a name that starts with the prefix's name.
+    /// Returns whether this key has the kind and namespace of `prefix`, and a name that starts with
+    /// the prefix's name.
     pub fn starts_with(&self, prefix: &Self) -> bool {
         self.kind == prefix.kind
             && self.name.starts_with(&prefix.name)
@@ -180,7 +193,8 @@ pub fn annotation<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
 /// The error for a string that is not a valid object address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "invalid object address `{0}`: use `Kind/namespace/name`, or `Kind/name` for cluster-scoped objects"
+    "invalid object address `{0}`: use `Kind/namespace/name`, or `Kind/name` for cluster-scoped \
+     objects"
 )]
 pub struct InvalidAddress(pub String);
 
@@ -224,9 +238,11 @@ pub fn claim_templates(set: &Value) -> &[Value] {
 
 pub type Labels = BTreeMap<String, String>;
 
-/// Returns the value at a JSON pointer such as `/metadata/uid`. Keys that contain `/` or `~` are not supported.
+/// Returns the value at a JSON pointer such as `/metadata/uid`. Keys that contain `/` or `~` are
+/// not supported.
 ///
-/// Unlike [`Value::pointer`], this does not allocate. Simulations call it several hundred thousand times per second.
+/// Unlike [`Value::pointer`], this does not allocate. Simulations call it several hundred thousand
+/// times per second.
 pub fn at<'a>(value: &'a Value, pointer: &str) -> Option<&'a Value> {
     let mut value = value;
     let mut rest = pointer.strip_prefix('/')?;
@@ -234,8 +250,8 @@ pub fn at<'a>(value: &'a Value, pointer: &str) -> Option<&'a Value> {
         let end = rest.bytes().position(|byte| byte == b'/').unwrap_or(rest.len());
         let name = rest.get(..end)?;
         value = match value {
-            // A linear search skips keys of a different length without reading them, which halves the time on large
-            // stacks.
+            // A linear search skips keys of a different length without reading them, which halves
+            // the time on large stacks.
             Value::Object(map) if map.len() <= SMALL_MAP => {
                 map.iter().find(|entry| entry.0 == name)?.1
             }

@@ -17,7 +17,8 @@ pub const PROBES: [&str; 3] = ["startupProbe", "readinessProbe", "livenessProbe"
 const OPEN_MAPS: [&str; 7] =
     ["matchLabels", "labels", "annotations", "volumeAttributes", "options", "requests", "limits"];
 
-/// The fields that the API server does not store if they are `false` or 0 (`omitempty` in `core/v1/types.go`).
+/// The fields that the API server does not store if they are `false` or 0 (`omitempty` in
+/// `core/v1/types.go`).
 const OMITTED_IF_ZERO: [&str; 11] = [
     "readOnly",
     "stdin",
@@ -40,8 +41,8 @@ pub fn merge(spec: &Value, patch: &Value) -> Option<Value> {
     serde_json::to_value(spec).ok()
 }
 
-/// Clears each volume source, variable value and probe handler that the patch replaces. A merge would keep both alternatives,
-/// which the API server rejects.
+/// Clears each volume source, variable value and probe handler that the patch replaces. A merge
+/// would keep both alternatives, which the API server rejects.
 fn clear_alternatives(spec: &mut PodSpec, patch: &PodSpec) {
     for volume in spec.volumes.iter_mut().flatten() {
         if let Some(new) = patch.volumes.iter().flatten().find(|new| new.name == volume.name) {
@@ -79,7 +80,8 @@ fn clear_in_container(container: &mut Container, patch: &Container) {
     }
 }
 
-/// Returns the paths of the required fields that a patch omits, such as the `name` of a volume mount.
+/// Returns the paths of the required fields that a patch omits, such as the `name` of a volume
+/// mount.
 pub fn missing_fields(patch: &Value) -> Vec<Vec<String>> {
     // `k8s_openapi` fills in the required fields, and only those.
     let filled = merge(&json!({}), patch).unwrap_or_default();
@@ -109,8 +111,9 @@ fn collect_missing(
     }
 }
 
-/// Rewrites a patch as the API server stores it, so that the applied template equals the desired one. Removes empty values, and
-/// adds the defaults that are part of a list key or of an atomic map.
+/// Rewrites a patch as the API server stores it, so that the applied template equals the desired
+/// one. Removes empty values, and adds the defaults that are part of a list key or of an atomic
+/// map.
 pub fn normalize(patch: &mut Value) {
     normalize_field("", patch);
 }
@@ -158,7 +161,8 @@ pub fn all_containers(spec: &Value) -> impl Iterator<Item = &Value> {
     CONTAINER_LISTS.into_iter().flat_map(|list| items(spec, list))
 }
 
-/// Returns the node selector terms of the required node affinity in a pod's `spec`. A node must match one of the terms.
+/// Returns the node selector terms of the required node affinity in a pod's `spec`. A node must
+/// match one of the terms.
 pub fn required_node_terms(spec: &Value) -> &[Value] {
     let affinity = &spec["affinity"]["nodeAffinity"];
     items(&affinity["requiredDuringSchedulingIgnoredDuringExecution"], "nodeSelectorTerms")

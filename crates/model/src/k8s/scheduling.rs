@@ -1,5 +1,5 @@
-//! Whether a node accepts a pod and can reach a volume, by kube-scheduler's filters `NodeAffinity`, `TaintToleration`,
-//! `NodeUnschedulable`, `VolumeBinding` and `VolumeZone`.
+//! Whether a node accepts a pod and can reach a volume, by kube-scheduler's filters `NodeAffinity`,
+//! `TaintToleration`, `NodeUnschedulable`, `VolumeBinding` and `VolumeZone`.
 
 use serde_json::{Value, json};
 
@@ -71,8 +71,8 @@ pub fn is_restricted(volume: &Value) -> bool {
     VolumeView(volume).node_terms().len() > 0 || ObjectView(volume).label(LABEL_ZONE).is_some()
 }
 
-/// Returns the only zone that a volume's node affinity names. CSI drivers use their own labels, such as
-/// `topology.ebs.csi.aws.com/zone`.
+/// Returns the only zone that a volume's node affinity names. CSI drivers use their own labels,
+/// such as `topology.ebs.csi.aws.com/zone`.
 pub fn zone_of_volume(volume: &Value) -> Option<&str> {
     let terms = VolumeView(volume).node_terms().flat_map(|term| items(term, "matchExpressions"));
     let named = terms.filter(|requirement| {

@@ -26,14 +26,15 @@ pub struct TrafficPort<'a> {
 pub struct Traffic<'a> {
     pub direction: TrafficDirection,
     pub pod: &'a Labels,
-    /// The labels of the namespace and of the pod at the other end. With `None`, any peer of a rule counts as a match.
+    /// The labels of the namespace and of the pod at the other end. With `None`, any peer of a rule
+    /// counts as a match.
     pub peer: Option<(&'a Labels, &'a Labels)>,
     pub port: TrafficPort<'a>,
 }
 
 impl Traffic<'_> {
-    /// Returns the names of the policies that isolate the pod, or nothing if the connection may be allowed. Policies are
-    /// additive, so one rule that allows the connection is enough.
+    /// Returns the names of the policies that isolate the pod, or nothing if the connection may be
+    /// allowed. Policies are additive, so one rule that allows the connection is enough.
     pub fn blocked_by<'p>(&self, policies: &[(&'p str, &Value)]) -> Vec<&'p str> {
         let (kind, rules, peers) = match self.direction {
             TrafficDirection::Ingress => ("Ingress", "ingress", "from"),
@@ -60,7 +61,8 @@ impl Traffic<'_> {
         }
     }
 
-    /// An `ipBlock` has no selectors and counts as a match, because its effect on pod addresses depends on the network plugin.
+    /// An `ipBlock` has no selectors and counts as a match, because its effect on pod addresses
+    /// depends on the network plugin.
     fn matches_peer(&self, peer: &Value) -> bool {
         let matches =
             |field: &str, labels| peer[field].is_null() || matches_selector(&peer[field], labels);

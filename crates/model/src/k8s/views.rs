@@ -1,13 +1,15 @@
 //! Typed views of Kubernetes objects. A view borrows a JSON value and reads each field on demand.
 //!
-//! Objects stay JSON, because field ownership needs the fields that tsinfra does not model. A view does not check the
-//! object's kind: a missing or mistyped field reads as `None`, `false` or an empty list.
+//! Objects stay JSON, because field ownership needs the fields that tsinfra does not model. A view
+//! does not check the object's kind: a missing or mistyped field reads as `None`, `false` or an
+//! empty list.
 
 use std::{iter, slice};
 
 use serde_json::Value;
 
-/// Declares a typed wrapper around a JSON value, with one accessor for each `name: type = "JSON pointer"`.
+/// Declares a typed wrapper around a JSON value, with one accessor for each
+/// `name: type = "JSON pointer"`.
 macro_rules! view {
     ($(#[$doc:meta])* $view:ident { $($(#[$about:meta])* $name:ident: $type:ty = $pointer:expr,)* }) => {
         $(#[$doc])*
@@ -47,7 +49,8 @@ pub use workload::*;
 /// An iterator over a JSON list field that yields each item as a typed wrapper or as `&Value`.
 pub type ListItems<'a, T> = iter::Map<slice::Iter<'a, Value>, fn(&'a Value) -> T>;
 
-/// A type that can be read from an optional JSON field, and so returned by an accessor that `view!` declares.
+/// A type that can be read from an optional JSON field, and so returned by an accessor that `view!`
+/// declares.
 trait FieldValue<'a> {
     fn read(field: Option<&'a Value>) -> Self;
 }

@@ -1,7 +1,8 @@
-//! Metadata of a cluster's certificate Secret: the DNS names, the expiry time, and the issue number, which counts issuances.
+//! Metadata of a cluster's certificate Secret: the DNS names, the expiry time, and the issue
+//! number, which counts issuances.
 //!
-//! A manifest only requests certificates, through annotations. The certificates are issued when the manifest is written to
-//! Kubernetes, so plans and the state never contain a private key.
+//! A manifest only requests certificates, through annotations. The certificates are issued when the
+//! manifest is written to Kubernetes, so plans and the state never contain a private key.
 
 pub mod served;
 
@@ -20,8 +21,8 @@ use crate::observed::LiveObject;
 
 pub const EXPIRY_KEY: &str = "until";
 
-/// The Secret's data keys that members read as files. The Secret also holds the CA's private key, which members never
-/// receive.
+/// The Secret's data keys that members read as files. The Secret also holds the CA's private key,
+/// which members never receive.
 pub const FILES: [&str; 5] =
     ["ca.crt", "node.crt", "node.key", "client.root.crt", "client.root.key"];
 
@@ -36,19 +37,22 @@ pub const ANNOTATION_SERVER_ONLY: &str = "tsinfra.dev/tls-server-only";
 /// The files that the root user needs to log in.
 pub const CLIENT_FILES: [&str; 3] = ["ca.crt", "client.root.crt", "client.root.key"];
 
-/// The validity period of the node and root client certificates. It matches KWDB's own tool (`pkg/cli/cert.go` of
-/// KWDB/KWDB at a5c90efc).
+/// The validity period of the node and root client certificates. It matches KWDB's own tool
+/// (`pkg/cli/cert.go` of KWDB/KWDB at a5c90efc).
 const VALIDITY: SignedDuration = SignedDuration::from_hours(5 * 365 * 24);
 
-/// How long before expiry certificates become due for renewal. Half a year, because a stack may be applied only twice a year.
+/// How long before expiry certificates become due for renewal. Half a year, because a stack may be
+/// applied only twice a year.
 const RENEW_BEFORE_EXPIRY: SignedDuration = SignedDuration::from_hours(183 * 24);
 
-/// Returns how many times certificates have been issued, from the annotation on a Secret or manifest. 0 if it is missing.
+/// Returns how many times certificates have been issued, from the annotation on a Secret or
+/// manifest. 0 if it is missing.
 pub fn issue(secret: &Value) -> u64 {
     number(secret, ANNOTATION_CERTIFICATES)
 }
 
-/// Returns the sequence number of the last certificate renewal. Later certificates only add DNS names and keep its expiry time.
+/// Returns the sequence number of the last certificate renewal. Later certificates only add DNS
+/// names and keep its expiry time.
 pub fn renewed_issue(secret: &Value) -> u64 {
     number(secret, ANNOTATION_RENEWED)
 }
@@ -57,7 +61,8 @@ fn number(secret: &Value, name: &str) -> u64 {
     annotation(secret, name).and_then(|number| number.parse().ok()).unwrap_or(0)
 }
 
-/// Returns the expiry time for the certificates that `manifest` requests. A reissue that only adds DNS names keeps the old time.
+/// Returns the expiry time for the certificates that `manifest` requests. A reissue that only adds
+/// DNS names keeps the old time.
 pub fn expiry(manifest: &Value, live: Option<&Value>, now: Timestamp) -> Timestamp {
     let live = live.filter(|live| renewed_issue(live) == renewed_issue(manifest));
     live.and_then(stored_expiry).unwrap_or(now + VALIDITY)

@@ -41,7 +41,8 @@ pub struct VolumeLayout {
 }
 
 impl<'a> ForeignSet<'a> {
-    /// Returns `None` if no container runs a supported database. `observed` must contain the [`config_maps`] of the StatefulSet.
+    /// Returns `None` if no container runs a supported database. `observed` must contain the
+    /// [`config_maps`] of the StatefulSet.
     pub fn read(observed: &'a Observed, key: &'a ObjectKey) -> Option<Self> {
         let live = observed.objects.get(key)?;
         live.as_set().template().containers().find_map(|container| {
@@ -78,7 +79,8 @@ impl<'a> ForeignSet<'a> {
     }
 
     /// # Errors
-    /// The data is not on a volume claim template, or a template has a purpose that tsinfra's pod template lacks.
+    /// The data is not on a volume claim template, or a template has a purpose that tsinfra's pod
+    /// template lacks.
     pub fn volumes(&self, config: &ForeignConfig) -> Result<VolumeLayout, Unsupported> {
         let (data_mount, log_mount) = driver(self.engine).directories();
         let Some((data, path)) = self.locate(&config.data_dir) else {
@@ -115,7 +117,8 @@ impl<'a> ForeignSet<'a> {
         {
             Some(name) => Err(Unsupported::new(
                 format!(
-                    "the volume claim template `{name}` holds neither the data directory nor the logs, as with the storage tiers of an enterprise edition"
+                    "the volume claim template `{name}` holds neither the data directory nor the \
+                     logs, as with the storage tiers of an enterprise edition"
                 ),
                 COPY_THE_DATA,
             )),
@@ -123,7 +126,8 @@ impl<'a> ForeignSet<'a> {
         }
     }
 
-    /// Returns the volume claim template that holds a directory of the container, and the directory's place in the volume.
+    /// Returns the volume claim template that holds a directory of the container, and the
+    /// directory's place in the volume.
     pub fn locate(&self, dir: &str) -> Option<(&'a str, String)> {
         let holders = self.container.mounts().filter_map(|mount| {
             let rest = dir.strip_prefix(mount.path()?.trim_end_matches('/'))?;
@@ -191,7 +195,8 @@ pub fn awaiting_takeover<'a>(
     stack.clusters.values().filter(is_due)
 }
 
-/// Returns the means to query a database through the pods with `labels`, which need not have tsinfra's labels.
+/// Returns the means to query a database through the pods with `labels`, which need not have
+/// tsinfra's labels.
 pub fn database(
     cluster: &str,
     engine: EngineKind,
@@ -213,7 +218,8 @@ pub fn database(
     }
 }
 
-/// Returns the release that a database reports, as a stack's `version`. `None` if it reports only a build.
+/// Returns the release that a database reports, as a stack's `version`. `None` if it reports only a
+/// build.
 pub fn release(engine: EngineKind, topology: &Topology) -> Option<&str> {
     let version = topology.version.trim_start_matches(['v', 'V']);
     // TDengine appends its kind of build, as in `3.3.6.6.alpha`.

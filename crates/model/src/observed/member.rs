@@ -1,4 +1,5 @@
-//! A combined view of one member: its pod, PVCs and volumes, and its entry in the database's topology.
+//! A combined view of one member: its pod, PVCs and volumes, and its entry in the database's
+//! topology.
 
 use db_engine::engine::{Engine, MemberState, StopDelay, TopologyMember};
 use serde_json::Value;
@@ -8,7 +9,8 @@ use crate::k8s::object::{ANNOTATION_MEMBER, Kind, ObjectKey};
 use crate::k8s::views::{ContainerStatusView, PodView};
 use crate::names;
 
-/// The pod, PVCs and database status of one member. Some are missing if the member is not yet created or already removed.
+/// The pod, PVCs and database status of one member. Some are missing if the member is not yet
+/// created or already removed.
 #[derive(Clone, Debug)]
 pub struct Member<'a> {
     pub ordinal: u32,
@@ -24,7 +26,8 @@ pub struct Member<'a> {
 }
 
 impl Observed {
-    /// Returns the pod, PVCs and database status of the member with `ordinal` in the StatefulSet `set`.
+    /// Returns the pod, PVCs and database status of the member with `ordinal` in the StatefulSet
+    /// `set`.
     pub fn member<'a>(&'a self, cluster: &str, set: &ObjectKey, ordinal: u32) -> Member<'a> {
         let key = names::pod(set, ordinal);
         let claims = self.names().claims(set, ordinal);
@@ -46,7 +49,8 @@ impl<'a> Member<'a> {
         self.listed.is_some_and(|(_, member)| member.state == MemberState::Running)
     }
 
-    /// Returns whether the pod is scheduled but not yet ready, and none of its containers has failed.
+    /// Returns whether the pod is scheduled but not yet ready, and none of its containers has
+    /// failed.
     pub fn is_starting(&self) -> bool {
         let fails = |status: ContainerStatusView<'_>| {
             !matches!(status.waiting_reason(), None | Some("ContainerCreating" | "PodInitializing"))
@@ -63,13 +67,15 @@ impl<'a> Member<'a> {
         })
     }
 
-    /// True if a member's pod is starting, or if the pod is ready but the database does not report the member as running yet.
+    /// True if a member's pod is starting, or if the pod is ready but the database does not report
+    /// the member as running yet.
     pub fn is_joining(&self) -> bool {
         let is_ready = self.pod.is_some_and(|pod| pod.is_ready() && !pod.is_terminating());
         self.is_starting() || is_ready && self.has_topology && !self.is_running()
     }
 
-    /// Returns the first PVC with a member ID annotation, which shows that the member once joined the database.
+    /// Returns the first PVC with a member ID annotation, which shows that the member once joined
+    /// the database.
     pub fn claim_with_member_id(&self) -> Option<&'a ObjectKey> {
         let mut claims = self.claims.iter();
         claims.find(|(_, live)| live.annotation(ANNOTATION_MEMBER).is_some()).map(|(key, _)| *key)
@@ -89,7 +95,8 @@ impl<'a> Member<'a> {
     }
 }
 
-/// Returns how long a member's pod outlives the database process, based on the pod's command and `preStop` hook.
+/// Returns how long a member's pod outlives the database process, based on the pod's command and
+/// `preStop` hook.
 pub fn stop_delay(engine: &dyn Engine, pod: &Value) -> StopDelay {
     let container = PodView(pod).main_container().into_iter();
     let words = container

@@ -1,5 +1,5 @@
-//! A cache for a value that is computed from an object. The same objects are observed repeatedly, and walking their
-//! fields dominates the cost of an observation.
+//! A cache for a value that is computed from an object. The same objects are observed repeatedly,
+//! and walking their fields dominates the cost of an observation.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -7,14 +7,16 @@ use serde_json::Value;
 
 use super::{LiveObject, Managers};
 
-/// Caches one result computed from a Kubernetes object; clones share the cache. The result is valid only while the object's
-/// `value` and `managers` are the same allocations. Any two caches compare equal, so they do not affect `==`.
+/// Caches one result computed from a Kubernetes object; clones share the cache. The result is valid
+/// only while the object's `value` and `managers` are the same allocations. Any two caches compare
+/// equal, so they do not affect `==`.
 #[derive(Clone, Debug, Default)]
 pub struct Memo<T>(Arc<OnceLock<MemoEntry<T>>>);
 
 #[derive(Debug)]
 struct MemoEntry<T> {
-    /// The JSON that the result came from. `Weak` stops its address from being reused, without forcing writers to copy it.
+    /// The JSON that the result came from. `Weak` stops its address from being reused, without
+    /// forcing writers to copy it.
     value: Weak<Value>,
     managers: Weak<Managers>,
     result: T,

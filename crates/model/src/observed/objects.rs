@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::LiveObject;
 use crate::k8s::object::{Kind, LABEL_CLUSTER, LABEL_HOSTNAME, ObjectKey};
 
-/// Kubernetes objects by key, with a lookup index that is built on first use and discarded on any mutation.
+/// Kubernetes objects by key, with a lookup index that is built on first use and discarded on any
+/// mutation.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Objects {

@@ -16,17 +16,20 @@ use crate::names;
 /// Identifies a replication stream: the sender's pod, the region group's ID and the peer's address.
 pub type Stream = (ObjectKey, (i64, String));
 
-/// Returns the literal value of an environment variable in the database container of a pod or a pod template.
+/// Returns the literal value of an environment variable in the database container of a pod or a pod
+/// template.
 pub fn variable<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
     PodView(pod).main_container()?.variable(name)?.value()
 }
 
-/// Returns the replication mode (synchronous or asynchronous) that a pod or a pod template configures, if any.
+/// Returns the replication mode (synchronous or asynchronous) that a pod or a pod template
+/// configures, if any.
 pub fn durability(engine: EngineKind, pod: &Value) -> Option<Durability> {
     Some(driver(engine).info().replication?.durability(&|name| variable(pod, name)))
 }
 
-/// Returns how a pod's replication lag can be measured. With `connect.url`, tsinfra cannot reach a pod to read its metrics.
+/// Returns how a pod's replication lag can be measured. With `connect.url`, tsinfra cannot reach a
+/// pod to read its metrics.
 pub fn lag_source(database: &DatabaseScope, pod: &Value) -> LagSource {
     let Some(engine) = driver(database.engine).info().replication else {
         return LagSource::Synchronous;
@@ -58,8 +61,8 @@ pub fn holders(
     addresses.into_iter().map(pod).collect()
 }
 
-/// Returns evidence that a member with asynchronous replication stopped without flushing its write-ahead log. The text differs
-/// for each stop, so it also serves as an ID.
+/// Returns evidence that a member with asynchronous replication stopped without flushing its
+/// write-ahead log. The text differs for each stop, so it also serves as an ID.
 pub fn unclean_stop(database: &DatabaseScope, pod: &LiveObject) -> Option<String> {
     let is_at_risk = durability(database.engine, &pod.value) == Some(Durability::Async)
         && lag_source(database, &pod.value) != LagSource::Synchronous;
@@ -91,8 +94,9 @@ pub fn unclean_stop(database: &DatabaseScope, pod: &LiveObject) -> Option<String
     })
 }
 
-/// True if a container terminated without running its shutdown hook. Exit code 255 with the reason `Error` does not count,
-/// because the process itself exited. With the reason `Unknown` it counts: containerd reports that after a node reboot.
+/// True if a container terminated without running its shutdown hook. Exit code 255 with the reason
+/// `Error` does not count, because the process itself exited. With the reason `Unknown` it counts:
+/// containerd reports that after a node reboot.
 fn was_killed(termination: &Value) -> bool {
     match termination["exitCode"].as_i64() {
         Some(0 | 143) => false,

@@ -23,11 +23,13 @@ pub struct ReadScope {
     /// LIST requests that return nothing if they fail. Their objects may be used only for warnings.
     pub optional_lists: Vec<ListRequest>,
     pub gets: Vec<ObjectKey>,
-    /// The StatefulSets and Jobs whose pods to read. The result may include other pods with similar names.
+    /// The StatefulSets and Jobs whose pods to read. The result may include other pods with similar
+    /// names.
     pub pods_of: Vec<ObjectKey>,
     /// The StatefulSets whose PVCs to read. The result may include other PVCs with similar names.
     pub claims_of: Vec<ObjectKey>,
-    /// The naming rules for finding the pods and PVCs of the StatefulSets in `pods_of` and `claims_of`.
+    /// The naming rules for finding the pods and PVCs of the StatefulSets in `pods_of` and
+    /// `claims_of`.
     pub names: NameIndex,
     /// The namespace whose Warning events to read, to explain a slow step.
     pub events_in: Option<String>,
@@ -35,7 +37,8 @@ pub struct ReadScope {
     pub databases: Vec<DatabaseScope>,
     /// The databases to query for replica locations, each with the topology that it reported.
     pub replica_maps: Vec<(DatabaseScope, Topology)>,
-    /// Pods whose replication metrics are read, with their database. See [`ReadScope::add_metrics`].
+    /// Pods whose replication metrics are read, with their database. See
+    /// [`ReadScope::add_metrics`].
     pub metrics: Vec<(DatabaseScope, BTreeSet<ObjectKey>)>,
     /// The databases whose credentials Secret to validate before any login.
     pub logins: Vec<DatabaseScope>,
@@ -47,12 +50,14 @@ pub struct ReadScope {
     pub inventory: Option<(String, String)>,
     /// Whether to list all Nodes, if permitted.
     pub nodes: bool,
-    /// Whether objects may come from a cache that lags behind; see [`Observed::is_cached`](super::Observed::is_cached).
+    /// Whether objects may come from a cache that lags behind; see
+    /// [`Observed::is_cached`](super::Observed::is_cached).
     pub allow_cached: bool,
 }
 
 impl ReadScope {
-    /// True if a read lists pods or events. The Nodes of unready pods are then also read, if RBAC permits.
+    /// True if a read lists pods or events. The Nodes of unready pods are then also read, if RBAC
+    /// permits.
     pub fn has_pods(&self) -> bool {
         self.events_in.is_some() || self.lists.iter().any(|list| list.kind == Kind::Pod)
     }
@@ -73,8 +78,9 @@ pub struct ListRequest {
 }
 
 impl ListRequest {
-    /// Returns a LIST request for each listable kind that passes `is_wanted`. Kinds that pass `is_labeled` are filtered by the
-    /// stack's label. Requests for the namespaced kinds that every stack needs come first.
+    /// Returns a LIST request for each listable kind that passes `is_wanted`. Kinds that pass
+    /// `is_labeled` are filtered by the stack's label. Requests for the namespaced kinds that every
+    /// stack needs come first.
     pub fn for_kinds(
         stack: &str,
         namespace: &str,
@@ -103,7 +109,8 @@ pub struct DatabaseScope {
     pub port: u16,
     /// The Secret with `user` and `password`, or `None` for the engine's default credentials.
     pub credentials: Option<String>,
-    /// True if tsinfra creates that Secret. While the Secret does not exist, tsinfra logs in with the engine's default credentials.
+    /// True if tsinfra creates that Secret. While the Secret does not exist, tsinfra logs in with
+    /// the engine's default credentials.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub generates_password: bool,
     /// The Secret with the cluster's certificates, or `None` if the cluster uses no certificates.
@@ -112,11 +119,12 @@ pub struct DatabaseScope {
     /// The stack's `connect.url`, or `None` to port-forward to one of the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// The Secret-backed settings that tsinfra applies with SQL statements. If the database's value matches the Secret, reads
-    /// report the [`SecretKey`] instead of the value.
+    /// The Secret-backed settings that tsinfra applies with SQL statements. If the database's value
+    /// matches the Secret, reads report the [`SecretKey`] instead of the value.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secret_settings: BTreeMap<String, SecretKey>,
-    /// True if a pool has custom object names. The cluster's pods can then be found only by label, not by name prefix.
+    /// True if a pool has custom object names. The cluster's pods can then be found only by label,
+    /// not by name prefix.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_custom_names: bool,
 }
@@ -127,8 +135,8 @@ impl DatabaseScope {
         ObjectKey::namespaced(Kind::Pod, &self.namespace, prefix)
     }
 
-    /// True if a pod declares the port on which tsinfra queries the database, or if it declares no ports at all. The pods of another
-    /// tool need not declare the ports that they serve.
+    /// True if a pod declares the port on which tsinfra queries the database, or if it declares no
+    /// ports at all. The pods of another tool need not declare the ports that they serve.
     pub fn has_query_port(&self, pod: &Value) -> bool {
         let label = |name: &str| PodView(pod).metadata().label(name);
         if self.has_custom_names

@@ -1,7 +1,7 @@
 //! Clusters that `tsinfra stop` has shut down.
 //!
-//! The record is a label on each StatefulSet, not a field of the state. An older tsinfra cannot drop the label when it saves the
-//! state, and the record is deleted together with the cluster.
+//! The record is a label on each StatefulSet, not a field of the state. An older tsinfra cannot
+//! drop the label when it saves the state, and the record is deleted together with the cluster.
 
 use serde::Serialize;
 
@@ -21,7 +21,8 @@ pub enum Shutdown {
 }
 
 impl LiveObject {
-    /// The number of members that a StatefulSet had when it was stopped, or `None` if it is not marked as stopped.
+    /// The number of members that a StatefulSet had when it was stopped, or `None` if it is not
+    /// marked as stopped.
     pub fn stopped_replicas(&self) -> Option<u32> {
         self.label(LABEL_STOPPED)?.parse().ok().filter(|count| (1..=MEMBERS_MAX).contains(count))
     }

@@ -1,5 +1,5 @@
-//! How full a volume is. tsinfra runs `df` in the member's container, because the kubelet's statistics need `nodes/proxy`, which
-//! also allows commands in every pod.
+//! How full a volume is. tsinfra runs `df` in the member's container, because the kubelet's
+//! statistics need `nodes/proxy`, which also allows commands in every pod.
 
 use super::LiveObject;
 use crate::k8s::object::ObjectKey;
@@ -37,8 +37,8 @@ pub struct VolumeUsage {
 }
 
 impl VolumeUsage {
-    /// Parses the output of `df`. The names of the device and of the directory may contain spaces, so the numbers are found by the
-    /// percentage that follows them.
+    /// Parses the output of `df`. The names of the device and of the directory may contain spaces,
+    /// so the numbers are found by the percentage that follows them.
     pub fn parse(output: &str) -> Option<Self> {
         let words: Vec<&str> = output.lines().skip(1).flat_map(str::split_whitespace).collect();
         let bytes = |word: &str| word.parse::<u64>().ok()?.checked_mul(1024);

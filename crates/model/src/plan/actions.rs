@@ -1,4 +1,5 @@
-//! The precondition checks and patches for the actions of plan steps, shared by the real and the simulated Kubernetes backend.
+//! The precondition checks and patches for the actions of plan steps, shared by the real and the
+//! simulated Kubernetes backend.
 
 pub mod takeover;
 pub mod update;

@@ -1,5 +1,5 @@
-//! Compares a new plan with an approved one. An apply may continue without a new prompt if the new plan does nothing
-//! that was not approved.
+//! Compares a new plan with an approved one. An apply may continue without a new prompt if the new
+//! plan does nothing that was not approved.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,8 @@ use super::{Change, ChangeOperation, FieldConflict, Plan};
 use crate::k8s::object::ObjectKey;
 
 impl Plan {
-    /// Describes the first thing that a new plan does and the `approved` plan does not, such as "deletes OBJECT". Returns `None`
-    /// if the new plan only finishes the work of `approved`.
+    /// Describes the first thing that a new plan does and the `approved` plan does not, such as
+    /// "deletes OBJECT". Returns `None` if the new plan only finishes the work of `approved`.
     pub fn first_unapproved(&self, approved: &Self) -> Option<String> {
         let forced = self.new_forced_conflicts(approved).next();
         let forced = forced.map(|FieldConflict { object, field, manager, .. }| {
@@ -80,8 +80,8 @@ fn operation_verb(operation: ChangeOperation) -> &'static str {
     }
 }
 
-/// True if the `approved` plan already contains all of a change to an object. An approved creation also covers an update, because
-/// the object may exist by now but be incomplete.
+/// True if the `approved` plan already contains all of a change to an object. An approved creation
+/// also covers an update, because the object may exist by now but be incomplete.
 fn is_approved(key: &ObjectKey, change: &Change, approved: &Plan) -> bool {
     let Some(known) = approved.changes.get(key) else {
         return change.operation == ChangeOperation::Keep;
@@ -95,8 +95,9 @@ fn is_approved(key: &ObjectKey, change: &Change, approved: &Plan) -> bool {
         && change.fields.iter().all(|field| is_field_approved(&field.path, field.after.clone()))
 }
 
-/// True if the `approved` plan covers a step. Steps are matched by ID, which describes what they do. Removing a member is also
-/// covered if `approved` assumed that the member was already removed. Steps that only wait need no approval.
+/// True if the `approved` plan covers a step. Steps are matched by ID, which describes what they
+/// do. Removing a member is also covered if `approved` assumed that the member was already removed.
+/// Steps that only wait need no approval.
 fn is_step_approved(
     id: &StepId,
     step: &Step,

@@ -18,7 +18,8 @@ impl Plan {
                 .all(|(id, step)| step.action.backup().is_some() || step.clears_stall(id))
     }
 
-    /// True if the plan only copies data or accesses a repository. It then runs without the stack lock.
+    /// True if the plan only copies data or accesses a repository. It then runs without the stack
+    /// lock.
     pub fn only_reads_databases(&self) -> bool {
         let only_reads = |step: &Step| {
             step.action.backup().is_some_and(|action| !action.task.changes_database())
@@ -26,8 +27,8 @@ impl Plan {
         !self.steps.is_empty() && self.steps.values().all(only_reads)
     }
 
-    /// Returns the cluster and the target database of each restore, with the step that completes it. An empty name stands for the
-    /// whole cluster.
+    /// Returns the cluster and the target database of each restore, with the step that completes
+    /// it. An empty name stands for the whole cluster.
     pub fn restores(&self) -> impl Iterator<Item = (&str, &str, &StepId)> {
         self.backup_actions().filter_map(|(_, action)| {
             let BackupTask::Select { part, .. } = &action.task else { return None };

@@ -1,5 +1,5 @@
-//! The inputs of a plan: the stack, the objects, and each database's identity and members. An apply checks that they
-//! have not changed.
+//! The inputs of a plan: the stack, the objects, and each database's identity and members. An apply
+//! checks that they have not changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,14 +23,16 @@ pub struct PlanBasis {
     /// The path of the stack file as the user gave it, if known.
     #[serde(default)]
     pub stack_file: Option<String>,
-    /// The SHA-256 of every file that the stack was built from, by its path. An environment variable is listed as `$NAME`.
+    /// The SHA-256 of every file that the stack was built from, by its path. An environment
+    /// variable is listed as `$NAME`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sources: BTreeMap<String, String>,
     pub tsinfra: String,
     /// The identity and members of each database that responded, by cluster.
     #[serde(default)]
     pub databases: BTreeMap<String, MembershipSnapshot>,
-    /// The database cluster IDs that the state held at planning time, by cluster. The plan may drop a deleted cluster's ID.
+    /// The database cluster IDs that the state held at planning time, by cluster. The plan may drop
+    /// a deleted cluster's ID.
     #[serde(default)]
     pub ids: BTreeMap<String, String>,
     /// A snapshot of every object that the plan depends on.
@@ -45,8 +47,9 @@ pub struct MembershipSnapshot {
     pub cluster_id: String,
     /// Whether each member was running, by address.
     pub members: BTreeMap<String, bool>,
-    /// The replica count and the retention in days of each database, if the engine sets them per database. An
-    /// IoTDB database is listed only if it has a TTL, with no replicas and the TTL in minutes.
+    /// The replica count and the retention in days of each database, if the engine sets them per
+    /// database. An IoTDB database is listed only if it has a TTL, with no replicas and the TTL in
+    /// minutes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub databases: BTreeMap<String, (u32, Option<u32>)>,
 }
@@ -83,8 +86,9 @@ impl MembershipSnapshot {
         rest
     }
 
-    /// Describes, as a clause, how a database has changed in `current`: its cluster ID or settings differ, or a member joined,
-    /// left or went down. Members that recovered and new members in `expected` are ignored.
+    /// Describes, as a clause, how a database has changed in `current`: its cluster ID or settings
+    /// differ, or a member joined, left or went down. Members that recovered and new members in
+    /// `expected` are ignored.
     pub fn describe_difference(
         &self,
         current: &Self,

@@ -22,9 +22,9 @@ fn zone<'a>(observed: &'a Observed, pod: &ObjectKey) -> Option<&'a str> {
     Some(node.label(LABEL_ZONE).unwrap_or_default())
 }
 
-/// Explains why moving a replica between two pods would put it on the same node or in the same zone as another replica. `others`
-/// are the pods with the other replicas of its group. `checks` enables the node check and the zone check. An unscheduled pod
-/// shares no node or zone.
+/// Explains why moving a replica between two pods would put it on the same node or in the same zone
+/// as another replica. `others` are the pods with the other replicas of its group. `checks` enables
+/// the node check and the zone check. An unscheduled pod shares no node or zone.
 pub fn colocation_reason(
     observed: &Observed,
     from: &ObjectKey,
@@ -33,14 +33,20 @@ pub fn colocation_reason(
     checks: [bool; 2],
 ) -> Option<String> {
     let kinds = [("node", node as Locate), ("zone", zone)];
-    kinds.into_iter().zip(checks).filter(|(_, is_checked)| *is_checked).find_map(|((domain_kind, locate), _)| {
-        let domains = |holder| -> Vec<Result<&str, &ObjectKey>> {
-            others.iter().chain([holder]).map(|pod| locate(observed, pod).ok_or(pod)).collect()
-        };
-        loses_separation(&domains(from), &domains(to)).then(|| {
-            format!("{} now shares a {domain_kind} with another replica of the group that it would receive", to.name)
-        })
-    })
+    kinds.into_iter().zip(checks).filter(|(_, is_checked)| *is_checked).find_map(
+        |((domain_kind, locate), _)| {
+            let domains = |holder| -> Vec<Result<&str, &ObjectKey>> {
+                others.iter().chain([holder]).map(|pod| locate(observed, pod).ok_or(pod)).collect()
+            };
+            loses_separation(&domains(from), &domains(to)).then(|| {
+                format!(
+                    "{} now shares a {domain_kind} with another replica of the group that it \
+                     would receive",
+                    to.name
+                )
+            })
+        },
+    )
 }
 
 /// The numbers of replicated region groups that have all replicas in one failure domain. A count is

@@ -1,4 +1,5 @@
-//! Data types for drift (changes made outside tsinfra) and for the updates that a refresh makes to the state.
+//! Data types for drift (changes made outside tsinfra) and for the updates that a refresh makes to
+//! the state.
 
 use serde::{Deserialize, Serialize};
 

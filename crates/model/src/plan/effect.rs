@@ -83,8 +83,8 @@ impl Step {
         action_effects.into_iter().chain(risk_effect).collect()
     }
 
-    /// Returns whether the step removes a failed member from its database, which then re-creates the replicas from the
-    /// other members.
+    /// Returns whether the step removes a failed member from its database, which then re-creates
+    /// the replicas from the other members.
     pub fn removes_failed_member(&self) -> bool {
         matches!(self.action, Action::Execute { .. })
             && self.expects.iter().any(|expect| matches!(expect, Expect::MemberLost { .. }))

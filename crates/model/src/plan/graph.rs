@@ -1,4 +1,5 @@
-//! The dependency graph of a plan's steps. An edge leads from each step to the steps that depend on it.
+//! The dependency graph of a plan's steps. An edge leads from each step to the steps that depend on
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,8 @@ impl<'a> StepGraph<'a> {
         Self { steps, graph, indices }
     }
 
-    /// Returns the steps in topological order. Ties are broken by the priority of each step's action, then by step ID.
+    /// Returns the steps in topological order. Ties are broken by the priority of each step's
+    /// action, then by step ID.
     ///
     /// # Errors
     /// Returns [`DependencyCycle`] if some steps can never start.
@@ -46,7 +48,8 @@ impl<'a> StepGraph<'a> {
         }
     }
 
-    /// Returns the steps of a dependency cycle or, if there is none, a step that depends on a missing step.
+    /// Returns the steps of a dependency cycle or, if there is none, a step that depends on a
+    /// missing step.
     fn cycle(&self, started: &[&StepId]) -> DependencyCycle {
         let cycles = tarjan_scc(&self.graph).into_iter();
         let mut cycles = cycles.filter(|component| {
@@ -103,10 +106,12 @@ impl<'a> StepGraph<'a> {
     }
 }
 
-/// An error from a planner bug: steps that can never start, because they depend on each other or an unknown step, or share an ID.
+/// An error from a planner bug: steps that can never start, because they depend on each other or an
+/// unknown step, or share an ID.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{} can never start because of a dependency cycle, an unknown dependency or a duplicate ID. This is a bug in tsinfra; please report it",
+    "{} can never start because of a dependency cycle, an unknown dependency or a duplicate ID. \
+     This is a bug in tsinfra; please report it",
     format_steps(.0)
 )]
 pub struct DependencyCycle(pub Vec<StepId>);

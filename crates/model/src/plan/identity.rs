@@ -1,5 +1,5 @@
-//! The PVC annotations that hold the database's cluster ID and the member's ID. They identify a PVC even when the
-//! database is unreachable.
+//! The PVC annotations that hold the database's cluster ID and the member's ID. They identify a PVC
+//! even when the database is unreachable.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use crate::k8s::views::ObjectView;
 /// Maps each PVC to the address under which its member is registered in the database.
 pub type ClaimOwners = BTreeMap<ObjectKey, String>;
 
-/// Returns the cluster ID and member ID annotations for each PVC whose member is running. Returns nothing if `cluster_id` is set
-/// and the database reports a different cluster ID.
+/// Returns the cluster ID and member ID annotations for each PVC whose member is running. Returns
+/// nothing if `cluster_id` is set and the database reports a different cluster ID.
 pub fn annotations_by_claim<'a>(
     topology: &'a Topology,
     cluster_id: &str,
@@ -32,7 +32,8 @@ pub fn annotations_by_claim<'a>(
 /// The cluster ID and the member ID, each with the name of its annotation.
 pub type IdAnnotations = [(&'static str, String); 2];
 
-/// Returns the ID annotations for a member's PVCs, or `None` if the database does not list the member as running.
+/// Returns the ID annotations for a member's PVCs, or `None` if the database does not list the
+/// member as running.
 pub fn member_annotations(topology: &Topology, address: &str) -> Option<IdAnnotations> {
     let member = topology.members.get(address)?;
     let is_known = member.state == MemberState::Running && !topology.cluster_id.is_empty();
@@ -57,8 +58,8 @@ pub fn other_cluster_id<'a>(claim: &'a Value, cluster_id: &str) -> Option<&'a st
     annotation(claim, ANNOTATION_DATABASE).filter(|id| *id != cluster_id)
 }
 
-/// Returns the merge patch that adds the ID annotations to a PVC, or `None` if the PVC has them or is terminating.
-/// Fails if the PVC belongs to a different stack or database.
+/// Returns the merge patch that adds the ID annotations to a PVC, or `None` if the PVC has them or
+/// is terminating. Fails if the PVC belongs to a different stack or database.
 pub fn annotate_patch(
     key: &ObjectKey,
     live: &Value,

@@ -14,10 +14,12 @@ use crate::k8s::object::ObjectKey;
 /// The typical time of a member's start or restart, in seconds. Real IoTDB pods took 31 to 162 s.
 const RESTART_SECONDS: u64 = 60;
 
-/// The typical time that a database needs to complete a statement, in seconds, excluding any time to copy data.
+/// The typical time that a database needs to complete a statement, in seconds, excluding any time
+/// to copy data.
 const STATEMENT_SECONDS: u64 = 15;
 
-/// The typical time that a step waits for anything except a member's start or a database statement, in seconds.
+/// The typical time that a step waits for anything except a member's start or a database statement,
+/// in seconds.
 const WAIT_SECONDS: u64 = 5;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -51,7 +53,8 @@ impl Plan {
         let mut impact = Impact::default();
         let mut restarted: BTreeSet<&ObjectKey> = BTreeSet::new();
         let mut ends: BTreeMap<&StepId, u64> = BTreeMap::new();
-        // The end of each cluster's last counted outage, so that members that stop together count once.
+        // The end of each cluster's last counted outage, so that members that stop together count
+        // once.
         let mut down_until: BTreeMap<String, u64> = BTreeMap::new();
         for (index, id) in self.order().unwrap_or_default().into_iter().enumerate() {
             let step = &self.steps[id];

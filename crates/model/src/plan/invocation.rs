@@ -1,10 +1,12 @@
-//! The user's command line, kept so that suggested commands use the same stack file and Kubernetes cluster.
+//! The user's command line, kept so that suggested commands use the same stack file and Kubernetes
+//! cluster.
 
 use serde::{Deserialize, Serialize};
 
 use super::Connection;
 
-/// The placeholder for the stack file's path in suggested commands. The planner uses it because only the CLI has the path.
+/// The placeholder for the stack file's path in suggested commands. The planner uses it because
+/// only the CLI has the path.
 const STACK_PLACEHOLDER: &str = "STACK";
 
 const COMMAND_PREFIX: &str = "`tsinfra ";
@@ -39,7 +41,8 @@ impl Invocation {
         std::iter::once("tsinfra".to_owned()).chain(words).collect::<Vec<String>>().join(" ")
     }
 
-    /// Expands a template like [`Self::command`], and adds the user's `--consent`, `--target` and `--exclude` arguments.
+    /// Expands a template like [`Self::command`], and adds the user's `--consent`, `--target` and
+    /// `--exclude` arguments.
     pub fn rerun_command(&self, words: &str) -> String {
         let extra_args = self.extra_args.iter().map(|word| format!(" {}", quoted(word)));
         self.command(&(words.to_owned() + &extra_args.collect::<String>()))
@@ -50,8 +53,9 @@ impl Invocation {
         self.extra_args.iter().any(|word| ["--target", "--exclude"].contains(&word.as_str()))
     }
 
-    /// Inserts the stack file and connection options into each `tsinfra` command in `text` that contains `STACK`. Commands
-    /// without `STACK` stay unchanged, because they are not meant to be run, or refer to a different stack.
+    /// Inserts the stack file and connection options into each `tsinfra` command in `text` that
+    /// contains `STACK`. Commands without `STACK` stay unchanged, because they are not meant to be
+    /// run, or refer to a different stack.
     pub fn expand_commands(&self, text: &str) -> String {
         let mut expanded = String::with_capacity(text.len());
         let mut rest = text;

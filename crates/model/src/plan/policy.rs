@@ -21,7 +21,8 @@ pub enum StepKind {
     Repair(Repair),
 }
 
-/// The effects that `--allow` accepts, named as in the plan's JSON. Interrupted requests are a consequence of the others.
+/// The effects that `--allow` accepts, named as in the plan's JSON. Interrupted requests are a
+/// consequence of the others.
 const EFFECTS: [(&str, StepEffect); 9] = [
     ("creates", StepEffect::Creates),
     ("updates", StepEffect::Updates),
@@ -83,7 +84,8 @@ impl Policy {
         let earlier = self.unfinished.iter().filter(|(repair, _)| allows(*repair));
         let continued: BTreeSet<&StepId> =
             earlier.flat_map(|(_, approved)| plan.steps_approved_by(approved)).collect();
-        // A restart, a move or a backup first clears stalled replication, which changes no data and no object.
+        // A restart, a move or a backup first clears stalled replication, which changes no data and
+        // no object.
         let needs_replication = plan.steps.values().any(Step::needs_current_replicas);
         let is_allowed = |id: &StepId| {
             let step = &plan.steps[id];
@@ -123,8 +125,8 @@ fn backup_kind(step: &Step) -> Option<Repair> {
     }
 }
 
-/// True if a step changes more of the CronJob than its stored stack. Only a person decides whether unattended runs exist, which
-/// program they run, and what they may do when.
+/// True if a step changes more of the CronJob than its stored stack. Only a person decides whether
+/// unattended runs exist, which program they run, and what they may do when.
 fn changes_unattended_runs(plan: &Plan, step: &Step) -> bool {
     let Some(key) = step.action.object().filter(|key| key.kind == Kind::CronJob) else {
         return false;

@@ -1,4 +1,5 @@
-//! Redacts secret values in the displayed parts of a plan. The manifests in the plan's steps keep the real values.
+//! Redacts secret values in the displayed parts of a plan. The manifests in the plan's steps keep
+//! the real values.
 
 use db_engine::secret::looks_secret;
 use serde_json::Value;
@@ -10,8 +11,8 @@ use crate::k8s::object::ANNOTATION_STORED_STACK;
 pub const REDACTED: &str = "(sensitive value)";
 
 impl Plan {
-    /// Replaces the values of environment variables that look like secrets, in all changes and drift. Also hides the stack
-    /// that a CronJob stores, which may contain the same values.
+    /// Replaces the values of environment variables that look like secrets, in all changes and
+    /// drift. Also hides the stack that a CronJob stores, which may contain the same values.
     pub fn redact(&mut self) {
         let changed = self.changes.values_mut().flat_map(|change| &mut change.fields);
         let drifted = self.drift.iter_mut().flat_map(|drift| &mut drift.fields);

@@ -1,4 +1,5 @@
-//! How adding or removing members affects region replicas: the planned moves, and how data would spread without any moves.
+//! How adding or removing members affects region replicas: the planned moves, and how data would
+//! spread without any moves.
 
 pub mod leaders;
 
@@ -27,26 +28,30 @@ pub struct RegionImpact {
     /// The number of replicated groups whose replicas are all on one Kubernetes node now.
     #[serde(rename = "on_one_machine", default)]
     pub on_one_node: u64,
-    /// The number of replicated groups that span several nodes but only one zone now, although other zones exist.
+    /// The number of replicated groups that span several nodes but only one zone now, although
+    /// other zones exist.
     #[serde(default)]
     pub in_one_zone: u64,
     /// The number of region groups that each member leads before any replica is moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaders: Option<LeaderCounts>,
-    /// A forecast of how much data new members receive from new writes alone, if no replica is moved.
+    /// A forecast of how much data new members receive from new writes alone, if no replica is
+    /// moved.
     #[serde(rename = "comes")]
     pub forecast: Option<GrowthForecast>,
-    /// The replica moves that drain removed members, or that give new members their share of the data immediately. Moves onto new
-    /// members may be only an estimate, which the plan does not run.
+    /// The replica moves that drain removed members, or that give new members their share of the
+    /// data immediately. Moves onto new members may be only an estimate, which the plan does not
+    /// run.
     pub moving: Option<MoveSummary>,
-    /// True if the moves separate replicas that share a node or a zone, instead of balancing or draining members.
+    /// True if the moves separate replicas that share a node or a zone, instead of balancing or
+    /// draining members.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub separates: bool,
 }
 
 impl RegionImpact {
-    /// Returns the bytes that the plan itself moves, either to drain members or, if `rebalances` is set, to rebalance.
-    /// Returns 0 if the database does not report sizes.
+    /// Returns the bytes that the plan itself moves, either to drain members or, if `rebalances` is
+    /// set, to rebalance. Returns 0 if the database does not report sizes.
     pub fn bytes_moved(&self, rebalances: bool) -> u64 {
         let is_planned = (rebalances || !self.departing.is_empty()) && self.bytes.is_some();
         self.moving.as_ref().filter(|_| is_planned).map_or(0, |moving| moving.moved)
@@ -66,18 +71,21 @@ pub struct GrowthForecast {
     /// The number of time partitions retained, or `None` if unlimited or unknown.
     #[serde(rename = "kept", default)]
     pub retained_partitions: Option<u64>,
-    /// The forecast distribution of data over the members, at several future times counted in time partitions.
+    /// The forecast distribution of data over the members, at several future times counted in time
+    /// partitions.
     #[serde(rename = "after")]
     pub points: Vec<ForecastPoint>,
-    /// The number of time partitions until every member's share of the data is within [`GrowthForecast::tolerance`], or `None` if
-    /// no such time is forecast.
+    /// The number of time partitions until every member's share of the data is within
+    /// [`GrowthForecast::tolerance`], or `None` if no such time is forecast.
     #[serde(rename = "even_after")]
     pub balanced_after: Option<u64>,
-    /// How far a member's data may deviate from its fair share and still count as balanced, in thousandths of that share.
+    /// How far a member's data may deviate from its fair share and still count as balanced, in
+    /// thousandths of that share.
     pub tolerance: u32,
 }
 
-/// The forecast distribution of data over a cluster's members after a number of time partitions have been written.
+/// The forecast distribution of data over a cluster's members after a number of time partitions
+/// have been written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForecastPoint {
     pub partitions: u64,
@@ -95,10 +103,12 @@ pub struct ForecastPoint {
 pub struct MoveSummary {
     /// The moves, by region group.
     pub moves: Vec<RegionMove>,
-    /// The bytes moved, or the number of replicas if the database reports no sizes. For a rebalance the value is an upper bound:
-    /// any replica may be the copy source, so each move counts the size of its group's largest replica.
+    /// The bytes moved, or the number of replicas if the database reports no sizes. For a rebalance
+    /// the value is an upper bound: any replica may be the copy source, so each move counts the
+    /// size of its group's largest replica.
     pub moved: u64,
-    /// A lower bound on the data (bytes, or replicas if sizes are unknown) that any set of moves needs for an equal balance.
+    /// A lower bound on the data (bytes, or replicas if sizes are unknown) that any set of moves
+    /// needs for an equal balance.
     pub bound: u64,
     /// The data on the fullest member after the moves, in thousandths of its fair share.
     pub fullest: u64,
@@ -106,17 +116,22 @@ pub struct MoveSummary {
     pub emptiest: u64,
     #[serde(rename = "outside")]
     pub members_out_of_bounds: u64,
-    /// True if it is proven that moving less data cannot bring every member within the allowed range around its fair share.
+    /// True if it is proven that moving less data cannot bring every member within the allowed
+    /// range around its fair share.
     #[serde(rename = "is_least", default)]
     pub is_minimal: bool,
-    /// Why some members still hold too much or too little data after the moves, or why more than the minimum amount is moved.
+    /// Why some members still hold too much or too little data after the moves, or why more than
+    /// the minimum amount is moved.
     #[serde(rename = "hindrance", default)]
     pub obstacle: Option<String>,
-    /// The number of consecutive batches (rounds) that the moves need, given the engine's limit on transfers per member.
+    /// The number of consecutive batches (rounds) that the moves need, given the engine's limit on
+    /// transfers per member.
     pub rounds: u64,
-    /// A lower bound on the number of batches of moves: the number that the member with the most transfers needs.
+    /// A lower bound on the number of batches of moves: the number that the member with the most
+    /// transfers needs.
     pub rounds_bound: u64,
-    /// The estimated minimum and maximum duration of the moves in seconds, if the database reports sizes.
+    /// The estimated minimum and maximum duration of the moves in seconds, if the database reports
+    /// sizes.
     pub seconds: Option<(u64, u64)>,
     /// The slowest and fastest transfer speed that the estimate assumes, in bytes per second.
     pub speed: (u64, u64),
@@ -129,7 +144,8 @@ pub struct RegionMove {
     pub from: String,
     /// The pod name of the target member.
     pub to: String,
-    /// The size of the moved replica in bytes, counted as for [`MoveSummary::moved`], or 0 if unknown.
+    /// The size of the moved replica in bytes, counted as for [`MoveSummary::moved`], or 0 if
+    /// unknown.
     pub bytes: u64,
     /// The batch of concurrent moves that this move belongs to, starting at 0.
     pub round: u64,

@@ -19,8 +19,8 @@ pub enum MemberFix {
 }
 
 impl MemberFix {
-    /// Returns the command template (with `STACK`) for the member with this pod name, or `None` if no single command is
-    /// enough.
+    /// Returns the command template (with `STACK`) for the member with this pod name, or `None` if
+    /// no single command is enough.
     pub fn command(&self, member: &str) -> Option<String> {
         match self {
             Self::Replace => Some(format!("replace STACK {member}")),

@@ -56,21 +56,25 @@ rules! {
     Downgrade = "downgrade",
     /// An object with the same name already exists, and this stack does not manage it.
     Foreign = "foreign",
-    /// The change would give the cluster a different seed node, which would bootstrap a second cluster.
+    /// The change would give the cluster a different seed node, which would bootstrap a second
+    /// cluster.
     Founder = "founder",
     /// A volume cannot be resized to the `size` in the stack.
     Growth = "growth",
-    /// The database that responds is not the one that this stack manages: its cluster ID has changed.
+    /// The database that responds is not the one that this stack manages: its cluster ID has
+    /// changed.
     Identity = "identity",
     /// A field or setting cannot change after the object or cluster is created.
     Immutable = "immutable",
     /// A cluster that another tool created cannot be taken over now.
     Import = "import",
-    /// Members would start with only part of their retained data, because a PVC or a pool is missing.
+    /// Members would start with only part of their retained data, because a PVC or a pool is
+    /// missing.
     KeptClaims = "kept-claims",
     /// An object that the plan needs is being deleted.
     Leaving = "leaving",
-    /// A PVC is being deleted, and restarting its pod would complete the deletion and cause data loss.
+    /// A PVC is being deleted, and restarting its pod would complete the deletion and cause data
+    /// loss.
     LeavingClaim = "leaving-claim",
     /// A cluster, pool or tier cannot be renamed to the requested name.
     Moved = "moved",
@@ -84,9 +88,11 @@ rules! {
     Placement = "placement",
     /// The namespace's Pod Security level does not allow the Jobs that prepare or wipe directories.
     PodSecurity = "pod-security",
-    /// The cluster has deletion protection, and the plan would delete the cluster or some of its data.
+    /// The cluster has deletion protection, and the plan would delete the cluster or some of its
+    /// data.
     Protected = "protected",
-    /// A restart would take too many members offline at once, or is unsafe in the cluster's current state.
+    /// A restart would take too many members offline at once, or is unsafe in the cluster's current
+    /// state.
     Quorum = "quorum",
     /// Deleting a PVC would also delete a volume that its tier is set to retain.
     Reclaim = "reclaim",
@@ -104,7 +110,8 @@ rules! {
     ScaleIn = "scale-in",
     /// The database does not support the pool's `scale_out` mode.
     ScaleOut = "scale-out",
-    /// The Kubernetes nodes or the members' volumes do not allow the placement that `spread` requires.
+    /// The Kubernetes nodes or the members' volumes do not allow the placement that `spread`
+    /// requires.
     Spread = "spread",
     /// A member would start with stale data from an earlier member or from a different database.
     StaleClaim = "stale-claim",

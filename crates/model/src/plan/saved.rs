@@ -34,8 +34,8 @@ pub enum SavedPlanError {
     IncompatibleFormat(Format),
     /// The plan has a step or a precondition that this version does not support.
     #[error(
-        "cannot be applied, because this version of tsinfra does not support part of it (saved by tsinfra {by}, format \
-         {format}): {why}"
+        "cannot be applied, because this version of tsinfra does not support part of it (saved by \
+         tsinfra {by}, format {format}): {why}"
     )]
     Unsupported {
         by: String,
@@ -47,7 +47,8 @@ pub enum SavedPlanError {
     DependencyCycle(DependencyCycle),
 }
 
-/// Serializes a plan with a digest. A saved plan counts as approved, so edits to it must be detectable.
+/// Serializes a plan with a digest. A saved plan counts as approved, so edits to it must be
+/// detectable.
 pub fn serialize(plan: &Plan) -> Result<String, serde_json::Error> {
     let value = sealed::seal(serde_json::to_value(plan)?);
     Ok(escape_untrusted_json(&format!("{value:#}\n")))
@@ -83,8 +84,8 @@ pub fn read(bytes: &[u8]) -> Result<Plan, SavedPlanError> {
     Ok(plan)
 }
 
-/// Compresses a plan for the history. The result can be displayed and compared, but not applied: it has no manifests, which may
-/// contain secrets, and no list of objects.
+/// Compresses a plan for the history. The result can be displayed and compared, but not applied: it
+/// has no manifests, which may contain secrets, and no list of objects.
 pub fn to_history(plan: &Plan) -> Option<String> {
     let mut plan = plan.clone();
     for step in plan.steps.values_mut() {

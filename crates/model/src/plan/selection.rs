@@ -1,5 +1,5 @@
-//! Partial plans. `--target` keeps the selected steps and their dependencies, and `--exclude` drops the selected steps
-//! and their dependents. The remaining steps keep their order.
+//! Partial plans. `--target` keeps the selected steps and their dependencies, and `--exclude` drops
+//! the selected steps and their dependents. The remaining steps keep their order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -22,8 +22,8 @@ use crate::stack::nearest::nearest;
 pub enum Address {
     /// A whole cluster, the objects of one pool, or a tier's StorageClass and volumes.
     ObjectOwner(ResourceAddress),
-    /// Everything that a module declares, such as `module.site-b`. The name is prefixed with those of the enclosing
-    /// modules.
+    /// Everything that a module declares, such as `module.site-b`. The name is prefixed with those
+    /// of the enclosing modules.
     Module(String),
     /// One object, written as in plans.
     Object(ObjectKey),
@@ -41,9 +41,8 @@ impl fmt::Display for Address {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not a valid address.\n\
-     Use cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, module.NAME,\n\
-     or an object such as Service/tsdb/history"
+    "not a valid address.\nUse cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, \
+     module.NAME,\nor an object such as Service/tsdb/history"
 )]
 pub struct ParseAddressError;
 
@@ -80,7 +79,8 @@ pub struct ObjectOwner {
 pub type ObjectOwners = BTreeMap<ObjectKey, ObjectOwner>;
 
 impl Address {
-    /// Returns whether the address matches the object `key`. `owner` is that object's cluster, pool and tier.
+    /// Returns whether the address matches the object `key`. `owner` is that object's cluster, pool
+    /// and tier.
     pub fn matches(&self, key: &ObjectKey, owner: &ObjectOwner) -> bool {
         match self {
             Self::ObjectOwner(ResourceAddress::Cluster(cluster)) => {
@@ -140,11 +140,13 @@ pub struct Selection {
     /// The addresses to include. An empty list includes everything.
     pub targets: Vec<Address>,
     pub excludes: Vec<Address>,
-    /// The region groups that earlier plans of the same apply have moved. Rebalancing leaves them where they are.
+    /// The region groups that earlier plans of the same apply have moved. Rebalancing leaves them
+    /// where they are.
     pub moved: MovedGroups,
 }
 
-/// The `--target` and `--exclude` addresses of a partial plan, and how many steps and refusals the plan omits.
+/// The `--target` and `--exclude` addresses of a partial plan, and how many steps and refusals the
+/// plan omits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanSelection {
     pub target: Vec<String>,
@@ -173,8 +175,8 @@ pub struct UnknownAddress {
 /// The error for destroying a pool or a member's data without the rest of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{flag} {part} selects part of {cluster}, but a cluster can only be destroyed as a whole. {instead}. To destroy \
-     the whole cluster, select {cluster}"
+    "{flag} {part} selects part of {cluster}, but a cluster can only be destroyed as a whole. \
+     {instead}. To destroy the whole cluster, select {cluster}"
 )]
 pub struct PartialDestroyError {
     pub flag: &'static str,
@@ -192,7 +194,8 @@ impl PartialDestroyError {
     }
 }
 
-/// Returns the cluster that owns a pool, PVC or volume, if the addresses in `named` select only some of its pools or PVCs.
+/// Returns the cluster that owns a pool, PVC or volume, if the addresses in `named` select only
+/// some of its pools or PVCs.
 fn partly_selected_cluster<'a>(
     address: &'a Address,
     named: &[Address],
@@ -217,15 +220,15 @@ fn partly_selected_cluster<'a>(
 /// Explains why a part of a cluster cannot be destroyed alone, and suggests an alternative.
 fn instead(part: &Address, names: &NameIndex) -> String {
     let Address::Object(claim) = part else {
-        return "Stopping only this pool would cause data loss.\n\
-             To remove the pool, delete it from the stack and apply, which first moves its data to the other \
-             members"
+        return "Stopping only this pool would cause data loss.\nTo remove the pool, delete it \
+                from the stack and apply, which first moves its data to the other members"
             .to_owned();
     };
     let member = names.member_of_claim(claim).unwrap_or("MEMBER");
     format!(
-        "All members would stop, and the database would then wait for the member that had this data.\n\
-         If that member has failed, run `tsinfra replace STACK {member}`. To scale in, lower `nodes`"
+        "All members would stop, and the database would then wait for the member that had this \
+         data.\nIf that member has failed, run `tsinfra replace STACK {member}`. To scale in, \
+         lower `nodes`"
     )
 }
 
@@ -245,8 +248,9 @@ impl Selection {
         self.targets.is_empty() && self.excludes.is_empty()
     }
 
-    /// Rejects an address that matches nothing. It is probably a typo, which is dangerous with `--exclude`. `flags` are
-    /// the names of the target flag and the exclude flag, for the error message.
+    /// Rejects an address that matches nothing. It is probably a typo, which is dangerous with
+    /// `--exclude`. `flags` are the names of the target flag and the exclude flag, for the error
+    /// message.
     pub fn check(
         &self,
         owners: &ObjectOwners,
@@ -266,8 +270,9 @@ impl Selection {
         }
     }
 
-    /// Returns an untargeted cluster that uses the tier of `target`, if `target` is a volume that no cluster owns.
-    /// Destroying the volume would stop that cluster, although the cluster never used it.
+    /// Returns an untargeted cluster that uses the tier of `target`, if `target` is a volume that
+    /// no cluster owns. Destroying the volume would stop that cluster, although the cluster never
+    /// used it.
     fn cluster_using_tier_of<'a>(
         &self,
         target: &Address,
@@ -296,8 +301,9 @@ impl Selection {
         names: &NameIndex,
         flag: &'static str,
     ) -> Result<(), PartialDestroyError> {
-        const COULD_BIND_VOLUME: &str = "The cluster could still bind this volume, so its members would be stopped.\n\
-             To remove only the volume, delete it from its tier in the stack and apply";
+        const COULD_BIND_VOLUME: &str = "The cluster could still bind this volume, so its members \
+                                         would be stopped.\nTo remove only the volume, delete it \
+                                         from its tier in the stack and apply";
         for target in &self.targets {
             let user = self
                 .cluster_using_tier_of(target, owners)
@@ -315,8 +321,9 @@ impl Selection {
         Ok(())
     }
 
-    /// Reduces a plan to the selection. Targets keep the matching steps, their transitive dependencies and the waits
-    /// for kept steps. Excludes drop the matching steps and their transitive dependents.
+    /// Reduces a plan to the selection. Targets keep the matching steps, their transitive
+    /// dependencies and the waits for kept steps. Excludes drop the matching steps and their
+    /// transitive dependents.
     pub fn filter_plan(&self, mut plan: Plan, owners: &ObjectOwners) -> Plan {
         if self.is_all() {
             return plan;
@@ -346,7 +353,8 @@ impl Selection {
         plan
     }
 
-    /// Returns whether `--target` and `--exclude` select an object directly, not as a dependency of another object.
+    /// Returns whether `--target` and `--exclude` select an object directly, not as a dependency of
+    /// another object.
     pub fn selects(&self, key: &ObjectKey, owners: &ObjectOwners) -> bool {
         let named = |addresses: &[Address]| matches_any(addresses, key, owners);
         (self.targets.is_empty() || named(&self.targets)) && !named(&self.excludes)
@@ -394,8 +402,9 @@ impl Selection {
         kept
     }
 
-    /// Returns whether a refusal stays in a partial plan. A refusal is dropped only if the plan omits the whole cluster, pool or
-    /// object that it concerns. A refusal that concerns no cluster stays as long as any step remains.
+    /// Returns whether a refusal stays in a partial plan. A refusal is dropped only if the plan
+    /// omits the whole cluster, pool or object that it concerns. A refusal that concerns no cluster
+    /// stays as long as any step remains.
     fn keeps_refusal(
         &self,
         entry: &Refusal,
@@ -418,7 +427,8 @@ impl Selection {
 const SINGLE_OBJECT_RULES: [Rule; 4] =
     [Rule::Conflict, Rule::Immutable, Rule::Quorum, Rule::Refused];
 
-/// Returns the cluster, pool or object that a refusal concerns, or `None` if it concerns no known cluster.
+/// Returns the cluster, pool or object that a refusal concerns, or `None` if it concerns no known
+/// cluster.
 fn refusal_subject(entry: &Refusal, owners: &ObjectOwners) -> Option<Address> {
     match entry.address.parse().ok()? {
         Address::Object(key) => {
@@ -493,7 +503,8 @@ fn sets_of<'a>(
     sets.filter(|key| names.contains(key.name.as_str())).cloned().collect()
 }
 
-/// Returns whether any of `steps` performs a planned change to an object. `None` if the change is `Keep`, which needs no step.
+/// Returns whether any of `steps` performs a planned change to an object. `None` if the change is
+/// `Keep`, which needs no step.
 fn is_performed(steps: &BTreeMap<StepId, Step>, key: &ObjectKey, change: &Change) -> Option<bool> {
     let performs_change = |action: &Action| match action {
         Action::Create { object, .. } => {
@@ -534,7 +545,8 @@ fn is_performed(steps: &BTreeMap<StepId, Step>, key: &ObjectKey, change: &Change
         .then(|| steps.values().any(|step| performs_change(&step.action)))
 }
 
-/// Suggests replacements for a mistyped address: the closest valid address, or else the first few addresses in the stack.
+/// Suggests replacements for a mistyped address: the closest valid address, or else the first few
+/// addresses in the stack.
 fn near(typed: &str, owners: &ObjectOwners) -> Vec<String> {
     let mut all: BTreeSet<Address> = BTreeSet::new();
     for (key, owner) in owners {

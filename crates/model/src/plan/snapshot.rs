@@ -1,5 +1,5 @@
-//! Snapshots of the objects that a plan depends on, used to detect a stale plan. Status, resource versions, fields of
-//! other managers and pods are ignored.
+//! Snapshots of the objects that a plan depends on, used to detect a stale plan. Status, resource
+//! versions, fields of other managers and pods are ignored.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,8 +13,8 @@ use crate::k8s::object::{FIELD_MANAGER, Kind, ObjectKey};
 use crate::names::NameIndex;
 use crate::observed::{ListRequest, LiveObject, Observed, ReadScope};
 
-/// A plan depends on a volume's reclaim policy regardless of its field manager, because the policy decides whether the
-/// data outlives the PVC.
+/// A plan depends on a volume's reclaim policy regardless of its field manager, because the policy
+/// decides whether the data outlives the PVC.
 const RECLAIM: &str = ".spec.persistentVolumeReclaimPolicy";
 
 const MAX_LISTED_CHANGES: usize = 3;
@@ -47,7 +47,8 @@ impl ObjectSnapshot {
         }
     }
 
-    /// Describes how an object has changed since this snapshot, as a clause to follow its name, such as "is being deleted".
+    /// Describes how an object has changed since this snapshot, as a clause to follow its name,
+    /// such as "is being deleted".
     fn difference(&self, now: &Self) -> Option<String> {
         if self.uid != now.uid {
             return Some("was replaced by a new object with the same name".to_owned());
@@ -70,14 +71,15 @@ impl ObjectSnapshot {
     }
 }
 
-/// Returns the API requests that detect whether a plan is stale: LISTs of the objects with the stack's label and of all volumes,
-/// and a GET of the namespace.
+/// Returns the API requests that detect whether a plan is stale: LISTs of the objects with the
+/// stack's label and of all volumes, and a GET of the namespace.
 pub fn scope(stack: &str, namespace: &str) -> ReadScope {
     let lists = ListRequest::for_kinds(
         stack,
         namespace,
         |kind| kind.lifecycle == KindLifecycle::Managed,
-        // Dynamically provisioned volumes have no stack label, and one GET per volume would be too many requests.
+        // Dynamically provisioned volumes have no stack label, and one GET per volume would be too
+        // many requests.
         |kind| kind.is_namespaced || kind.listing == KindListing::Labeled,
     );
     ReadScope {
@@ -87,7 +89,8 @@ pub fn scope(stack: &str, namespace: &str) -> ReadScope {
     }
 }
 
-/// Returns a GET for each object in a plan's snapshots that listing by the stack's label did not return.
+/// Returns a GET for each object in a plan's snapshots that listing by the stack's label did not
+/// return.
 pub fn unlisted_scope(
     snapshots: &BTreeMap<ObjectKey, ObjectSnapshot>,
     listed: &Observed,
@@ -120,8 +123,8 @@ pub fn describe_changes(plan: &Plan, now: &Observed) -> Option<String> {
     }
 }
 
-/// Returns whether a StatefulSet in the snapshot created this PVC for one of its replicas. Such PVCs must not
-/// invalidate a plan that was created while members were starting.
+/// Returns whether a StatefulSet in the snapshot created this PVC for one of its replicas. Such
+/// PVCs must not invalidate a plan that was created while members were starting.
 fn is_created_by_known_set(
     names: &NameIndex,
     claim: &ObjectKey,

@@ -18,17 +18,19 @@ pub use until::Until;
 
 use crate::stack::Repair;
 
-/// A step's ID, such as `create/StatefulSet/tsdb/history-hot`. The ID depends only on what the step does, and is
-/// stable across plans.
+/// A step's ID, such as `create/StatefulSet/tsdb/history-hot`. The ID depends only on what the step
+/// does, and is stable across plans.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct StepId(pub String);
 
-/// The prefix that marks a step ID as an optional dependency. No real ID has this prefix, because IDs start with a letter.
+/// The prefix that marks a step ID as an optional dependency. No real ID has this prefix, because
+/// IDs start with a letter.
 const OPTIONAL: char = '?';
 
 impl StepId {
-    /// Marks a step ID as an optional dependency, which is ignored if that step is not planned. Finished plans have no marks.
+    /// Marks a step ID as an optional dependency, which is ignored if that step is not planned.
+    /// Finished plans have no marks.
     #[must_use]
     pub fn if_planned(self) -> Self {
         let (mut id, _) = self.split_optional();
@@ -36,7 +38,8 @@ impl StepId {
         id
     }
 
-    /// Removes the optional-dependency mark ([`Self::if_planned`]) from a step ID. Also returns whether the mark was present.
+    /// Removes the optional-dependency mark ([`Self::if_planned`]) from a step ID. Also returns
+    /// whether the mark was present.
     pub fn split_optional(mut self) -> (Self, bool) {
         let is_optional = self.0.starts_with(OPTIONAL);
         self.0.drain(..usize::from(is_optional));
@@ -90,7 +93,8 @@ impl Step {
         Self { action, ..Self::waiting(title, because, after, Until::Accepted, timeout_seconds) }
     }
 
-    /// Copies a step that deletes a pod, so that the copy deletes the re-created pod with the UID `new` instead.
+    /// Copies a step that deletes a pod, so that the copy deletes the re-created pod with the UID
+    /// `new` instead.
     #[must_use]
     pub fn with_pod_uid(&self, new: &str) -> Self {
         let mut step = self.clone();
@@ -109,7 +113,8 @@ impl Step {
         step
     }
 
-    /// True if the step only waits, or only annotates PVCs with their members' IDs. Such a step needs no approval.
+    /// True if the step only waits, or only annotates PVCs with their members' IDs. Such a step
+    /// needs no approval.
     pub fn is_passive(&self) -> bool {
         matches!(self.action, Action::Await | Action::Identify { .. })
     }

@@ -1,5 +1,6 @@
-//! Addresses of a stack's resources (clusters, pools and tiers), and the mapping between their original and current
-//! names. Kubernetes cannot rename objects, so a renamed resource keeps its original object names.
+//! Addresses of a stack's resources (clusters, pools and tiers), and the mapping between their
+//! original and current names. Kubernetes cannot rename objects, so a renamed resource keeps its
+//! original object names.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,8 +14,8 @@ use crate::stack::Stack;
 /// The address of a cluster, pool or tier, as users write it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ResourceAddress {
-    /// A cluster, written `cluster.NAME`. Inside module `M`, the address is `module.M.cluster.NAME` and the stored name is
-    /// `M.NAME`. Pools and tiers in modules get the same prefixes.
+    /// A cluster, written `cluster.NAME`. Inside module `M`, the address is `module.M.cluster.NAME`
+    /// and the stored name is `M.NAME`. Pools and tiers in modules get the same prefixes.
     Cluster(String),
     /// `cluster.NAME.pool.POOL`.
     Pool(String, String),
@@ -93,7 +94,8 @@ pub fn parse_module_address(text: &str) -> Option<String> {
     Some(names.collect::<Option<Vec<&str>>>()?.join("."))
 }
 
-/// Converts a resource's qualified name to the form used in object names: `site-b.main` becomes `site-b-main`.
+/// Converts a resource's qualified name to the form used in object names: `site-b.main` becomes
+/// `site-b-main`.
 pub fn object_name_for(name: &str) -> String {
     name.replace('.', "-")
 }
@@ -144,7 +146,8 @@ impl<'de> Deserialize<'de> for ResourceAddress {
 #[serde(transparent)]
 pub struct RenameMap {
     by_original: BTreeMap<ResourceAddress, ResourceAddress>,
-    /// The map from current to original address. Built on first use, because it can hold every resource of every module.
+    /// The map from current to original address. Built on first use, because it can hold every
+    /// resource of every module.
     #[serde(skip)]
     by_current: OnceLock<BTreeMap<ResourceAddress, ResourceAddress>>,
 }
@@ -198,9 +201,9 @@ impl RenameMap {
 }
 
 impl Stack {
-    /// Returns the stack with every renamed resource under its original name, which all stages after parsing use. If two
-    /// resources end up with the same name, the owner of the existing Kubernetes objects is kept, and `desired::naming`
-    /// reports the other resource.
+    /// Returns the stack with every renamed resource under its original name, which all stages
+    /// after parsing use. If two resources end up with the same name, the owner of the existing
+    /// Kubernetes objects is kept, and `desired::naming` reports the other resource.
     #[must_use]
     pub fn with_original_names(&self, renames: &RenameMap) -> Self {
         let mut original = self.clone();
@@ -250,7 +253,8 @@ fn original_name(renames: &RenameMap, current: &ResourceAddress) -> String {
     renames.original_address(current).name().to_owned()
 }
 
-/// Re-keys `resources` with `rename`. If two keys collide, the renamed resource wins, because it owns the Kubernetes objects.
+/// Re-keys `resources` with `rename`. If two keys collide, the renamed resource wins, because it
+/// owns the Kubernetes objects.
 fn rename_keys<T: Clone>(
     resources: &BTreeMap<String, T>,
     rename: impl Fn(&str, &mut T) -> String,
@@ -269,7 +273,8 @@ fn rename_keys<T: Clone>(
     by_name
 }
 
-/// Returns the name of the Secret with a cluster's generated certificates, given the cluster's name before any rename.
+/// Returns the name of the Secret with a cluster's generated certificates, given the cluster's name
+/// before any rename.
 pub fn certificate_secret_name(cluster: &str) -> String {
     format!("{}-certificates", object_name_for(cluster))
 }

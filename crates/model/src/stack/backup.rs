@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::schedule::CronSchedule;
 
-/// The default image of the backup Jobs. Releases before 0.17 lack the exit codes that tsinfra relies on.
+/// The default image of the backup Jobs. Releases before 0.17 lack the exit codes that tsinfra
+/// relies on.
 pub const RESTIC_IMAGE: &str = "docker.io/restic/restic:0.18.1";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +68,8 @@ pub struct Retention {
 #[serde(deny_unknown_fields)]
 pub struct RestoreSource {
     pub repository: Repository,
-    /// The names of the stack and of the `[backup.NAME]` that made the backup. `None` accepts any backup in the repository.
+    /// The names of the stack and of the `[backup.NAME]` that made the backup. `None` accepts any
+    /// backup in the repository.
     pub made_by: Option<(String, String)>,
     /// The backup's ID, or `None` for the newest backup.
     pub id: Option<String>,
@@ -99,7 +101,8 @@ pub enum BackupRequest {
         source: Box<RestoreSource>,
         part: DatabaseRestore,
     },
-    /// The last part of a drill: checks the repository, and records that the backup `id` was restored in `seconds`.
+    /// The last part of a drill: checks the repository, and records that the backup `id` was
+    /// restored in `seconds`.
     Record { backup: String, id: String, seconds: u64 },
 }
 

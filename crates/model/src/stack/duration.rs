@@ -1,6 +1,7 @@
 //! Parses durations such as `90s`, `15m` and `1h30m`.
 
-/// The longest allowed duration. An operation that takes over a month should be planned again rather than awaited.
+/// The longest allowed duration. An operation that takes over a month should be planned again
+/// rather than awaited.
 const SECONDS_MAX: u64 = 30 * 24 * 3600;
 
 /// The units in their required order, each with its length in seconds and its accepted spellings.

@@ -14,7 +14,8 @@ use crate::names::{NameIndex, ResourceNames};
 pub struct InheritedCluster {
     /// The ID that the database must report at the takeover.
     pub cluster_id: Option<String>,
-    /// The name under which members join the cluster, if it differs from the cluster's name in the stack.
+    /// The name under which members join the cluster, if it differs from the cluster's name in the
+    /// stack.
     pub cluster_name: Option<String>,
     /// The numbers of the ports between members that differ from tsinfra's, by tsinfra's number.
     pub ports: BTreeMap<u16, u16>,
@@ -30,7 +31,8 @@ pub struct InheritedService {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InheritedPool {
     pub stateful_set: String,
-    /// The DNS name that follows the pod's name in a member's address. Its first label is the governing Service.
+    /// The DNS name that follows the pod's name in a member's address. Its first label is the
+    /// governing Service.
     pub domain: String,
     pub selector: Labels,
     pub claim_templates: BTreeMap<VolumeContent, String>,
@@ -66,7 +68,8 @@ impl Cluster {
 }
 
 impl Stack {
-    /// Returns `recorded`, plus the inherited names of each cluster that `is_new`. Recorded names never change.
+    /// Returns `recorded`, plus the inherited names of each cluster that `is_new`. Recorded names
+    /// never change.
     pub fn with_inherited_names(
         &self,
         recorded: &NameIndex,

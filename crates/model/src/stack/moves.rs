@@ -14,7 +14,8 @@ pub struct ResourceMove {
     pub to: ResourceAddress,
 }
 
-/// A `[[moved]]` entry that renames a module, with all its `for_each` instances and everything that they declare.
+/// A `[[moved]]` entry that renames a module, with all its `for_each` instances and everything that
+/// they declare.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModuleMove {
     /// The position among all `[[moved]]` entries.
@@ -30,7 +31,8 @@ pub fn is_keyed_instance(instance: &str, module: &str) -> bool {
 }
 
 impl Stack {
-    /// Returns whether the stack declares a resource. A pool's address may use an earlier name of its cluster.
+    /// Returns whether the stack declares a resource. A pool's address may use an earlier name of
+    /// its cluster.
     pub fn declares(&self, address: &ResourceAddress) -> bool {
         match self.with_final_cluster(address) {
             Some(ResourceAddress::Cluster(name)) => self.clusters.contains_key(&name),
@@ -42,8 +44,8 @@ impl Stack {
         }
     }
 
-    /// Replaces the cluster in a pool's address with the cluster's final name. Other addresses are unchanged. Returns
-    /// `None` if the moves form a cycle.
+    /// Replaces the cluster in a pool's address with the cluster's final name. Other addresses are
+    /// unchanged. Returns `None` if the moves form a cycle.
     pub fn with_final_cluster(&self, address: &ResourceAddress) -> Option<ResourceAddress> {
         match address {
             ResourceAddress::Pool(cluster, pool) => {
@@ -88,7 +90,8 @@ impl Stack {
         self.follow_renames(name, |name| self.next_name(&ResourceAddress::cluster(name)))
     }
 
-    /// Returns a module's qualified name after following all moves, or `None` if the moves form a cycle.
+    /// Returns a module's qualified name after following all moves, or `None` if the moves form a
+    /// cycle.
     pub fn final_module_name(&self, name: &str) -> Option<String> {
         self.follow_renames(name, |name| self.in_next_module(name))
     }
@@ -105,8 +108,9 @@ impl Stack {
         })
     }
 
-    /// Applies the most specific module move to the qualified name of a module instance. An instance that is still declared
-    /// keeps its name, because `site-b` can be a module of its own instead of a key of `site`.
+    /// Applies the most specific module move to the qualified name of a module instance. An
+    /// instance that is still declared keeps its name, because `site-b` can be a module of its own
+    /// instead of a key of `site`.
     fn in_next_module(&self, module: &str) -> Option<String> {
         let moves = self.moved_modules.iter().filter_map(|entry| {
             let rest = module.strip_prefix(&entry.from)?;
@@ -124,7 +128,8 @@ impl Stack {
             .map(|(entry, rest)| format!("{}{rest}", entry.to))
     }
 
-    /// Returns the name that a `[[moved]]` entry renames a pool to. The entry may use an old or current name of the cluster.
+    /// Returns the name that a `[[moved]]` entry renames a pool to. The entry may use an old or
+    /// current name of the cluster.
     fn next_pool_name(&self, cluster: &str, pool: &str) -> Option<String> {
         let moves = self.moved.iter().find(|entry| match &entry.from {
             ResourceAddress::Pool(from_cluster, from) if from == pool => {
@@ -147,7 +152,8 @@ impl Stack {
         None
     }
 
-    /// Returns the names that a cluster's objects may have: its own name, and its names before any `[[moved]]` entry.
+    /// Returns the names that a cluster's objects may have: its own name, and its names before any
+    /// `[[moved]]` entry.
     pub fn possible_names(&self, cluster: &Cluster) -> BTreeSet<String> {
         let now = ResourceAddress::cluster(&cluster.name);
         let before = self

@@ -28,28 +28,31 @@ pub fn nearest<'w>(typed: &str, words: impl IntoIterator<Item = &'w str>) -> Opt
         .map(|(_, word)| word)
 }
 
-/// Returns a word that is one edit away from `typed` and has the same first letter. Two edits are not accepted, because distinct
-/// valid names often differ by only two.
+/// Returns a word that is one edit away from `typed` and has the same first letter. Two edits are
+/// not accepted, because distinct valid names often differ by only two.
 pub fn one_edit_away<'w>(typed: &str, words: impl IntoIterator<Item = &'w str>) -> Option<&'w str> {
     let length = bounded_len(typed)?;
     let is_near = |word: &&str| {
         length.abs_diff(word.len()) <= 1
             && typed.chars().next() == word.chars().next()
-            // One edit changes at most two adjacent characters. This check is much cheaper than the distance.
+            // One edit changes at most two adjacent characters. This check is much cheaper than the
+            // distance.
             && common_affix_len(typed, word) + 2 >= length
             && osa_distance(typed, word) == 1
     };
     words.into_iter().find(is_near)
 }
 
-/// Returns the combined length of two words' common prefix and suffix, to break ties between equally close suggestions.
+/// Returns the combined length of two words' common prefix and suffix, to break ties between
+/// equally close suggestions.
 fn common_affix_len(typed: &str, word: &str) -> usize {
     let front = typed.chars().zip(word.chars()).take_while(|(a, b)| a == b).count();
     let back = typed.chars().rev().zip(word.chars().rev()).take_while(|(a, b)| a == b);
     front + back.count()
 }
 
-/// The longest word that gets a spelling suggestion. No word in a stack is longer, and comparing takes quadratic time.
+/// The longest word that gets a spelling suggestion. No word in a stack is longer, and comparing
+/// takes quadratic time.
 const WORD_CHARS_MAX: usize = 64;
 
 /// Returns the number of characters, or `None` if the word is too long to compare.

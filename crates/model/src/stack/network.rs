@@ -38,7 +38,8 @@ pub struct AllowedSources {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrafficSource {
-    /// The pods with these labels, in the namespaces with these labels. `None` means the stack's namespace.
+    /// The pods with these labels, in the namespaces with these labels. `None` means the stack's
+    /// namespace.
     Pods { namespaces: Option<Labels>, labels: Labels },
     /// A range of IP addresses in CIDR notation.
     Addresses(String),

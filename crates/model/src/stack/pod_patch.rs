@@ -10,8 +10,8 @@ use crate::k8s::pod_patch::{
 use crate::k8s::scheduling;
 use crate::stack::quantity::Quantity;
 
-/// The patches of a pod's `spec` from a cluster and from a pool. Fields that have a stack key, such as `nodeSelector`, are stored
-/// in that key instead.
+/// The patches of a pod's `spec` from a cluster and from a pool. Fields that have a stack key, such
+/// as `nodeSelector`, are stored in that key instead.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodPatch {
     /// Each patch as written, with the key path of its `spec` table. The cluster's patch is first.
@@ -31,8 +31,9 @@ impl PodPatch {
         self.layers.push((path, patch));
     }
 
-    /// Returns the patch for pods whose database container is `container`, or `None` without a patch. Omits the database
-    /// containers of other pools, and the volumes that only those containers mount.
+    /// Returns the patch for pods whose database container is `container`, or `None` without a
+    /// patch. Omits the database containers of other pools, and the volumes that only those
+    /// containers mount.
     pub fn for_container(&self, container: &str) -> Option<Value> {
         let mut spec = self.spec.as_object()?.clone();
         let is_foreign = |other: &&Value| {
@@ -58,7 +59,8 @@ impl PodPatch {
         self.layers.iter().any(|(_, spec)| spec["securityContext"]["sysctls"].is_array())
     }
 
-    /// Returns the terms of the required node affinity. A node must match one of the terms, if there are any.
+    /// Returns the terms of the required node affinity. A node must match one of the terms, if
+    /// there are any.
     pub fn node_terms(&self) -> &[Value] {
         pod_patch::required_node_terms(&self.spec)
     }
@@ -74,8 +76,8 @@ impl PodPatch {
         variables.filter_map(|variable| Some((name_of(variable), variable["value"].as_str()?)))
     }
 
-    /// Returns the amount of a resource that the scheduler reserves for the patched pod, given the amount that the database
-    /// container requests. `amount` converts a quantity to the same unit.
+    /// Returns the amount of a resource that the scheduler reserves for the patched pod, given the
+    /// amount that the database container requests. `amount` converts a quantity to the same unit.
     pub fn pod_request(&self, resource: &str, database: u64, amount: fn(Quantity) -> u64) -> u64 {
         let request = |container: &Value| {
             // A missing request defaults to the limit.

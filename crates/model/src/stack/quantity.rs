@@ -1,4 +1,5 @@
-//! Kubernetes quantities (`10Gi`, `4`, `500m`), stored exactly and formatted in the API server's canonical form.
+//! Kubernetes quantities (`10Gi`, `4`, `500m`), stored exactly and formatted in the API server's
+//! canonical form.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -12,7 +13,8 @@ const UNIT: i128 = 1_000_000_000;
 /// The largest quantity, in nano units. Kubernetes stores whole units in an `i64`.
 const NANOS_MAX: i128 = i64::MAX as i128 * UNIT;
 
-/// The most digits accepted on each side of a decimal point. No quantity up to [`NANOS_MAX`] needs this many.
+/// The most digits accepted on each side of a decimal point. No quantity up to [`NANOS_MAX`] needs
+/// this many.
 const DIGITS_MAX: usize = 40;
 
 /// The decimal suffixes, each with its exponent of ten.
@@ -41,7 +43,8 @@ pub struct Quantity {
     suffix_kind: SuffixKind,
 }
 
-/// The kind of suffix that a quantity was written with, such as `G`, `e9` or `Gi`. Formatting keeps the same kind.
+/// The kind of suffix that a quantity was written with, such as `G`, `e9` or `Gi`. Formatting keeps
+/// the same kind.
 #[derive(Clone, Copy, Debug)]
 enum SuffixKind {
     Decimal,
@@ -70,8 +73,8 @@ pub enum QuantityError {
 }
 
 impl Quantity {
-    /// Creates a quantity of whole bytes (or other units), formatted with binary suffixes. Saturates at the Kubernetes
-    /// maximum.
+    /// Creates a quantity of whole bytes (or other units), formatted with binary suffixes.
+    /// Saturates at the Kubernetes maximum.
     pub fn from_bytes(bytes: u64) -> Self {
         Self { nanos: (i128::from(bytes) * UNIT).min(NANOS_MAX), suffix_kind: SuffixKind::Binary }
     }
@@ -95,7 +98,8 @@ impl Quantity {
     }
 }
 
-/// Parses a quantity into thousandths of a unit, rounded up. Unlike [`Quantity::milli`], the result never saturates.
+/// Parses a quantity into thousandths of a unit, rounded up. Unlike [`Quantity::milli`], the result
+/// never saturates.
 pub fn parse_milli(text: &str) -> Option<i128> {
     Some(div_ceil(text.parse::<Quantity>().ok()?.nanos, UNIT / 1000))
 }
@@ -212,8 +216,8 @@ fn scaled_binary(integer: &str, fraction: &str, power: u32) -> Result<i128, Quan
         integer.parse().map_err(|_| QuantityError::TooLarge)?
     };
     let nanos = units.checked_mul(factor).ok_or(QuantityError::TooLarge)?;
-    // `fraction / 10^places × factor` is an integer only if `10^places / common` divides `fraction`. Dividing first
-    // keeps every step within 128 bits.
+    // `fraction / 10^places × factor` is an integer only if `10^places / common` divides
+    // `fraction`. Dividing first keeps every step within 128 bits.
     let fraction_value: i128 = if fraction.is_empty() {
         0
     } else {
@@ -239,7 +243,8 @@ impl fmt::Display for Quantity {
         let is_integer = self.nanos % UNIT == 0;
         let small = self.nanos < 1024 * UNIT;
         match self.suffix_kind {
-            // Like Kubernetes, fall back to decimal suffixes for values that binary suffixes cannot express.
+            // Like Kubernetes, fall back to decimal suffixes for values that binary suffixes cannot
+            // express.
             SuffixKind::Binary if is_integer && !small => write_binary(f, self.nanos / UNIT),
             SuffixKind::Binary | SuffixKind::Decimal => {
                 let (value, exponent) = split_exponent(self.nanos);

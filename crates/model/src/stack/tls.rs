@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TlsSource {
-    /// tsinfra issues the certificate, and adds these DNS names and IP addresses to the cluster's own names.
+    /// tsinfra issues the certificate, and adds these DNS names and IP addresses to the cluster's
+    /// own names.
     Generated(BTreeSet<String>),
     /// The name of a Secret with `tls.crt`, `tls.key` and optionally `ca.crt`.
     Secret(String),

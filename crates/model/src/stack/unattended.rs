@@ -48,7 +48,8 @@ impl Unattended {
     }
 }
 
-/// A kind of work that a person can approve in advance. An unattended run does the work in the order of the variants.
+/// A kind of work that a person can approve in advance. An unattended run does the work in the
+/// order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Repair {
@@ -98,8 +99,8 @@ impl fmt::Display for Repair {
 }
 
 impl Stack {
-    /// Serializes the stack for its unattended runs, with modules expanded and inputs resolved. Only the same release reads the
-    /// text, so it is not a stored format.
+    /// Serializes the stack for its unattended runs, with modules expanded and inputs resolved.
+    /// Only the same release reads the text, so it is not a stored format.
     pub fn to_stored(&self) -> Arc<str> {
         let original = self.unattended.as_ref().and_then(|unattended| unattended.original.clone());
         original.unwrap_or_else(|| serde_json::to_string(self).unwrap_or_default().into())

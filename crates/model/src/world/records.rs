@@ -39,7 +39,8 @@ impl StackRecords<'_> {
         Ok(T::from_config_map(record.as_ref().map(|live| &*live.value))?)
     }
 
-    /// Changes a record with compare-and-swap, and returns the result of `change`. Returns `None` if the stack has no state.
+    /// Changes a record with compare-and-swap, and returns the result of `change`. Returns `None`
+    /// if the stack has no state.
     ///
     /// `change` runs again after a conflict, but not after a write whose result is unknown.
     pub async fn update<T: ClusterRecord, R>(

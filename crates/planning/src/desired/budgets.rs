@@ -1,5 +1,6 @@
-//! A cluster's PodDisruptionBudgets, and the detection of pods that several budgets cover. Kubernetes refuses to evict
-//! such pods (`pkg/registry/core/pod/storage/eviction.go`), so their nodes cannot be drained.
+//! A cluster's PodDisruptionBudgets, and the detection of pods that several budgets cover.
+//! Kubernetes refuses to evict such pods (`pkg/registry/core/pod/storage/eviction.go`), so their
+//! nodes cannot be drained.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ use super::labels;
 use super::model::{Desired, DesiredPool};
 use super::object::{DesiredObject, manifest_of};
 
-/// Returns one PodDisruptionBudget for each kind of member that a cluster has: control, storage and compute.
+/// Returns one PodDisruptionBudget for each kind of member that a cluster has: control, storage and
+/// compute.
 pub fn objects(
     stack: &Stack,
     cluster: &Cluster,
@@ -24,8 +26,9 @@ pub fn objects(
         .filter_map(|domain| budget(stack, cluster, domain))
 }
 
-/// Returns the PodDisruptionBudget for a cluster's control, storage or compute members. All pools of one kind share the budget
-/// because they vote together. No pod may have two budgets, because Kubernetes would refuse to evict it.
+/// Returns the PodDisruptionBudget for a cluster's control, storage or compute members. All pools
+/// of one kind share the budget because they vote together. No pod may have two budgets, because
+/// Kubernetes would refuse to evict it.
 fn budget(stack: &Stack, cluster: &Cluster, domain: &str) -> Option<(ObjectKey, DesiredObject)> {
     let members: u32 = cluster
         .pools
@@ -85,9 +88,9 @@ fn overlap_warning(pools: &[&str], budgets: &[&str]) -> String {
     let (pools, names) = (format_list(pools), format_list(budgets));
     let selects = if budgets.len() == 1 { "selects" } else { "select" };
     format!(
-        "The pods of {pools} are covered by more than one PodDisruptionBudget, because {names} also {selects} them. \
-         Kubernetes cannot evict such pods, so `kubectl drain` never finishes on their nodes. Exclude these \
-         pods from {names}, or delete {names}."
+        "The pods of {pools} are covered by more than one PodDisruptionBudget, because {names} \
+         also {selects} them. Kubernetes cannot evict such pods, so `kubectl drain` never \
+         finishes on their nodes. Exclude these pods from {names}, or delete {names}."
     )
 }
 
@@ -106,7 +109,8 @@ fn pod_labels(desired: &Desired, pool: &DesiredPool) -> Option<Labels> {
         .ok()
 }
 
-/// True if a PodDisruptionBudget selects pods with `labels`. An empty selector matches all pods; a missing one matches none.
+/// True if a PodDisruptionBudget selects pods with `labels`. An empty selector matches all pods; a
+/// missing one matches none.
 fn selects(budget: &Value, labels: &Labels) -> bool {
     DisruptionBudgetView(budget)
         .selector()

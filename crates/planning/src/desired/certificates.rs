@@ -23,7 +23,8 @@ use super::model::PoolInput;
 use super::object::{DesiredObject, manifest_of};
 use super::{labels, members};
 
-/// Returns the manifest of a cluster's certificate Secret, without the certificates and private keys.
+/// Returns the manifest of a cluster's certificate Secret, without the certificates and private
+/// keys.
 pub fn object(
     stack: &Stack,
     observed: &Observed,
@@ -42,7 +43,8 @@ pub fn object(
         },
     });
     let mut manifest = manifest_of(&key, labels::for_cluster(stack, cluster), fields);
-    // Members keep the previous certificates until they restart, which an interrupted apply may postpone.
+    // Members keep the previous certificates until they restart, which an interrupted apply may
+    // postpone.
     let stored =
         observed.objects.get(&key).and_then(|secret| secret.annotation(ANNOTATION_PREVIOUS_EXPIRY));
     let previous = observed.expiring.get(&key).map(String::as_str).or(stored);
@@ -71,7 +73,8 @@ struct CertificateIssue {
     renewed: u64,
 }
 
-/// Returns the certificates' sequence numbers after the apply. Certificates are reissued near expiry or if DNS names change.
+/// Returns the certificates' sequence numbers after the apply. Certificates are reissued near
+/// expiry or if DNS names change.
 fn issue(stack: &Stack, observed: &Observed, cluster: &Cluster) -> Option<CertificateIssue> {
     let key = key(stack, cluster)?;
     let Some(live) = observed.objects.get(&key) else {
@@ -91,8 +94,8 @@ fn issue(stack: &Stack, observed: &Observed, cluster: &Cluster) -> Option<Certif
     })
 }
 
-/// Returns the sequence number of the certificates that a StatefulSet's pods must use. The number is stored in the pod template,
-/// so changing it restarts the pods.
+/// Returns the sequence number of the certificates that a StatefulSet's pods must use. The number
+/// is stored in the pod template, so changing it restarts the pods.
 fn issue_for_members(input: PoolInput<'_>) -> Option<u64> {
     let PoolInput { stack, observed, cluster, set, .. } = input;
     let CertificateIssue { number, renewed } = issue(stack, observed, cluster)?;
@@ -101,8 +104,8 @@ fn issue_for_members(input: PoolInput<'_>) -> Option<u64> {
     Some(existing.unwrap_or(number))
 }
 
-/// Annotates a pod template with the certificate that its pods use. Members read certificates only at startup, so a different
-/// certificate must change the template.
+/// Annotates a pod template with the certificate that its pods use. Members read certificates only
+/// at startup, so a different certificate must change the template.
 pub(super) fn annotate(template: &mut Value, input: PoolInput<'_>) {
     let PoolInput { stack, observed, cluster, set, .. } = input;
     let Some(secret) = mount::mounted_key(stack, cluster) else { return };
@@ -133,9 +136,9 @@ pub fn template(set: &Value) -> Option<&Value> {
     Some(StatefulSetView(set).template().0).filter(|template| !template.is_null())
 }
 
-/// Returns the comma-separated DNS names for a cluster's certificates. A removed pool's name is kept while its StatefulSet
-/// exists: a member that restarted with a certificate that lacks its name would be unreachable but remain a leader. Unused names
-/// in a certificate are harmless.
+/// Returns the comma-separated DNS names for a cluster's certificates. A removed pool's name is
+/// kept while its StatefulSet exists: a member that restarted with a certificate that lacks its
+/// name would be unreachable but remain a leader. Unused names in a certificate are harmless.
 fn names(stack: &Stack, observed: &Observed, cluster: &Cluster) -> String {
     let live = key(stack, cluster).and_then(|key| observed.objects.get(&key));
     let existing: BTreeSet<String> =

@@ -2,7 +2,8 @@
 //!
 //! - The database is down. Draining needs the database, so the plan first restores all members.
 //! - A member was stopped during its removal, and the removal cannot finish without it.
-//! - A voting member was removed but rejoined before its StatefulSet shrank. The remaining voters may need it for a quorum.
+//! - A voting member was removed but rejoined before its StatefulSet shrank. The remaining voters
+//!   may need it for a quorum.
 //!
 //! Refusing the plan instead would force the user to edit the stack.
 
@@ -15,7 +16,8 @@ use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
-/// Returns the StatefulSets that must temporarily have more replicas than the stack requests, with that replica count.
+/// Returns the StatefulSets that must temporarily have more replicas than the stack requests, with
+/// that replica count.
 pub fn members(stack: &Stack, observed: &Observed) -> BTreeMap<ObjectKey, u32> {
     let mut kept = BTreeMap::new();
     for cluster in stack.clusters.values() {
@@ -46,8 +48,8 @@ fn replicas(set: &LiveObject) -> u32 {
     set.as_set().replicas().and_then(|count| u32::try_from(count).ok()).unwrap_or(0)
 }
 
-/// Returns the replica count that a StatefulSet needs to restart stopped members whose removal cannot finish without them.
-/// Returns 0 if no removal is blocked by a stopped member.
+/// Returns the replica count that a StatefulSet needs to restart stopped members whose removal
+/// cannot finish without them. Returns 0 if no removal is blocked by a stopped member.
 fn size_to_finish_removal(set: &ObjectKey, live: &LiveObject, topology: &Topology) -> u32 {
     let ordinals = topology
         .blocked_removals
@@ -57,7 +59,8 @@ fn size_to_finish_removal(set: &ObjectKey, live: &LiveObject, topology: &Topolog
     members.filter(|members| *members > replicas(live)).unwrap_or(0)
 }
 
-/// True if all pods of a pool exist and are ready. In that case, starting more members cannot fix an unresponsive database.
+/// True if all pods of a pool exist and are ready. In that case, starting more members cannot fix
+/// an unresponsive database.
 fn is_fully_ready(stack: &Stack, observed: &Observed, cluster: &Cluster, pool: &Pool) -> bool {
     let live = observed.objects.get(&stack.stateful_set(&cluster.name, &pool.name));
     live.is_some_and(|live| {
@@ -65,8 +68,8 @@ fn is_fully_ready(stack: &Stack, observed: &Observed, cluster: &Cluster, pool: &
     })
 }
 
-/// Infers a pool's previous size from the stack's remaining PVCs. Members that the database no longer lists do not
-/// count.
+/// Infers a pool's previous size from the stack's remaining PVCs. Members that the database no
+/// longer lists do not count.
 fn size_from_claims(
     stack: &Stack,
     observed: &Observed,

@@ -28,7 +28,8 @@ pub fn for_tier(stack: &Stack, tier: &str) -> Labels {
     labels
 }
 
-/// Returns the labels of a Job that prepares or wipes a directory, and of its pods. Temporary objects get no ApplySet label.
+/// Returns the labels of a Job that prepares or wipes a directory, and of its pods. Temporary
+/// objects get no ApplySet label.
 pub fn for_helper(stack: &Stack, tier: &str, task: &str) -> Labels {
     let mut labels = for_tier(stack, tier);
     labels.remove(LABEL_PART_OF);
@@ -52,7 +53,8 @@ pub fn for_pool(stack: &Stack, cluster: &Cluster, pool: &Pool) -> Labels {
     labels
 }
 
-/// Returns the labels of a pool's PVCs. PVC templates are immutable, so these values must never change.
+/// Returns the labels of a pool's PVCs. PVC templates are immutable, so these values must never
+/// change.
 pub fn for_claim(stack: &Stack, cluster: &Cluster, pool: &Pool, tier: &str) -> Labels {
     let mut labels = cluster_selector(stack, cluster);
     labels.extend(to_labels(&[
@@ -63,7 +65,8 @@ pub fn for_claim(stack: &Stack, cluster: &Cluster, pool: &Pool, tier: &str) -> L
     labels
 }
 
-/// Returns the labels of a pool's pods: the pool's labels, user-defined labels, and labels for PDB and Service selectors.
+/// Returns the labels of a pool's pods: the pool's labels, user-defined labels, and labels for PDB
+/// and Service selectors.
 pub fn for_pod(stack: &Stack, cluster: &Cluster, pool: &Pool) -> Labels {
     let mut labels = pool.pod.labels.clone();
     labels.extend(for_pool(stack, cluster, pool));
@@ -89,8 +92,8 @@ pub fn serving_selector(stack: &Stack, cluster: &Cluster) -> Labels {
     to_labels(&[(LABEL_STACK, &stack.name), (LABEL_CLUSTER, &cluster.name), (LABEL_SERVES, "true")])
 }
 
-/// Returns the voting group (quorum domain) of members with `role`. Control members form one quorum, all storage members form
-/// another, and compute members do not vote.
+/// Returns the voting group (quorum domain) of members with `role`. Control members form one
+/// quorum, all storage members form another, and compute members do not vote.
 pub fn quorum_domain(role: Role) -> &'static str {
     match role {
         Role::Control => "control",

@@ -1,4 +1,5 @@
-//! The DNS addresses of a cluster's members, and the container settings that the database engine specifies for each pool.
+//! The DNS addresses of a cluster's members, and the container settings that the database engine
+//! specifies for each pool.
 
 pub mod password;
 
@@ -104,11 +105,13 @@ fn split_targets(stack: &Stack, cluster: &Cluster) -> Vec<String> {
     pools.flat_map(|pool| addresses(stack, cluster, pool)).collect()
 }
 
-/// Returns the connection details for querying a cluster's topology through any member that can report it.
+/// Returns the connection details for querying a cluster's topology through any member that can
+/// report it.
 pub fn database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
     let ports = cluster.pools.values().map(|pool| workload(stack, cluster, pool).topology_port);
     let ports: Vec<Option<u16>> = ports.collect();
-    // Storage members that serve no clients can also respond, so the database stays reachable without the others.
+    // Storage members that serve no clients can also respond, so the database stays reachable
+    // without the others.
     let all_serve =
         cluster.pools.values().all(|pool| pool.role == Role::Control || pool.role.serves_clients());
     let labels = if ports.contains(&None) && all_serve {
@@ -147,7 +150,8 @@ pub fn databases(stack: &Stack) -> Vec<DatabaseScope> {
     stack.clusters.values().map(|cluster| database(stack, cluster)).collect()
 }
 
-/// Returns the container ports that clients may use, the default port first. The client Service has exactly these ports.
+/// Returns the container ports that clients may use, the default port first. The client Service has
+/// exactly these ports.
 pub fn client_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
     let defaults = default_ports(stack, cluster);
     if cluster.expose.ports.is_empty() || defaults.is_empty() {
@@ -166,7 +170,8 @@ pub fn client_protocols(stack: &Stack, cluster: &Cluster) -> Vec<(ClientProtocol
     client_ports(stack, cluster).iter().filter_map(with_protocol).collect()
 }
 
-/// Returns the client ports of a cluster without `expose.ports`. Members always listen on these ports.
+/// Returns the client ports of a cluster without `expose.ports`. Members always listen on these
+/// ports.
 pub fn default_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
     let workloads = cluster.pools.values().map(|pool| workload(stack, cluster, pool));
     let serving = workloads.into_iter().find(|workload| !workload.client_ports.is_empty());
@@ -179,8 +184,9 @@ pub fn default_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
     serving.map(ports).unwrap_or_default()
 }
 
-/// Returns whether a pool replicates synchronously or asynchronously: as the stack sets, or else as the pool or the cluster's
-/// other pools do now. `None` if the stack sets no mode and no existing pod template configures one.
+/// Returns whether a pool replicates synchronously or asynchronously: as the stack sets, or else as
+/// the pool or the cluster's other pools do now. `None` if the stack sets no mode and no existing
+/// pod template configures one.
 pub(super) fn durability(input: PoolInput<'_>) -> Option<Durability> {
     let PoolInput { stack, observed, cluster, set, .. } = input;
     let inherited = || {

@@ -22,9 +22,11 @@ pub struct Desired {
     /// The nodes on which local tiers have directories.
     pub hosts: TierHosts,
     pub clusters: BTreeMap<String, DesiredCluster>,
-    /// The StorageClasses that must already exist, each with its expected reclaim policy and the tier that uses it.
+    /// The StorageClasses that must already exist, each with its expected reclaim policy and the
+    /// tier that uses it.
     pub foreign_classes: BTreeMap<String, (Reclaim, String)>,
-    /// The StatefulSets whose scale-in must wait for a later apply, each with the replica count that the stack requests.
+    /// The StatefulSets whose scale-in must wait for a later apply, each with the replica count
+    /// that the stack requests.
     pub deferred: BTreeMap<ObjectKey, u32>,
     /// The UIDs of the pods that must restart to restore `spread`.
     pub pods_to_move: BTreeSet<String>,
@@ -43,7 +45,8 @@ pub struct DesiredCluster {
 pub struct DesiredPool {
     pub name: String,
     pub role: Role,
-    /// True if the pool's first member bootstraps the cluster. Restarted without data, it would bootstrap a second cluster.
+    /// True if the pool's first member bootstraps the cluster. Restarted without data, it would
+    /// bootstrap a second cluster.
     pub is_seed: bool,
     pub stateful_set: ObjectKey,
     /// The database's term for a member, such as `DataNode`.
@@ -55,7 +58,8 @@ pub struct DesiredPool {
     /// The time that one member may take to become ready, in seconds.
     pub ready_within_seconds: u64,
     pub tiers: BTreeSet<String>,
-    /// The objects that must exist before the pool's members start, apart from StorageClasses and PersistentVolumes.
+    /// The objects that must exist before the pool's members start, apart from StorageClasses and
+    /// PersistentVolumes.
     pub dependencies: Vec<ObjectKey>,
     pub names: NameIndex,
 }
@@ -87,8 +91,8 @@ impl Desired {
         self.pool_of(set).is_some_and(|(_, _, pool)| pool.is_seed)
     }
 
-    /// True if a PVC belongs to a cluster in the stack, but to a member that the stack no longer includes: the ordinal is beyond
-    /// the pool's size, or the pool was removed.
+    /// True if a PVC belongs to a cluster in the stack, but to a member that the stack no longer
+    /// includes: the ordinal is beyond the pool's size, or the pool was removed.
     pub fn is_surplus_claim(&self, claim: &ObjectKey, cluster: &str) -> bool {
         let Some((set, ordinal)) = self.names.owner_of_claim(claim) else { return false };
         let pool = self.pool_of(&set).map(|(_, _, pool)| pool);
@@ -101,8 +105,8 @@ impl DesiredCluster {
         self.pools.iter().find(|pool| pool.is_seed)
     }
 
-    /// Returns the pools that share a quorum with `pool`, including `pool`. A cluster's control pools form one group, and all its
-    /// other pools form another.
+    /// Returns the pools that share a quorum with `pool`, including `pool`. A cluster's control
+    /// pools form one group, and all its other pools form another.
     pub fn quorum_peers<'a>(
         &'a self,
         pool: &DesiredPool,

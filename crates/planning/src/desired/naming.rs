@@ -1,8 +1,10 @@
-//! Resolves the original and current names of a stack's parts (clusters, pools and tiers) from `[[moved]]`, the state and the
-//! live objects. Kubernetes cannot rename objects, so a renamed part keeps its original object names.
+//! Resolves the original and current names of a stack's parts (clusters, pools and tiers) from
+//! `[[moved]]`, the state and the live objects. Kubernetes cannot rename objects, so a renamed part
+//! keeps its original object names.
 //!
-//! Planning and applying use the original names (`Stack::with_original_names`). Only the addresses that users read or write are
-//! translated. The state stores the mapping, and annotations on the objects preserve it if the state is lost.
+//! Planning and applying use the original names (`Stack::with_original_names`). Only the addresses
+//! that users read or write are translated. The state stores the mapping, and annotations on the
+//! objects preserve it if the state is lost.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +27,8 @@ pub struct Renames {
     pub previous: RenameMap,
     pub current: RenameMap,
     pub conflicts: Vec<NameConflict>,
-    /// The Kubernetes DNS domain in the members' registered addresses, if the stack sets a different domain.
+    /// The Kubernetes DNS domain in the members' registered addresses, if the stack sets a
+    /// different domain.
     pub domain: Option<String>,
 }
 
@@ -37,14 +40,16 @@ pub struct NameConflict {
 }
 
 impl Renames {
-    /// Returns the renamed clusters, pools and tiers. A pool is not included if only its cluster is renamed.
+    /// Returns the renamed clusters, pools and tiers. A pool is not included if only its cluster is
+    /// renamed.
     pub fn moves(&self) -> Vec<ResourceMove> {
         let parts: BTreeSet<&ResourceAddress> =
             self.previous.iter().chain(self.current.iter()).map(|(original, _)| original).collect();
         let moves = parts.into_iter().map(|original| {
             (self.previous.current_address(original), self.current.current_address(original))
         });
-        // The objects of a part in a module never use its qualified name, so that difference is not a rename.
+        // The objects of a part in a module never use its qualified name, so that difference is not
+        // a rename.
         let is_move = |from: &str, to: &str| from != to && from != object_name_for(to);
         let moves = moves.filter(|(from, to)| is_move(from.name(), to.name()));
         moves.map(|(from, to)| ResourceMove { from, to }).collect()
@@ -55,11 +60,13 @@ impl Renames {
     }
 }
 
-/// Maps the original name of each existing cluster, pool or tier to the current names that the state and annotations record. The
-/// name from the state comes first, because the state is written before the objects.
+/// Maps the original name of each existing cluster, pool or tier to the current names that the
+/// state and annotations record. The name from the state comes first, because the state is written
+/// before the objects.
 type ExistingNames = BTreeMap<ResourceAddress, Vec<ResourceAddress>>;
 
-/// Resolves the name under which each cluster, pool and tier was created, and detects naming conflicts.
+/// Resolves the name under which each cluster, pool and tier was created, and detects naming
+/// conflicts.
 pub fn renames(stack: &Stack, observed: &Observed) -> Renames {
     let existing = existing_names(stack, observed);
     let mut renames = Renames::default();
@@ -108,8 +115,9 @@ pub fn renames(stack: &Stack, observed: &Observed) -> Renames {
     renames
 }
 
-/// Refuses a `[[moved]]` block whose `from` does not exist, if the stack also dropped a cluster, pool or tier that `from` may
-/// have meant. A typo in `from` would otherwise destroy the dropped resource.
+/// Refuses a `[[moved]]` block whose `from` does not exist, if the stack also dropped a cluster,
+/// pool or tier that `from` may have meant. A typo in `from` would otherwise destroy the dropped
+/// resource.
 fn check_move_sources(
     stack: &Stack,
     existing: &ExistingNames,
@@ -150,7 +158,8 @@ fn check_move_sources(
     }
 }
 
-/// Keeps the last name of a cluster, pool or tier that was removed from the stack. A pool still follows its cluster's rename.
+/// Keeps the last name of a cluster, pool or tier that was removed from the stack. A pool still
+/// follows its cluster's rename.
 fn keep_undeclared_name(
     stack: &Stack,
     original: &ResourceAddress,
@@ -173,7 +182,8 @@ fn keep_undeclared_name(
     }
 }
 
-/// Returns the original and current names of the existing clusters, tiers or pools of one cluster, as selected by `address`.
+/// Returns the original and current names of the existing clusters, tiers or pools of one cluster,
+/// as selected by `address`.
 fn of_kind(
     existing: &ExistingNames,
     address: impl Fn(&str) -> ResourceAddress,
@@ -185,8 +195,9 @@ fn of_kind(
     parts.map(|(original, current)| (name(original), current.iter().map(name).collect())).collect()
 }
 
-/// Maps each declared cluster, pool or tier (one kind per call) to the name it was created under. A recorded rename counts only
-/// if it leads to a name that the stack declares, so declaring the old name again reverts the rename.
+/// Maps each declared cluster, pool or tier (one kind per call) to the name it was created under. A
+/// recorded rename counts only if it leads to a name that the stack declares, so declaring the old
+/// name again reverts the rename.
 fn resolve_original_names(
     stack: &Stack,
     existing: &[(String, Vec<String>)],
@@ -214,7 +225,8 @@ fn resolve_original_names(
                     "cannot rename {} because its new name is already in use",
                     address(original)
                 );
-                let help = "remove the [[moved]] block; a rename cannot merge two existing parts of a stack";
+                let help = "remove the [[moved]] block; a rename cannot merge two existing parts \
+                            of a stack";
                 renames.add_conflict(address(taken.key()), reason, help);
             }
         }
@@ -263,8 +275,8 @@ fn resolve_original_names(
     holders.into_iter().map(|(original, name)| (name, original)).collect()
 }
 
-/// Refuses Kubernetes object names that collide or are too long. A pool's objects are named after the original names of both the
-/// cluster and the pool, so renames can cause either problem.
+/// Refuses Kubernetes object names that collide or are too long. A pool's objects are named after
+/// the original names of both the cluster and the pool, so renames can cause either problem.
 fn check_object_names(
     stack: &Stack,
     names: &NameIndex,
@@ -304,8 +316,8 @@ fn check_object_names(
             renames.add_conflict(address, reason, "choose a different name");
         } else if name.len() > POOL_NAME_MAX && !existing.contains_key(&part) {
             let reason = format!(
-                "the object name `{name}` is too long ({} characters, maximum {POOL_NAME_MAX}). Objects use the \
-                 cluster's original name, even after a rename",
+                "the object name `{name}` is too long ({} characters, maximum {POOL_NAME_MAX}). \
+                 Objects use the cluster's original name, even after a rename",
                 name.len()
             );
             renames.add_conflict(address, reason, "choose a shorter name");
@@ -314,7 +326,8 @@ fn check_object_names(
     }
 }
 
-/// Collects the clusters, pools and tiers that have Kubernetes objects or are in the state, with their recorded current names.
+/// Collects the clusters, pools and tiers that have Kubernetes objects or are in the state, with
+/// their recorded current names.
 fn existing_names(stack: &Stack, observed: &Observed) -> ExistingNames {
     let mut existing = ExistingNames::new();
     for (original, current) in observed.inventory.iter().flat_map(|record| record.names.iter()) {
@@ -330,8 +343,9 @@ fn existing_names(stack: &Stack, observed: &Observed) -> ExistingNames {
     existing
 }
 
-/// True if an object has no stack label, but is in this stack's namespace or named like its StorageClass. If the stack declares
-/// the object's cluster, pool or tier again, the object must be found under its original name, not duplicated.
+/// True if an object has no stack label, but is in this stack's namespace or named like its
+/// StorageClass. If the stack declares the object's cluster, pool or tier again, the object must be
+/// found under its original name, not duplicated.
 fn is_unmanaged(stack: &Stack, key: &ObjectKey, live: &LiveObject) -> bool {
     let is_in_stack_scope = match (&key.namespace, live.label(LABEL_TIER)) {
         (Some(namespace), _) => *namespace == stack.namespace,
@@ -341,7 +355,8 @@ fn is_unmanaged(stack: &Stack, key: &ObjectKey, live: &LiveObject) -> bool {
     is_in_stack_scope && live.label(LABEL_STACK).is_none()
 }
 
-/// Adds to `existing` the cluster, pool and tier in an object's labels, with the current names from its annotations.
+/// Adds to `existing` the cluster, pool and tier in an object's labels, with the current names from
+/// its annotations.
 fn collect_names_from_labels(
     names: &NameIndex,
     key: &ObjectKey,
@@ -391,8 +406,8 @@ fn collect_names_from_labels(
 }
 
 /// Returns the DNS cluster domain in the members' addresses, or `None` if no member's environment
-/// contains one. Members register their addresses at their first start, so the domain comes from the
-/// live objects rather than from the stack.
+/// contains one. Members register their addresses at their first start, so the domain comes from
+/// the live objects rather than from the stack.
 fn registered_domain(stack: &Stack, observed: &Observed) -> Option<String> {
     let domain = format!(".{}.svc.", stack.namespace);
     [Kind::StatefulSet, Kind::Pod].into_iter().find_map(|kind| {
@@ -412,7 +427,8 @@ fn registered_domain(stack: &Stack, observed: &Observed) -> Option<String> {
     })
 }
 
-/// True if a cluster in the stack has been bootstrapped. Only then have its members registered their DNS addresses.
+/// True if a cluster in the stack has been bootstrapped. Only then have its members registered
+/// their DNS addresses.
 fn is_bootstrapped(stack: &Stack, observed: &Observed, cluster: &str) -> bool {
     let responds = observed.topology(cluster).is_some();
     let is_known = observed.stored_cluster_id(cluster).is_some();

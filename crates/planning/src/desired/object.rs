@@ -12,12 +12,13 @@ pub struct DesiredObject {
     pub summary: String,
     /// Whether the object exposes the database outside Kubernetes.
     pub exposes: bool,
-    /// True if the live object was restored from a backup, and the state shows that the manifest has not changed since the last
-    /// apply. No field was then dropped from the manifest.
+    /// True if the live object was restored from a backup, and the state shows that the manifest
+    /// has not changed since the last apply. No field was then dropped from the manifest.
     pub(super) is_restored_as_applied: bool,
     /// The fields of a pod template that tsinfra manages and that `pod.patch` would change.
     pub patch_conflicts: Vec<String>,
-    /// The cached paths of the fields that differ from the live object. The manifest must not change once they are cached.
+    /// The cached paths of the fields that differ from the live object. The manifest must not
+    /// change once they are cached.
     pub(super) changed_fields: Memo<Vec<String>>,
 }
 

@@ -1,8 +1,9 @@
 //! Keeps an upgrade of tsinfra from restarting pods (safety rule 17).
 //!
-//! If a StatefulSet's pod template differs from the desired one only in fields that tsinfra itself has revised, the
-//! template is updated and the pods keep running. An annotation lists the controller revisions of those pods. The next
-//! template change that comes from the stack drops the annotation and restarts every member.
+//! If a StatefulSet's pod template differs from the desired one only in fields that tsinfra itself
+//! has revised, the template is updated and the pods keep running. An annotation lists the
+//! controller revisions of those pods. The next template change that comes from the stack drops the
+//! annotation and restarts every member.
 
 pub mod online;
 
@@ -22,10 +23,12 @@ use tsinfra_model::stack::Cluster;
 use self::online::{CONTROLLER_REVISION, OnlineChanges};
 use super::model::{Desired, PoolInput};
 
-/// The current revision of tsinfra's pod templates. Raise it with any change that alters the template of an unchanged stack.
+/// The current revision of tsinfra's pod templates. Raise it with any change that alters the
+/// template of an unchanged stack.
 const REVISION: &str = "5";
 
-/// The container fields that only tsinfra and `pod.patch` determine. A changed patch also changes an annotation.
+/// The container fields that only tsinfra and `pod.patch` determine. A changed patch also changes
+/// an annotation.
 const REVISED_FIELDS: [&str; 7] = [
     "command",
     "args",
@@ -36,7 +39,8 @@ const REVISED_FIELDS: [&str; 7] = [
     "volumeMounts",
 ];
 
-/// Annotates a StatefulSet's manifest with tsinfra's template version, and the revisions of pods whose restart is deferred.
+/// Annotates a StatefulSet's manifest with tsinfra's template version, and the revisions of pods
+/// whose restart is deferred.
 pub(super) fn annotate(manifest: &mut Value, input: PoolInput<'_>) {
     let PoolInput { observed, cluster, set, .. } = input;
     let online = OnlineChanges::find(manifest, input);
@@ -89,7 +93,8 @@ fn pending_revisions<'a>(
     pending
 }
 
-/// True if a pod without a StatefulSet differs from the desired template only in fields that a tsinfra upgrade changed.
+/// True if a pod without a StatefulSet differs from the desired template only in fields that a
+/// tsinfra upgrade changed.
 fn is_outdated_orphan(manifest: &Value, cluster: &Cluster, pod: &LiveObject) -> bool {
     let template = &manifest["spec"]["template"];
     let mut changed = fields::mismatched_fields(template, &pod.value);
@@ -103,7 +108,8 @@ fn is_outdated_orphan(manifest: &Value, cluster: &Cluster, pod: &LiveObject) -> 
         && changed.iter().all(|path| is_revised(cluster, template, &pod.value, path))
 }
 
-/// True if a pod template differs at `path` because tsinfra was upgraded, not because the stack was edited.
+/// True if a pod template differs at `path` because tsinfra was upgraded, not because the stack was
+/// edited.
 fn is_revised(cluster: &Cluster, wanted: &Value, live: &Value, path: &str) -> bool {
     if path.starts_with(".spec.securityContext.sysctls") {
         return true;
@@ -127,7 +133,8 @@ fn is_revised(cluster: &Cluster, wanted: &Value, live: &Value, path: &str) -> bo
     REVISED_FIELDS.iter().any(|revised| field.starts_with(revised))
 }
 
-/// Returns the vendor and tag of a pod's image, such as `apache` and `2.0` in `apache/iotdb:2.0`. tsinfra may correct the rest.
+/// Returns the vendor and tag of a pod's image, such as `apache` and `2.0` in `apache/iotdb:2.0`.
+/// tsinfra may correct the rest.
 fn vendor_and_tag(pod: &Value) -> Option<(&str, &str)> {
     let image = PodView(pod).main_container()?.image()?;
     let (vendor, name) = image.strip_prefix("docker.io/").unwrap_or(image).split_once('/')?;
@@ -154,8 +161,9 @@ impl Desired {
         self.is_pending(set, live.as_set().update_revision())
     }
 
-    /// True if a pod matches the stack, and only lacks online settings or template changes from a tsinfra upgrade, which need no
-    /// restart now. False if the pod's image cannot be pulled: that pod has never run, so its restart is not deferred.
+    /// True if a pod matches the stack, and only lacks online settings or template changes from a
+    /// tsinfra upgrade, which need no restart now. False if the pod's image cannot be pulled: that
+    /// pod has never run, so its restart is not deferred.
     pub fn is_pending_restart(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
         let mut reasons = pod.as_pod().all_statuses().filter_map(|status| status.waiting_reason());
         self.is_pending(set, pod.label(CONTROLLER_REVISION))
@@ -164,7 +172,8 @@ impl Desired {
             })
     }
 
-    /// True if a pod differs from its template only in online settings, so that a restart would change nothing else.
+    /// True if a pod differs from its template only in online settings, so that a restart would
+    /// change nothing else.
     pub fn differs_only_online(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
         let revision = pod.label(CONTROLLER_REVISION);
         self.objects.get(set).is_some_and(|wanted| {
@@ -174,7 +183,8 @@ impl Desired {
         })
     }
 
-    /// Returns the names of a StatefulSet's pods that get template changes from a tsinfra upgrade at their next restart.
+    /// Returns the names of a StatefulSet's pods that get template changes from a tsinfra upgrade
+    /// at their next restart.
     pub fn pending_restarts<'a>(&self, observed: &'a Observed, set: &'a ObjectKey) -> Vec<&'a str> {
         let pods = observed.pods_of(set).filter(|(_, pod)| {
             self.is_pending_restart(set, pod) && !self.differs_only_online(set, pod)

@@ -1,4 +1,5 @@
-//! Builds a pool's pod template from the database engine's container settings and the user's pod settings.
+//! Builds a pool's pod template from the database engine's container settings and the user's pod
+//! settings.
 
 pub mod images;
 pub mod member_pod;
@@ -22,14 +23,16 @@ use super::{certificates, labels, secret_settings};
 
 const CERTIFICATES: &str = "certificates";
 
-/// Returns a cluster's container image: the one that the stack sets, or else the vendor's image for the database version.
+/// Returns a cluster's container image: the one that the stack sets, or else the vendor's image for
+/// the database version.
 pub fn image(cluster: &Cluster, workload: &Workload) -> String {
     let repository = cluster.image.repository.as_deref().unwrap_or(workload.image.repository);
     let tag = cluster.image.tag.as_deref().unwrap_or(&workload.image.tag);
     format!("{repository}:{tag}")
 }
 
-/// Returns a pool's pod template. `spread` is the `whenUnsatisfiable` value of its topology spread constraint.
+/// Returns a pool's pod template. `spread` is the `whenUnsatisfiable` value of its topology spread
+/// constraint.
 pub fn template(
     stack: &Stack,
     cluster: &Cluster,
@@ -116,7 +119,8 @@ fn pod_security(workload: &Workload, pod: &PodOptions) -> Value {
     if let Some(user) = user {
         security["runAsUser"] = json!(user);
     }
-    // The group defaults to the user, so that after a change of user, `fsGroup` grants access to the existing files.
+    // The group defaults to the user, so that after a change of user, `fsGroup` grants access to
+    // the existing files.
     let group = identity.group.or(user);
     if let Some(group) = group {
         security["runAsGroup"] = json!(group);
@@ -328,8 +332,9 @@ fn probe(probe: &Probe) -> Value {
     value
 }
 
-/// Makes a non-root template pass the `restricted` Pod Security level. A non-root process has no effective capabilities anyway, so
-/// a non-root pool from an earlier tsinfra keeps its template and does not restart.
+/// Makes a non-root template pass the `restricted` Pod Security level. A non-root process has no
+/// effective capabilities anyway, so a non-root pool from an earlier tsinfra keeps its template and
+/// does not restart.
 pub(super) fn drop_capabilities(template: &mut Value, observed: &Observed, set: &ObjectKey) {
     let lacks_drop = |pod: PodView<'_>| {
         pod.security_context().is_some_and(|context| context["runAsNonRoot"] == true)

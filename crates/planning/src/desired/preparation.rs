@@ -1,4 +1,5 @@
-//! Helper Jobs that check, create or wipe a node's directory before its local PersistentVolume is created.
+//! Helper Jobs that check, create or wipe a node's directory before its local PersistentVolume is
+//! created.
 
 use std::collections::BTreeSet;
 
@@ -16,18 +17,19 @@ use tsinfra_model::stack::{PrepareMode, Stack, Tier};
 use super::labels;
 use super::pod::registry;
 
-/// The deadline of a helper Job in seconds, after which Kubernetes fails it and stops its pods. The work takes a
-/// second, but the image pull can take minutes.
+/// The deadline of a helper Job in seconds, after which Kubernetes fails it and stops its pods. The
+/// work takes a second, but the image pull can take minutes.
 pub const HELPER_DEADLINE_SECONDS: u64 = 300;
 
-/// How often a Job that checks a directory is retried. A retry helps if a node briefly lacks resources, not if files exist.
+/// How often a Job that checks a directory is retried. A retry helps if a node briefly lacks
+/// resources, not if files exist.
 const RETRIES: u32 = 1;
 
 /// The time that Kubernetes keeps a finished Job for inspection, in seconds (one day).
 const TTL_SECONDS: u32 = 86_400;
 
-/// The maximum length of a Job's name before its hash suffix. Adding the hash, a pod's five-character suffix and two hyphens
-/// gives 57 of the 63 characters that a label allows.
+/// The maximum length of a Job's name before its hash suffix. Adding the hash, a pod's
+/// five-character suffix and two hyphens gives 57 of the 63 characters that a label allows.
 const NAME_MAX: usize = 40;
 
 const HASH_LENGTH: usize = 10;
@@ -36,8 +38,8 @@ const MOUNT_PATH: &str = "/directory";
 
 const TERMINATION_LOG: &str = "/dev/termination-log";
 
-/// The script that fails if a volume's directory contains anything but `lost+found`. Without this check, a member could start on
-/// unrelated data, or mix that data with its own.
+/// The script that fails if a volume's directory contains anything but `lost+found`. Without this
+/// check, a member could start on unrelated data, or mix that data with its own.
 const CHECK_SCRIPT: &str = "\
 set -eu
 all=$(ls -A \"$1\")
@@ -48,8 +50,8 @@ if [ -n \"$found\" ]; then
 fi
 ";
 
-/// The script that deletes the directory's contents. It deletes symlinks without following them. It does not enter
-/// other file systems, so a nested mount is left intact and fails the Job.
+/// The script that deletes the directory's contents. It deletes symlinks without following them. It
+/// does not enter other file systems, so a nested mount is left intact and fails the Job.
 const SCRUB_SCRIPT: &str = "\
 set -eu
 find \"$1\" -xdev -mindepth 1 ! -path \"$1/lost+found\" ! -path \"$1/lost+found/*\" -delete
@@ -66,7 +68,8 @@ const CAP_FOWNER: &str = "FOWNER";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct PreparationJob {
-    /// The Job's namespace and name. The name contains a hash of the manifest, so a leftover Job with this name is identical.
+    /// The Job's namespace and name. The name contains a hash of the manifest, so a leftover Job
+    /// with this name is identical.
     pub job: ObjectKey,
     pub manifest: Value,
     pub directory: NodeDirectory,
@@ -74,14 +77,15 @@ pub struct PreparationJob {
     pub mode: PrepareMode,
 }
 
-/// Returns the Job that checks or creates a local PersistentVolume's directory. `None` if the tier does not set `prepare`.
+/// Returns the Job that checks or creates a local PersistentVolume's directory. `None` if the tier
+/// does not set `prepare`.
 pub fn preparation(stack: &Stack, volume: &Value) -> Option<PreparationJob> {
     let tier = stack.storage.get(labels::tier_of(volume)?)?;
     let mode = tier.prepare?;
     let directory = directory(volume)?;
     let kind = match mode {
-        // The kubelet creates the directory as root-owned and world-readable. That is enough, because it assigns a
-        // local volume's root to the members' `fsGroup` before they start.
+        // The kubelet creates the directory as root-owned and world-readable. That is enough,
+        // because it assigns a local volume's root to the members' `fsGroup` before they start.
         PrepareMode::Create => "DirectoryOrCreate",
         PrepareMode::Expect => "Directory",
     };
@@ -98,8 +102,9 @@ pub fn preparation(stack: &Stack, volume: &Value) -> Option<PreparationJob> {
     Some(PreparationJob { job, manifest, directory, mode })
 }
 
-/// Returns the Job that wipes an existing volume's directory so that the volume can be re-created. The name is unique
-/// to the volume and the PVC that released it. The Job is created suspended; see [`tsinfra_model::plan::step::Action::ResumeJob`].
+/// Returns the Job that wipes an existing volume's directory so that the volume can be re-created.
+/// The name is unique to the volume and the PVC that released it. The Job is created suspended; see
+/// [`tsinfra_model::plan::step::Action::ResumeJob`].
 pub fn scrub(stack: &Stack, tier: &Tier, volume: &LiveObject) -> Option<(ObjectKey, Value)> {
     let hash_salt = format!("{} {}", volume.uid(), volume.as_volume().claim_uid()?);
     let work = HelperTask {
@@ -128,7 +133,8 @@ struct HelperTask<'a> {
     is_read_only: bool,
     capabilities: &'static [&'static str],
     is_suspended: bool,
-    /// Extra input for the hash in the Job's name, so that separate runs of one task get different names.
+    /// Extra input for the hash in the Job's name, so that separate runs of one task get different
+    /// names.
     hash_salt: &'a str,
 }
 
@@ -172,9 +178,9 @@ impl HelperTask<'_> {
         pod
     }
 
-    /// Returns the pod's security context. Kubernetes does not relabel `hostPath` volumes for SELinux
-    /// (`pkg/volume/hostpath/host_path.go` in 1.36.3), so only `spc_t` containers can access them. Nodes without
-    /// SELinux ignore the option.
+    /// Returns the pod's security context. Kubernetes does not relabel `hostPath` volumes for
+    /// SELinux (`pkg/volume/hostpath/host_path.go` in 1.36.3), so only `spc_t` containers can
+    /// access them. Nodes without SELinux ignore the option.
     fn security(stack: &Stack) -> Value {
         let mut security = json!({
             "seccompProfile": { "type": "RuntimeDefault" },
@@ -203,8 +209,9 @@ impl HelperTask<'_> {
     }
 }
 
-/// Returns the image pull Secrets of the clusters that use a storage tier. Jobs that prepare or wipe the tier's directories use
-/// them, because a site with a private registry keeps the Job's image there too.
+/// Returns the image pull Secrets of the clusters that use a storage tier. Jobs that prepare or
+/// wipe the tier's directories use them, because a site with a private registry keeps the Job's
+/// image there too.
 fn pull_secrets<'a>(stack: &'a Stack, tier: &Tier) -> BTreeSet<&'a str> {
     let uses = |cluster: &&tsinfra_model::stack::Cluster| {
         cluster.pools.values().any(|pool| pool.volumes_from(&tier.name) > 0)

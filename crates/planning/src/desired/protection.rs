@@ -4,7 +4,8 @@ use tsinfra_model::k8s::object::{ANNOTATION_PROTECT, LABEL_STACK};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, Stack};
 
-/// True if a cluster has deletion protection, according to the stack's state or to an annotation on one of its StatefulSets.
+/// True if a cluster has deletion protection, according to the stack's state or to an annotation on
+/// one of its StatefulSets.
 pub fn is_set(stack: &Stack, observed: &Observed, cluster: &str) -> bool {
     let record = observed.inventory.as_ref().and_then(|state| state.clusters.get(cluster));
     let mut sets = observed.sets_of(cluster).map(|(_, live)| live);
@@ -15,7 +16,8 @@ pub fn is_set(stack: &Stack, observed: &Observed, cluster: &str) -> bool {
         })
 }
 
-/// True if a cluster has deletion protection after the apply. If the stack omits `protect`, the current setting stays.
+/// True if a cluster has deletion protection after the apply. If the stack omits `protect`, the
+/// current setting stays.
 pub(super) fn is_desired(stack: &Stack, observed: &Observed, cluster: &Cluster) -> bool {
     cluster.protect.unwrap_or_else(|| is_set(stack, observed, &cluster.name))
 }

@@ -1,5 +1,5 @@
-//! Builds RBAC rules from the permissions that each Kubernetes kind declares. `tsinfra rbac` prints the rules that a stack needs,
-//! and a test checks that docs/permissions.md lists them all.
+//! Builds RBAC rules from the permissions that each Kubernetes kind declares. `tsinfra rbac` prints
+//! the rules that a stack needs, and a test checks that docs/permissions.md lists them all.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,8 @@ use crate::desired::{certificates, members, secret_settings};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RbacResource {
     Objects(Kind),
-    /// A namespaced resource of the core API group that is not a `Kind`, such as `events` or `pods/exec`.
+    /// A namespaced resource of the core API group that is not a `Kind`, such as `events` or
+    /// `pods/exec`.
     Core(&'static str),
 }
 
@@ -51,10 +52,12 @@ pub struct PolicyRule {
 /// All RBAC verbs that tsinfra uses, in the order in which rules list them.
 pub const VERBS: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
 
-/// The sort key (`rbac_section`) of the RBAC rule for events, which is printed after the kinds that have the same key.
+/// The sort key (`rbac_section`) of the RBAC rule for events, which is printed after the kinds that
+/// have the same key.
 const EVENTS_SECTION: u8 = 2;
 
-/// Returns every permission that tsinfra may need, in output order. `permissions::required` computes the subset for one plan.
+/// Returns every permission that tsinfra may need, in output order. `permissions::required`
+/// computes the subset for one plan.
 pub fn rows() -> Vec<(RbacResource, PermissionRow)> {
     let of_kinds = Kind::ALL.into_iter().flat_map(|kind| {
         let resource = move |row: &PermissionRow| {
@@ -95,7 +98,8 @@ impl RbacResource {
         }
     }
 
-    /// Returns the names of the objects that the stack accesses, or an empty set if they are not known in advance.
+    /// Returns the names of the objects that the stack accesses, or an empty set if they are not
+    /// known in advance.
     fn names(self, stack: &Stack) -> BTreeSet<String> {
         match self {
             Self::Objects(Kind::Namespace) => [stack.namespace.clone()].into(),
@@ -204,10 +208,12 @@ pub fn is_met(condition: RuleCondition, stack: &Stack) -> bool {
     }
 }
 
-/// Returns the RBAC rules that a stack needs: for namespaced resources if `namespaced`, or else for cluster-scoped ones.
+/// Returns the RBAC rules that a stack needs: for namespaced resources if `namespaced`, or else for
+/// cluster-scoped ones.
 pub fn rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyRule> {
     let mut rules = own_rules(stack, namespaced, level);
-    // Kubernetes lets a user grant only the permissions that the user has, so these cover the Role of unattended runs.
+    // Kubernetes lets a user grant only the permissions that the user has, so these cover the Role
+    // of unattended runs.
     if level == AccessLevel::Full {
         let missing = drill_rules(stack, namespaced)
             .into_iter()
@@ -262,7 +268,8 @@ impl PolicyRule {
                 || !other.names.is_empty() && self.names.is_superset(&other.names))
     }
 
-    /// Sorts and deduplicates a rule's verbs. Moves `create` to its own rule if needed: RBAC cannot restrict it by name.
+    /// Sorts and deduplicates a rule's verbs. Moves `create` to its own rule if needed: RBAC cannot
+    /// restrict it by name.
     fn normalize(self) -> Vec<Self> {
         let sorted_verbs = |is_wanted: &dyn Fn(&str) -> bool| -> Vec<&'static str> {
             VERBS.into_iter().filter(|verb| self.verbs.contains(verb) && is_wanted(verb)).collect()
@@ -280,7 +287,8 @@ impl PolicyRule {
     }
 }
 
-/// Describes, for the manual, which stacks need a permission. The text is empty for [`RuleCondition::Always`].
+/// Describes, for the manual, which stacks need a permission. The text is empty for
+/// [`RuleCondition::Always`].
 pub fn describe_condition(condition: RuleCondition) -> String {
     let words = match condition {
         RuleCondition::Always => "",
@@ -298,7 +306,8 @@ pub fn describe_condition(condition: RuleCondition) -> String {
         RuleCondition::UsesPortForward => "clusters without `connect.url`",
         RuleCondition::Repairs => "IoTDB",
         RuleCondition::ReadsSecrets => {
-            "clusters with `credentials` or `tls.secret`, or with a cluster-wide setting from a Secret"
+            "clusters with `credentials` or `tls.secret`, or with a cluster-wide setting from a \
+             Secret"
         }
         RuleCondition::IssuesCertificates => {
             let issues = |engine: &EngineKind| driver(*engine).info().insecure_key.is_some();

@@ -12,7 +12,8 @@ use super::model::Desired;
 use super::services::{metrics, network_policy};
 use super::{certificates, members, storage, unattended};
 
-/// Returns the objects and databases to read before planning a stack, with one LIST request per kind.
+/// Returns the objects and databases to read before planning a stack, with one LIST request per
+/// kind.
 pub fn scope(stack: &Stack) -> ReadScope {
     let has_local_tier = stack.storage.values().any(Tier::is_local);
     let lists = ListRequest::for_kinds(
@@ -55,7 +56,8 @@ pub fn scope(stack: &Stack) -> ReadScope {
     }
 }
 
-/// True if Nodes need an extra read: the stack uses node-bound volumes but has no local tier, so Nodes were not listed.
+/// True if Nodes need an extra read: the stack uses node-bound volumes but has no local tier, so
+/// Nodes were not listed.
 pub fn needs_nodes(stack: &Stack, observed: &Observed) -> bool {
     let is_inherited = |claim: &ObjectKey| {
         stack.names.set_of_claim(claim).is_some_and(|set| stack.names.is_inherited(&set.name))
@@ -69,12 +71,12 @@ pub fn needs_nodes(stack: &Stack, observed: &Observed) -> bool {
     !stack.storage.values().any(Tier::is_local) && nodes.next().is_some()
 }
 
-/// Returns the extra objects to read before a destroy or scale-in: the volumes and StorageClasses of the PVCs to be deleted. They
-/// are read by name, because a provisioner or an administrator created them without the stack's label, and their tier may no
-/// longer be declared.
+/// Returns the extra objects to read before a destroy or scale-in: the volumes and StorageClasses
+/// of the PVCs to be deleted. They are read by name, because a provisioner or an administrator
+/// created them without the stack's label, and their tier may no longer be declared.
 ///
-/// Also returns the objects in the state whose kind is not listed, such as Secrets. Only the state leads to those that were
-/// removed from the stack.
+/// Also returns the objects in the state whose kind is not listed, such as Secrets. Only the state
+/// leads to those that were removed from the stack.
 pub fn volumes(
     stack: &Stack,
     desired: &Desired,

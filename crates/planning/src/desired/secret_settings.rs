@@ -1,4 +1,5 @@
-//! Database settings whose values come from Secrets. Most reach pods as environment variables; tsinfra sets the rest by SQL.
+//! Database settings whose values come from Secrets. Most reach pods as environment variables;
+//! tsinfra sets the rest by SQL.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +14,8 @@ pub fn for_statements(cluster: &Cluster) -> BTreeMap<String, SecretKey> {
     settings
 }
 
-/// Returns the Secret-backed settings that a pool's pods receive as environment variables, by variable name. The pool's settings
-/// override the cluster's.
+/// Returns the Secret-backed settings that a pool's pods receive as environment variables, by
+/// variable name. The pool's settings override the cluster's.
 pub(super) fn for_pods<'a>(
     cluster: &'a Cluster,
     pool: &'a Pool,

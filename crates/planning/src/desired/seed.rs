@@ -1,5 +1,6 @@
-//! The seed address, which members contact to join their cluster: normally the member that bootstrapped it. If that member lost
-//! its data and contacted itself, it would bootstrap a second cluster, so it contacts a peer until it has rejoined.
+//! The seed address, which members contact to join their cluster: normally the member that
+//! bootstrapped it. If that member lost its data and contacted itself, it would bootstrap a second
+//! cluster, so it contacts a peer until it has rejoined.
 
 use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, host};
@@ -12,9 +13,10 @@ use tsinfra_model::stack::{Cluster, Pool, Stack};
 
 use super::members;
 
-/// Adds an environment variable with the cluster ID, if the engine needs it to distinguish a seed node that lost its data from a
-/// new cluster. The kubelet reads the value from the state's ConfigMap at each container start, so the pod template does not
-/// change when the ID becomes known.
+/// Adds an environment variable with the cluster ID, if the engine needs it to distinguish a seed
+/// node that lost its data from a new cluster. The kubelet reads the value from the state's
+/// ConfigMap at each container start, so the pod template does not change when the ID becomes
+/// known.
 pub fn add_cluster_id(template: &mut Value, stack: &Stack, cluster: &Cluster) {
     let Some(variable) = driver(cluster.engine).info().cluster_id_variable else { return };
     let source = json!({
@@ -38,7 +40,8 @@ pub fn seed_address<'a>(set: &'a Value, variable: &str) -> Option<&'a str> {
     Some(endpoint.rsplit_once(':').map_or(endpoint, |(address, _)| address))
 }
 
-/// Returns a copy of a StatefulSet whose members join the cluster through `address`. The port is unchanged.
+/// Returns a copy of a StatefulSet whose members join the cluster through `address`. The port is
+/// unchanged.
 #[must_use]
 pub fn with_seed_address(set: &Value, variable: &str, address: &str) -> Value {
     let mut set = set.clone();
@@ -52,11 +55,13 @@ pub fn with_seed_address(set: &Value, variable: &str, address: &str) -> Value {
     set
 }
 
-/// Returns another member's address for the bootstrap pool to join through, until the database lists all of the pool's members.
-/// Otherwise the pool's first member would bootstrap a second cluster, and its other members would wait for the first.
+/// Returns another member's address for the bootstrap pool to join through, until the database
+/// lists all of the pool's members. Otherwise the pool's first member would bootstrap a second
+/// cluster, and its other members would wait for the first.
 ///
-/// An existing StatefulSet keeps its temporary address until all voting members are in this pool. A new pool that replaces a pool
-/// removed from the stack joins through a running voter of the old pool.
+/// An existing StatefulSet keeps its temporary address until all voting members are in this pool. A
+/// new pool that replaces a pool removed from the stack joins through a running voter of the old
+/// pool.
 pub fn temporary_seed_address(
     stack: &Stack,
     observed: &Observed,

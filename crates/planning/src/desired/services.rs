@@ -15,7 +15,8 @@ use tsinfra_model::stack::{Cluster, ExposeKind, Pool, Stack};
 use super::object::{DesiredObject, manifest_of};
 use super::{labels, members};
 
-/// Returns a headless Service for each pool, the client Service, and any NetworkPolicy and PodMonitor.
+/// Returns a headless Service for each pool, the client Service, and any NetworkPolicy and
+/// PodMonitor.
 pub fn objects(stack: &Stack, cluster: &Cluster) -> BTreeMap<ObjectKey, DesiredObject> {
     let mut objects = BTreeMap::new();
     for pool in cluster.pools.values() {
@@ -33,8 +34,8 @@ fn service_port(port: &Port) -> Value {
     json!({ "name": port.name, "port": port.number, "protocol": "TCP", "targetPort": port.name })
 }
 
-/// Returns the headless Service that gives each member a DNS name. It publishes unready pods, because members must
-/// reach each other to become ready.
+/// Returns the headless Service that gives each member a DNS name. It publishes unready pods,
+/// because members must reach each other to become ready.
 fn governing_service(stack: &Stack, cluster: &Cluster, pool: &Pool) -> (ObjectKey, DesiredObject) {
     let names = stack.pool_names(cluster, pool);
     let workload = members::workload(stack, cluster, pool);

@@ -1,5 +1,5 @@
-//! Chooses how strictly a pool's pods are spread over nodes. The spread is required unless that would keep a pod off
-//! the node that holds its volumes.
+//! Chooses how strictly a pool's pods are spread over nodes. The spread is required unless that
+//! would keep a pod off the node that holds its volumes.
 
 pub mod layout;
 pub mod constraints;
@@ -27,23 +27,25 @@ pub(super) fn when_unsatisfiable(input: PoolInput<'_>, hosts: &TierHosts) -> &'s
     if is_preferred { PREFERRED } else { "DoNotSchedule" }
 }
 
-/// True if a live StatefulSet's topology spread constraint is `ScheduleAnyway`. That value is kept, because changing back to
-/// `DoNotSchedule` would restart every pod without moving any.
+/// True if a live StatefulSet's topology spread constraint is `ScheduleAnyway`. That value is kept,
+/// because changing back to `DoNotSchedule` would restart every pod without moving any.
 fn is_preferred_already(observed: &Observed, set: &ObjectKey) -> bool {
     let Some(live) = observed.objects.get(set) else { return false };
     live.as_set().template().spread_policy() == Some(PREFERRED)
 }
 
-/// True if fewer nodes offer all of a pool's local storage tiers than the pool has members. Some members must then share a node,
-/// and `DoNotSchedule` would keep a restarted pod off the node that holds its volumes.
+/// True if fewer nodes offer all of a pool's local storage tiers than the pool has members. Some
+/// members must then share a node, and `DoNotSchedule` would keep a restarted pod off the node that
+/// holds its volumes.
 fn must_share_nodes(stack: &Stack, pool: &Pool, hosts: &TierHosts) -> bool {
     let is_declared = |tier: &&Tier| matches!(tier.kind, TierKind::Local(_));
     let tiers = pool.storage().filter_map(|(_, storage)| stack.storage.get(&storage.tier));
     hosts.fewer_than(pool.nodes as usize, tiers.filter(is_declared)).is_some()
 }
 
-/// True if a pool's volumes are spread too unevenly for `DoNotSchedule`: one node has at least two more members than another.
-/// That happens if a member was replaced while a node was down. Nodes that are down or cordoned count, because they will return.
+/// True if a pool's volumes are spread too unevenly for `DoNotSchedule`: one node has at least two
+/// more members than another. That happens if a member was replaced while a node was down. Nodes
+/// that are down or cordoned count, because they will return.
 fn volumes_violate_spread(observed: &Observed, pool: &Pool, set: &ObjectKey) -> bool {
     let matches_selector = |node: &LiveObject| {
         pool.pod.node_selector.iter().all(|(name, value)| node.label(name) == Some(value))

@@ -26,8 +26,8 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
     let spread = spread::when_unsatisfiable(input, hosts);
     let mut template = pod::template(stack, cluster, pool, &workload, spread);
     seed::add_cluster_id(&mut template, stack, cluster);
-    // Kubernetes also stores the account in a second field, and restores `serviceAccountName` from it if that is
-    // merely omitted.
+    // Kubernetes also stores the account in a second field, and restores `serviceAccountName` from
+    // it if that is merely omitted.
     const ACCOUNT: &str = ".spec.template.spec.serviceAccountName";
     let had_account = observed.objects.get(set).map(|live| live.own_fields(&Value::Null));
     if had_account.is_some_and(|fields| fields.contains(ACCOUNT))
@@ -51,9 +51,11 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
             "serviceName": names.service,
             // Members may need each other to become ready, so they must start in parallel.
             "podManagementPolicy": "Parallel",
-            // tsinfra orders restarts itself: a ready pod may not be serving yet, and the leader restarts last.
+            // tsinfra orders restarts itself: a ready pod may not be serving yet, and the leader
+            // restarts last.
             "updateStrategy": { "type": "OnDelete" },
-            // Only tsinfra can verify that a member is drained, so Kubernetes must never delete a PVC.
+            // Only tsinfra can verify that a member is drained, so Kubernetes must never delete a
+            // PVC.
             "persistentVolumeClaimRetentionPolicy": {
                 "whenDeleted": "Retain", "whenScaled": "Retain",
             },
@@ -89,8 +91,8 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
     DesiredObject { patch_conflicts, ..DesiredObject::new(manifest, summary) }
 }
 
-/// Returns the StatefulSet annotations that record deletion protection and the current names of a renamed pool or tier. They are
-/// a backup in case the stack's state is lost.
+/// Returns the StatefulSet annotations that record deletion protection and the current names of a
+/// renamed pool or tier. They are a backup in case the stack's state is lost.
 fn annotations(input: PoolInput<'_>) -> BTreeMap<&'static str, String> {
     let PoolInput { stack, observed, cluster, pool, .. } = input;
     let protect = protection::is_desired(stack, observed, cluster);

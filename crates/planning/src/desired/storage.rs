@@ -30,8 +30,8 @@ pub fn objects(
     objects
 }
 
-/// Returns the existing StorageClass that a tier uses, if any: its name, the expected reclaim policy and the tier's
-/// name.
+/// Returns the existing StorageClass that a tier uses, if any: its name, the expected reclaim
+/// policy and the tier's name.
 pub fn foreign_class(tier: &Tier) -> Option<(String, (Reclaim, String))> {
     match &tier.kind {
         TierKind::CsiClass { class } if !class.is_empty() => {
@@ -41,7 +41,8 @@ pub fn foreign_class(tier: &Tier) -> Option<(String, (Reclaim, String))> {
     }
 }
 
-/// Returns the directories of a local storage tier. If the tier selects nodes by label, the observed Nodes are matched.
+/// Returns the directories of a local storage tier. If the tier selects nodes by label, the
+/// observed Nodes are matched.
 pub fn volumes(tier: &Tier, observed: &Observed) -> Vec<LocalVolume> {
     match &tier.kind {
         TierKind::Local(volumes) => volumes.clone(),
@@ -75,8 +76,8 @@ impl TierHosts {
         Self(hosts)
     }
 
-    /// Counts the nodes that have directories of every local tier in `tiers`. Returns `None` if the count is at least `members`,
-    /// or if no tier is local.
+    /// Counts the nodes that have directories of every local tier in `tiers`. Returns `None` if the
+    /// count is at least `members`, or if no tier is local.
     pub fn fewer_than<'a>(
         &self,
         members: usize,
@@ -94,7 +95,8 @@ pub fn hostname(key: &ObjectKey, node: &LiveObject) -> String {
     node.label(LABEL_HOSTNAME).unwrap_or(&key.name).to_owned()
 }
 
-/// Returns the host name of the node that a volume refers to as `name`. Host names take precedence over Node names.
+/// Returns the host name of the node that a volume refers to as `name`. Host names take precedence
+/// over Node names.
 pub fn resolve_hostname(observed: &Observed, name: &str) -> Option<String> {
     let hosts = observed.objects.nodes_named(name).map(|(key, node)| hostname(key, node));
     hosts.min_by_key(|host| host != name)
@@ -108,8 +110,8 @@ pub fn node_of_claim<'a>(observed: &'a Observed, claim: &ObjectKey) -> Option<&'
     )
 }
 
-/// Returns the single node that a volume's node affinity allows, whether a stack, an administrator or a local-disk
-/// driver created the volume. Returns `None` for a zonal volume.
+/// Returns the single node that a volume's node affinity allows, whether a stack, an administrator
+/// or a local-disk driver created the volume. Returns `None` for a zonal volume.
 pub fn node_of_volume(volume: &Value) -> Option<&str> {
     let mut terms = VolumeView(volume).node_terms();
     let (Some(term), None) = (terms.next(), terms.next()) else { return None };
@@ -125,8 +127,9 @@ pub fn node_of_volume(volume: &Value) -> Option<&str> {
     }
 }
 
-/// Returns whether a label identifies a single node: `kubernetes.io/hostname`, or a local-disk driver's label such as
-/// `topology.topolvm.io/node`, `openebs.io/nodename` or `directpv.min.io/node`.
+/// Returns whether a label identifies a single node: `kubernetes.io/hostname`, or a local-disk
+/// driver's label such as `topology.topolvm.io/node`, `openebs.io/nodename` or
+/// `directpv.min.io/node`.
 fn is_node_label(label: &Value) -> bool {
     let label = label.as_str().unwrap_or_default();
     let name = label.rsplit('/').next().unwrap_or_default();

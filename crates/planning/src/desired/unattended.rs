@@ -1,7 +1,7 @@
 //! The CronJob of unattended runs, with its ServiceAccount and roles.
 //!
-//! The CronJob also stores the stack. One write therefore changes the image, the schedule and the stack together, and makes the
-//! plan of a run in progress stale.
+//! The CronJob also stores the stack. One write therefore changes the image, the schedule and the
+//! stack together, and makes the plan of a run in progress stale.
 
 pub(super) mod object_keys;
 pub mod role;
@@ -28,7 +28,8 @@ use super::labels;
 use super::object::{DesiredObject, manifest_of};
 use super::pod::registry;
 
-/// The label of the runs' pods. Its value is the stack's name. The pods have no stack label, so they never count as members.
+/// The label of the runs' pods. Its value is the stack's name. The pods have no stack label, so
+/// they never count as members.
 pub const LABEL_UNATTENDED: &str = "tsinfra.dev/unattended-of";
 
 /// The environment variable through which a run gets the webhook's URL.
@@ -40,8 +41,8 @@ pub const BINDINGS: [(Kind, Kind); 2] =
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-/// The longest time of one run. A pod that never starts would otherwise block all later runs. A longer repair continues in the
-/// next run.
+/// The longest time of one run. A pod that never starts would otherwise block all later runs. A
+/// longer repair continues in the next run.
 const DEADLINE_SECONDS: u64 = 86_400;
 
 pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, DesiredObject)> {

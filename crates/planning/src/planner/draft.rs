@@ -61,14 +61,16 @@ impl PlanDraft {
         self.covers_stack && input.purpose() == PlanPurpose::Apply
     }
 
-    /// Adds a step that sends a statement to a cluster's database. `name` must be unique within the cluster.
+    /// Adds a step that sends a statement to a cluster's database. `name` must be unique within the
+    /// cluster.
     pub fn add_statement(&mut self, cluster: &str, name: &str, step: Step) -> StepId {
         let id: StepId = StepName::Execute(cluster, name).into();
         self.statements.entry(cluster.to_owned()).or_default().insert(id.clone());
         self.add_step(id, step)
     }
 
-    /// Adds a step that waits until a database has no operation in progress. `before` names the operation that follows.
+    /// Adds a step that waits until a database has no operation in progress. `before` names the
+    /// operation that follows.
     pub fn add_idle_wait(&mut self, cluster: &str, before: &str, step: Step) -> StepId {
         let id: StepId = StepName::Idle(cluster, before).into();
         self.idle_waits.entry(cluster.to_owned()).or_default().insert(id.clone());

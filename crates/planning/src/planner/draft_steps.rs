@@ -1,4 +1,5 @@
-//! The steps of a plan under construction. A step is never changed or removed once added, and can only gain dependencies.
+//! The steps of a plan under construction. A step is never changed or removed once added, and can
+//! only gain dependencies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,16 +8,19 @@ use tsinfra_model::plan::step::{Step, StepId, Until};
 
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
-/// A barrier between two groups of steps becomes a real step only if both groups have more than this many steps.
+/// A barrier between two groups of steps becomes a real step only if both groups have more than
+/// this many steps.
 const EDGES_MAX: usize = 16;
 
-/// A step and its dependencies. The dependencies are stored beside the step, so the step's own `after` is empty.
+/// A step and its dependencies. The dependencies are stored beside the step, so the step's own
+/// `after` is empty.
 type StepEntry = (Step, BTreeSet<StepId>);
 
-/// An append-only set of steps. Every dependency must exist in the end, unless it is marked with [`StepId::if_planned`].
+/// An append-only set of steps. Every dependency must exist in the end, unless it is marked with
+/// [`StepId::if_planned`].
 ///
-/// An unknown dependency, or two different steps with one ID, leave a step that can never start. `Plan::order` then rejects the
-/// plan, as it does for a dependency cycle.
+/// An unknown dependency, or two different steps with one ID, leave a step that can never start.
+/// `Plan::order` then rejects the plan, as it does for a dependency cycle.
 #[derive(Clone, Debug, Default)]
 pub struct DraftSteps {
     steps: BTreeMap<StepId, StepEntry>,
@@ -47,8 +51,9 @@ impl DraftSteps {
         self.insert(|all| &mut all.fallbacks, id, step);
     }
 
-    /// Adds a barrier between two large groups of steps, whose direct dependencies would grow quadratically with the stack. A
-    /// step lists the milestone in `after`, like any other dependency.
+    /// Adds a barrier between two large groups of steps, whose direct dependencies would grow
+    /// quadratically with the stack. A step lists the milestone in `after`, like any other
+    /// dependency.
     pub fn add_milestone(&mut self, id: StepId, title: String, why: &str, after: BTreeSet<StepId>) {
         let step = Step::waiting(title, why, after, Until::Accepted, API_TIMEOUT_SECONDS);
         self.insert(|all| &mut all.milestones, id, step);
@@ -79,7 +84,8 @@ impl DraftSteps {
         }
     }
 
-    /// Records which dependencies in `after` are required, and returns all of the IDs without their optional marks.
+    /// Records which dependencies in `after` are required, and returns all of the IDs without their
+    /// optional marks.
     fn register(&mut self, after: BTreeSet<StepId>) -> BTreeSet<StepId> {
         let after = after.into_iter().map(StepId::split_optional);
         let after = after.inspect(|(id, is_optional)| {
@@ -88,12 +94,14 @@ impl DraftSteps {
         after.map(|(id, _)| id).collect()
     }
 
-    /// Reserves `ids` for a later operation. Until the next call, such steps are skipped, and depending on them is optional.
+    /// Reserves `ids` for a later operation. Until the next call, such steps are skipped, and
+    /// depending on them is optional.
     pub fn reserve(&mut self, ids: BTreeSet<StepId>) {
         self.reserved = ids;
     }
 
-    /// Makes each step in `dependents` wait for the steps in `after`. Ignores dependents that are not planned yet.
+    /// Makes each step in `dependents` wait for the steps in `after`. Ignores dependents that are
+    /// not planned yet.
     pub fn order_after(
         &mut self,
         dependents: impl IntoIterator<Item = StepId>,
@@ -119,13 +127,14 @@ impl DraftSteps {
         self.entry(id).is_some()
     }
 
-    /// The regular steps added so far, without fallback steps and without barriers between groups of steps.
+    /// The regular steps added so far, without fallback steps and without barriers between groups
+    /// of steps.
     pub fn all(&self) -> impl ExactSizeIterator<Item = (&StepId, &Step)> {
         self.steps.iter().map(|(id, (step, _))| (id, step))
     }
 
-    /// The steps that act on or wait for the named StatefulSets, their members or the named clusters. May include a few other
-    /// steps.
+    /// The steps that act on or wait for the named StatefulSets, their members or the named
+    /// clusters. May include a few other steps.
     pub fn about<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> Vec<(&StepId, &Step)> {
         let ids: BTreeSet<&StepId> =
             names.into_iter().filter_map(|name| self.subjects.get(name)).flatten().collect();
@@ -137,7 +146,8 @@ impl DraftSteps {
         self.entry(id).into_iter().flat_map(|(_, (_, after))| after)
     }
 
-    /// Replaces each milestone (a barrier step) in `after` with the milestone's own dependencies, marked as optional.
+    /// Replaces each milestone (a barrier step) in `after` with the milestone's own dependencies,
+    /// marked as optional.
     pub fn expand_milestones(&self, after: BTreeSet<StepId>) -> BTreeSet<StepId> {
         let expand = |id: StepId| match self.milestones.get(&id.clone().split_optional().0) {
             Some((_, before)) => before.iter().cloned().map(StepId::if_planned).collect(),
@@ -146,8 +156,9 @@ impl DraftSteps {
         after.into_iter().flat_map(expand).collect()
     }
 
-    /// Builds the plan's final steps. A milestone (a barrier between groups of steps) becomes a step if that saves many
-    /// dependency edges. Otherwise, the steps after the milestone depend directly on the steps before it.
+    /// Builds the plan's final steps. A milestone (a barrier between groups of steps) becomes a
+    /// step if that saves many dependency edges. Otherwise, the steps after the milestone depend
+    /// directly on the steps before it.
     pub fn build(self) -> BTreeMap<StepId, Step> {
         let Self { steps, fallbacks: mut all, milestones, required, skipped, .. } = self;
         all.extend(steps);

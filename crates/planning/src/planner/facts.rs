@@ -1,4 +1,5 @@
-//! Queries over the desired and observed objects. The queries return data; the planner's rules and steps write the messages.
+//! Queries over the desired and observed objects. The queries return data; the planner's rules and
+//! steps write the messages.
 
 pub mod objects;
 pub mod storage;

@@ -24,9 +24,11 @@ pub struct Findings {
     pub notes: Vec<String>,
     /// A partial plan omits a note if it includes none of its objects.
     pub note_objects: NoteObjects,
-    /// The fixes that notes suggest for failed members, by pod name. The first note about a member wins.
+    /// The fixes that notes suggest for failed members, by pod name. The first note about a member
+    /// wins.
     noted_remedies: BTreeMap<String, Remedy>,
-    /// The fixes that refusals suggest for failed members, by pod name. The last refusal about a member wins.
+    /// The fixes that refusals suggest for failed members, by pod name. The last refusal about a
+    /// member wins.
     refused_remedies: BTreeMap<String, Remedy>,
     /// The `--consent` addresses that apply to something in the plan.
     pub used_consents: BTreeSet<String>,
@@ -101,7 +103,8 @@ impl Findings {
         is_given
     }
 
-    /// Like [`Self::use_consent`], but without the consent also adds `refusal`, which then offers it.
+    /// Like [`Self::use_consent`], but without the consent also adds `refusal`, which then offers
+    /// it.
     pub fn require_consent(
         &mut self,
         input: &PlanInput<'_>,
@@ -137,7 +140,8 @@ impl Findings {
         self.note(text);
     }
 
-    /// Appends the refusals, notes and fixes of a later check, as if each had been added to `self` directly.
+    /// Appends the refusals, notes and fixes of a later check, as if each had been added to `self`
+    /// directly.
     pub fn merge(&mut self, later: Self) {
         self.refusals.extend(later.refusals);
         later.notes.into_iter().for_each(|text| self.note(text));
@@ -164,7 +168,8 @@ impl Findings {
         !self.refusals.is_empty()
     }
 
-    /// The fixes for members that will not recover automatically, by pod name. A refusal's fix overrides a note's.
+    /// The fixes for members that will not recover automatically, by pod name. A refusal's fix
+    /// overrides a note's.
     pub fn remedies(&self) -> BTreeMap<String, Remedy> {
         let all = self.noted_remedies.iter().chain(&self.refused_remedies);
         all.map(|(member, remedy)| (member.clone(), remedy.clone())).collect()

@@ -18,7 +18,8 @@ use crate::model::Model;
 /// The planner's complete input. The same input produces the same plan, byte for byte.
 #[derive(Clone, Copy)]
 pub struct PlanInput<'a> {
-    /// The stack's configuration. Renamed clusters, pools and tiers appear under their original names.
+    /// The stack's configuration. Renamed clusters, pools and tiers appear under their original
+    /// names.
     pub stack: &'a Stack,
     /// The original and current names of the stack's clusters, pools and tiers.
     pub naming: &'a Renames,
@@ -41,7 +42,8 @@ impl<'a> PlanInput<'a> {
         self.operation.purpose()
     }
 
-    /// The pods of the members that the user has declared permanently lost, with `tsinfra replace` or `--consent Pod/...`.
+    /// The pods of the members that the user has declared permanently lost, with `tsinfra replace`
+    /// or `--consent Pod/...`.
     pub fn declared_lost(&self) -> BTreeSet<ObjectKey> {
         let consented =
             self.consents.iter().filter_map(|consent| consent.parse::<ObjectKey>().ok());
@@ -74,7 +76,8 @@ impl<'a> PlanInput<'a> {
 pub struct Previewed {
     /// Fields that conflict with another field manager, as `(manager, path)`.
     pub conflicts: Vec<(String, String)>,
-    /// The dry run's result: the object that Kubernetes would store, with conflicting fields taken over if that is allowed.
+    /// The dry run's result: the object that Kubernetes would store, with conflicting fields taken
+    /// over if that is allowed.
     pub result: Preview,
     pub warnings: Vec<String>,
 }

@@ -1,5 +1,6 @@
-//! Orders the operations of an apply against each other. An operation takes the steps that it must follow, and returns the steps
-//! that others must follow. Only this file adds dependencies to a step that is already planned.
+//! Orders the operations of an apply against each other. An operation takes the steps that it must
+//! follow, and returns the steps that others must follow. Only this file adds dependencies to a
+//! step that is already planned.
 
 mod maintenance;
 pub mod operation;
@@ -54,7 +55,8 @@ use crate::planner::steps::{pool, waits};
 fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let clusters = || input.model.clusters.iter();
     pool::supporting_objects(input, plan);
-    // An interrupted scale-in comes first: a new one reuses its steps for the members that have already stopped.
+    // An interrupted scale-in comes first: a new one reuses its steps for the members that have
+    // already stopped.
     let kept_members = leftover_claims::clean_up(input, plan);
     let replacement = MemberReplacement::find(input);
     let evacuations: Vec<Option<EvacuationForecast>> = clusters()
@@ -82,7 +84,8 @@ fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     for (claim, patch) in reclaim_policy::steps(input, plan) {
         plan.steps.order_after([delete_id(claim)], [patch]);
     }
-    // Regions move after all other changes to their cluster, except that a member is emptied before it is removed.
+    // Regions move after all other changes to their cluster, except that a member is emptied before
+    // it is removed.
     for (cluster, evacuation) in clusters().zip(evacuations) {
         move_regions(input, plan, cluster, evacuation);
     }
@@ -103,8 +106,8 @@ pub fn safeguards(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     store_stack_first(input, plan);
 }
 
-/// The CronJob gets the new stack before anything else changes, so that an unattended run can finish an interrupted apply, and
-/// never reverts it.
+/// The CronJob gets the new stack before anything else changes, so that an unattended run can
+/// finish an interrupted apply, and never reverts it.
 fn store_stack_first(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     if input.stack.unattended.is_none() {
         return;
@@ -167,7 +170,8 @@ fn clear_stall(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMod
     }
 }
 
-/// Plans the changes to a cluster's database and pools. Returns a forecast of where the removed members' replicas will go.
+/// Plans the changes to a cluster's database and pools. Returns a forecast of where the removed
+/// members' replicas will go.
 fn change_cluster(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -180,7 +184,8 @@ fn change_cluster(
     let staying = cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
     let joined = staying.flat_map(join_steps).collect();
     let joined = initial_password::set(input, plan, cluster, joined);
-    // A declared TTL would hide restored rows, so the statements of a restored cluster wait for the next plan.
+    // A declared TTL would hide restored rows, so the statements of a restored cluster wait for the
+    // next plan.
     if !matches!(cluster_restore(input, cluster), ClusterRestore::Due(..)) {
         change_database::steps(input, plan, cluster, joined.clone());
     }
@@ -211,7 +216,8 @@ fn change_cluster(
         join::note_unreachable_voter(input, plan, pool);
     }
     if !retired.is_empty() {
-        // The remaining pools receive the data, so all their changes come first. The database drains one member at a time.
+        // The remaining pools receive the data, so all their changes come first. The database
+        // drains one member at a time.
         retire_pool::wait_for_receivers(input, plan, cluster);
         let mut after = waits::last_statements(plan, cluster.name);
         after.extend(cluster.pools.iter().flat_map(join_steps));
@@ -228,7 +234,8 @@ fn change_cluster(
     if let Some((opening, verified)) = restore::cluster(input, plan, cluster, has_login) {
         plan.steps.order_after([opening], [verified]);
     }
-    // A value that a member rejects must not reach a pod template, where it would keep new pods from starting.
+    // A value that a member rejects must not reach a pod template, where it would keep new pods
+    // from starting.
     let sent =
         cluster.pools.iter().filter_map(|pool| set_online::steps(input, plan, cluster, pool));
     let sent: Vec<StepId> = sent.collect();
@@ -245,8 +252,8 @@ fn change_cluster(
     evacuation
 }
 
-/// Returns the readiness and join steps to skip before a scale-in that force-removes a member. Another pool may have a member on
-/// the same failed node, and would then never become ready.
+/// Returns the readiness and join steps to skip before a scale-in that force-removes a member.
+/// Another pool may have a member on the same failed node, and would then never become ready.
 fn impossible_waits<'a>(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
@@ -262,7 +269,8 @@ fn impossible_waits<'a>(
         .collect()
 }
 
-/// When all members restart at once, all pools share one wait for an idle database. Returns its ID if a later pool adds it.
+/// When all members restart at once, all pools share one wait for an idle database. Returns its ID
+/// if a later pool adds it.
 fn shared_idle_wait<'a>(
     input: &PlanInput<'_>,
     name: &str,
@@ -272,7 +280,8 @@ fn shared_idle_wait<'a>(
     is_shared.then(|| StepName::Idle(name, ALL_POOLS).into())
 }
 
-/// Plans the rest of an interrupted apply in a cluster whose pools do not change. Pools that share a quorum restart in turn.
+/// Plans the rest of an interrupted apply in a cluster whose pools do not change. Pools that share
+/// a quorum restart in turn.
 fn finish_interrupted(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -296,8 +305,8 @@ fn finish_interrupted(
     join::wait_for_missing_members(input, plan, cluster);
 }
 
-/// Plans the changes to a cluster's pools, control pools first. Other pools may start in parallel, but restart one at a time,
-/// because all storage pools share one quorum.
+/// Plans the changes to a cluster's pools, control pools first. Other pools may start in parallel,
+/// but restart one at a time, because all storage pools share one quorum.
 fn change_pools(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -305,8 +314,9 @@ fn change_pools(
     reserved: &BTreeSet<StepId>,
     can_empty: bool,
 ) {
-    // An unchanged pool may still be recovering from an interrupted restart. Its quorum peers wait for it, and it waits for none
-    // of them. The same applies to a pool with orphaned pods. A pool that lacks members precedes all others.
+    // An unchanged pool may still be recovering from an interrupted restart. Its quorum peers wait
+    // for it, and it waits for none of them. The same applies to a pool with orphaned pods. A pool
+    // that lacks members precedes all others.
     let lacking = cluster
         .pools
         .iter()
@@ -335,7 +345,8 @@ fn change_pools(
             let is_later = is_recovering(pool)
                 && (lacks_members(pool) || !orphans::has_any(input, other))
                 && !(lacks_members(pool) && lacks_members(other));
-            // Running control members restart only when every region has a leader, which may need these members.
+            // Running control members restart only when every region has a leader, which may need
+            // these members.
             let is_needed_first = other.role == Role::Control
                 && members::has_stopped_members(pool)
                 && has_operation(plan, pool, ChangeOperation::Create);
@@ -351,7 +362,8 @@ fn change_pools(
                 && !lacks_members(pool)
                 && are_peers(cluster, pool, other)
         });
-        // A scale-in follows all other changes and statements, so that its data can move to the new members.
+        // A scale-in follows all other changes and statements, so that its data can move to the new
+        // members.
         let shrinks = members::shrinks(input, pool);
         let changed =
             pools[..index].iter().filter(|other| shrinks && is_touched(input, plan, other));
@@ -405,11 +417,13 @@ fn are_peers(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>, other: &PoolModel
         && cluster.quorum_peers(pool).any(|peer| peer.stateful_set == other.stateful_set)
 }
 
-/// Plans the start of a new or stopped cluster. The seed pool starts first, and the other pools join through it.
+/// Plans the start of a new or stopped cluster. The seed pool starts first, and the other pools
+/// join through it.
 fn bootstrap(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     let Some(seeds) = cluster.seed_pool() else { return };
 
-    // New pools of a stopped cluster join through the seed pool. `--target` then includes that pool.
+    // New pools of a stopped cluster join through the seed pool. `--target` then includes that
+    // pool.
     if cluster.engine.info().joins_through_seed_pool && seed::seeds_are_stopped(input, cluster) {
         let new = cluster.sets().filter(|set| input.observed.claims_of(set).next().is_none());
         plan.steps.order_after(new.map(create_id), [create_id(&seeds.stateful_set).if_planned()]);
@@ -425,21 +439,23 @@ fn bootstrap(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
 
 fn replace(input: &PlanInput<'_>, plan: &mut PlanDraft, replacement: &MemberReplacement<'_>) {
     let mut gone = replacement.remove_member(input, plan);
-    // The new volumes follow the deletion of the PVCs, so that the member cannot start with a mix of old and new volumes.
+    // The new volumes follow the deletion of the PVCs, so that the member cannot start with a mix
+    // of old and new volumes.
     let volumes = replacement.new_volumes.iter().map(create_id);
     plan.steps.order_after(volumes.clone(), gone.clone());
     gone.extend(volumes.map(StepId::if_planned));
     replacement.wait_for_member(input, plan, gone);
 }
 
-/// Plans the helper Jobs that prepare the directories of new local volumes, and returns the keys of those Jobs.
+/// Plans the helper Jobs that prepare the directories of new local volumes, and returns the keys of
+/// those Jobs.
 fn prepare_directories(input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<ObjectKey> {
     let (jobs, prepared): (_, BTreeMap<ObjectKey, StepId>) = prepare_volume::steps(input, plan);
     for (volume, last) in &prepared {
         plan.steps.order_after([create_id(volume)], [last.clone()]);
     }
-    // No member starts or restarts before all new directories of its cluster are prepared, so that an unusable directory is found
-    // while there is nothing to undo.
+    // No member starts or restarts before all new directories of its cluster are prepared, so that
+    // an unusable directory is found while there is nothing to undo.
     for cluster in &input.model.clusters {
         let tiers = cluster.pools.iter().flat_map(|pool| &pool.tiers);
         let before = tiers.map(|tier| StepId::from(StepName::Directories(tier)).if_planned());

@@ -1,4 +1,5 @@
-//! The planner's checks, called rules. A rule returns refusals, warnings and notes, but never steps.
+//! The planner's checks, called rules. A rule returns refusals, warnings and notes, but never
+//! steps.
 
 pub mod objects;
 pub mod membership;
@@ -83,7 +84,8 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(membership::spread::warn_crowded),
 ];
 
-/// Computes the object changes of an apply, and the refusals and notes that do not depend on its steps.
+/// Computes the object changes of an apply, and the refusals and notes that do not depend on its
+/// steps.
 pub fn before_steps(input: &PlanInput<'_>) -> (Changes, Findings) {
     let (mut changes, mut found) = (Changes::new(), Findings::default());
     for check in BEFORE_STEPS {

@@ -1,4 +1,5 @@
-//! Computes the inventory (the stack's saved state), and the live objects and database IDs that a plan depends on.
+//! Computes the inventory (the stack's saved state), and the live objects and database IDs that a
+//! plan depends on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,10 +27,11 @@ use crate::planner::facts::storage::{retained_data, stranded};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::fixed_settings;
 
-/// Builds the inventory (the saved state) to write before the first step. It lists owned objects and those that the plan creates.
+/// Builds the inventory (the saved state) to write before the first step. It lists owned objects
+/// and those that the plan creates.
 ///
-/// Objects to delete stay listed, and marked, until they no longer exist. Pending changes are not marked as applied. A partial
-/// plan records no planned changes for the resources that it excludes.
+/// Objects to delete stay listed, and marked, until they no longer exist. Pending changes are not
+/// marked as applied. A partial plan records no planned changes for the resources that it excludes.
 pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inventory {
     let mut inventory = current(input);
     if plan.purpose == PlanPurpose::Apply && plan.selection.is_none() {
@@ -148,7 +150,8 @@ fn note_online_settings(input: &PlanInput<'_>, plan: &Plan, inventory: &mut Inve
     }
 }
 
-/// Records in the state which database settings `steps` change temporarily, so that a later plan can restore them.
+/// Records in the state which database settings `steps` change temporarily, so that a later plan
+/// can restore them.
 fn note_temporary_settings(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
     for (name, entry) in &mut inventory.clusters {
         entry.is_migration_limited |= steps.contains_key(&StepName::LimitMigration(name).into());
@@ -156,7 +159,8 @@ fn note_temporary_settings(steps: &BTreeMap<StepId, Step>, inventory: &mut Inven
     }
 }
 
-/// Lists the new PVCs that replace the ones that a killed `vacate` deleted. Returns true if there were any.
+/// Lists the new PVCs that replace the ones that a killed `vacate` deleted. Returns true if there
+/// were any.
 pub fn note_recreated_claims(input: &PlanInput<'_>, inventory: &mut Inventory) -> bool {
     let mut has_changed = false;
     for (key, item) in inventory.items.iter_mut().filter(|(_, item)| item.is_deleting) {
@@ -172,7 +176,8 @@ pub fn note_recreated_claims(input: &PlanInput<'_>, inventory: &mut Inventory) -
     has_changed
 }
 
-/// Marks the listed objects that `steps` delete, so that a later plan does not report their deletion as drift.
+/// Marks the listed objects that `steps` delete, so that a later plan does not report their
+/// deletion as drift.
 fn note_deletions(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
     for step in steps.values() {
         if let Action::Delete { object, .. } = &step.action
@@ -183,8 +188,8 @@ fn note_deletions(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
     }
 }
 
-/// Returns the saved state, updated to match the live objects and without any planned change. Deleted objects are removed, and
-/// existing objects are listed by UID.
+/// Returns the saved state, updated to match the live objects and without any planned change.
+/// Deleted objects are removed, and existing objects are listed by UID.
 pub fn refreshed(input: &PlanInput<'_>) -> Inventory {
     let mut inventory = current(input);
     inventory.items = refresh_items(input, inventory.items);
@@ -197,7 +202,8 @@ pub fn refreshed(input: &PlanInput<'_>) -> Inventory {
     inventory
 }
 
-/// Returns the saved state, with the resource names found on live objects. The state is empty before the first apply.
+/// Returns the saved state, with the resource names found on live objects. The state is empty
+/// before the first apply.
 pub fn current(input: &PlanInput<'_>) -> Inventory {
     let stack = input.stack;
     let found = input.observed.inventory.clone();
@@ -209,8 +215,9 @@ pub fn current(input: &PlanInput<'_>) -> Inventory {
     inventory
 }
 
-/// Updates the object list in the saved state: removes deleted objects and adds live ones. A PVC deleted outside tsinfra stays
-/// listed while its volume holds data, because nothing else shows that the PVC's member is not new.
+/// Updates the object list in the saved state: removes deleted objects and adds live ones. A PVC
+/// deleted outside tsinfra stays listed while its volume holds data, because nothing else shows
+/// that the PVC's member is not new.
 fn refresh_items(
     input: &PlanInput<'_>,
     mut entries: BTreeMap<ObjectKey, InventoryItem>,
@@ -244,7 +251,8 @@ fn awaits_replacement(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
         .is_some_and(|member| member.has_new_volumes(input) && !input.is_declared_lost(&member.pod))
 }
 
-/// True if an object that `forget` released still has the stack's label. The saved state then overrides that label.
+/// True if an object that `forget` released still has the stack's label. The saved state then
+/// overrides that label.
 fn still_has_stack_label(input: &PlanInput<'_>, live: &LiveObject, item: &InventoryItem) -> bool {
     live.uid() == item.uid && live.label(LABEL_STACK) == Some(&input.stack.name)
 }
@@ -260,7 +268,8 @@ pub fn store_database_ids(input: &PlanInput<'_>, inventory: &mut Inventory) {
     }
 }
 
-/// Records in the state which members stopped uncleanly, according to pod status. A pod restart would erase that status.
+/// Records in the state which members stopped uncleanly, according to pod status. A pod restart
+/// would erase that status.
 fn note_unclean_stops(input: &PlanInput<'_>, inventory: &mut Inventory) {
     for (name, entry) in &mut inventory.clusters {
         if let Some(cluster) = input.desired.clusters.get(name) {
@@ -269,8 +278,8 @@ fn note_unclean_stops(input: &PlanInput<'_>, inventory: &mut Inventory) {
     }
 }
 
-/// Removes clusters that have neither a StatefulSet nor a PVC, so that a new cluster of that name can have a new ID. Also removes
-/// the recorded names of deleted clusters, pools and tiers.
+/// Removes clusters that have neither a StatefulSet nor a PVC, so that a new cluster of that name
+/// can have a new ID. Also removes the recorded names of deleted clusters, pools and tiers.
 fn prune_deleted(input: &PlanInput<'_>, inventory: &mut Inventory) {
     let remaining: BTreeSet<&str> = ownership::remaining_clusters(input).collect();
     inventory.clusters.retain(|name, _| remaining.contains(name.as_str()));
@@ -293,8 +302,8 @@ pub fn database_ids(observed: &Observed) -> BTreeMap<String, String> {
     with_id.map(|(name, cluster)| (name.clone(), cluster.cluster_id.clone())).collect()
 }
 
-/// Snapshots the live objects that a plan depends on: the stack's own objects, its namespace, the StorageClasses of its tiers and
-/// the volumes of its PVCs.
+/// Snapshots the live objects that a plan depends on: the stack's own objects, its namespace, the
+/// StorageClasses of its tiers and the volumes of its PVCs.
 pub fn objects(stack: &Stack, observed: &Observed) -> BTreeMap<ObjectKey, ObjectSnapshot> {
     let classes: BTreeSet<String> =
         stack.storage.values().map(|tier| stack.storage_class(tier)).collect();

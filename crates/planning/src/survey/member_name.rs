@@ -12,7 +12,8 @@ use super::StackSurvey;
 pub enum MemberNameError {
     /// The member exists, but the stack does not declare its pool.
     #[error(
-        "cannot replace `{0}` because the stack no longer declares its pool. Add the pool back to the stack first"
+        "cannot replace `{0}` because the stack no longer declares its pool. Add the pool back to \
+         the stack first"
     )]
     UndeclaredPool(String),
     #[error("member `{name}` does not exist in the stack; {}", suggestion(.near.as_deref()))]

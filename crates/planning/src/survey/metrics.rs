@@ -10,10 +10,12 @@ use tsinfra_model::world::{ReadError, World, pause};
 
 use crate::desired::Desired;
 
-/// The pause between two reads of the replication metrics, to distinguish a stalled sender from one that is assembling a batch.
+/// The pause between two reads of the replication metrics, to distinguish a stalled sender from one
+/// that is assembling a batch.
 const CONFIRMATION: Duration = Duration::from_secs(2);
 
-/// Adds replication metrics to `observed`. If a sender has a backlog but no batch in flight, reads them again to detect a stall.
+/// Adds replication metrics to `observed`. If a sender has a backlog but no batch in flight, reads
+/// them again to detect a stall.
 pub async fn read(
     world: &dyn World,
     desired: &Desired,

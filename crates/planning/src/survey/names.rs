@@ -1,4 +1,5 @@
-//! Finds the names that a stack's parts had before any rename, for commands that do not read the whole stack.
+//! Finds the names that a stack's parts had before any rename, for commands that do not read the
+//! whole stack.
 
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK};
 use tsinfra_model::names::NameIndex;
@@ -14,7 +15,8 @@ pub fn with_initial_names(stack: &Stack) -> Stack {
     Stack { names: in_effect(&original, &Observed::default()), ..original }
 }
 
-/// Returns the object names in the state, and the inherited names of the clusters that the state lacks.
+/// Returns the object names in the state, and the inherited names of the clusters that the state
+/// lacks.
 pub(super) fn in_effect(stack: &Stack, observed: &Observed) -> NameIndex {
     let is_new = |cluster: &str| {
         observed.inventory.as_ref().is_none_or(|state| !state.clusters.contains_key(cluster))
@@ -22,8 +24,8 @@ pub(super) fn in_effect(stack: &Stack, observed: &Observed) -> NameIndex {
     stack.with_inherited_names(observed.names(), is_new)
 }
 
-/// The stack with the names its clusters were created with. Reads only the inventory and the StatefulSets, so it needs neither
-/// cluster-wide permissions nor a reachable database.
+/// The stack with the names its clusters were created with. Reads only the inventory and the
+/// StatefulSets, so it needs neither cluster-wide permissions nor a reachable database.
 pub async fn with_original_names(world: &dyn World, stack: &Stack) -> Result<Stack, ReadError> {
     let sets = ListRequest {
         kind: Kind::StatefulSet,

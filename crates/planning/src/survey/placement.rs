@@ -1,4 +1,5 @@
-//! Reads what `status` needs to judge failure tolerance: KaiwuDB's range placement, and whether replication lag persists.
+//! Reads what `status` needs to judge failure tolerance: KaiwuDB's range placement, and whether
+//! replication lag persists.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,15 +14,15 @@ use tsinfra_model::world::{ReadError, World, pause};
 
 use crate::desired::Desired;
 
-/// How long a peer may take to confirm a write before the lag counts as lasting. A healthy peer needs milliseconds. A restarted
-/// peer usually needs 10 to 30 s.
+/// How long a peer may take to confirm a write before the lag counts as lasting. A healthy peer
+/// needs milliseconds. A restarted peer usually needs 10 to 30 s.
 pub const LAG_ALLOWANCE: Duration = Duration::from_secs(10);
 
 /// The pause between two reads of the replication metrics.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Adds the replica maps that no topology includes, and the overdue replication streams, to `observed`. Call this function after
-/// [`super::metrics::read`].
+/// Adds the replica maps that no topology includes, and the overdue replication streams, to
+/// `observed`. Call this function after [`super::metrics::read`].
 pub async fn read(
     world: &dyn World,
     desired: &Desired,
@@ -51,7 +52,8 @@ pub async fn read(
     Ok(())
 }
 
-/// Returns the scope that reads the senders with a backlog, and the last write of each stream that has a backlog.
+/// Returns the scope that reads the senders with a backlog, and the last write of each stream that
+/// has a backlog.
 fn backlogs(desired: &Desired, observed: &Observed) -> (ReadScope, BTreeMap<Stream, u64>) {
     let (mut scope, mut marks) = (ReadScope::default(), BTreeMap::new());
     for (name, cluster) in &desired.clusters {

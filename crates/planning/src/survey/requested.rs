@@ -18,8 +18,8 @@ use crate::survey::member_name::{self, NamedMember};
 /// The most cluster addresses that an error lists.
 const SUGGESTIONS_MAX: usize = 6;
 
-/// Requests a restart of the members at `address`, which is a cluster, a pool, a module or a member.
-/// Without an address, every member restarts.
+/// Requests a restart of the members at `address`, which is a cluster, a pool, a module or a
+/// member. Without an address, every member restarts.
 pub async fn restart(
     world: &dyn World,
     stack: &Stack,

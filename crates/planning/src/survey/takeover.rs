@@ -13,7 +13,8 @@ use tsinfra_model::world::{ReadError, World};
 
 use crate::desired::members;
 
-/// Adds to `observed` the ConfigMaps, previous owners and database of each cluster that awaits its takeover.
+/// Adds to `observed` the ConfigMaps, previous owners and database of each cluster that awaits its
+/// takeover.
 pub(super) async fn read(
     world: &dyn World,
     stack: &Stack,

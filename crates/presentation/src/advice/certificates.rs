@@ -16,10 +16,12 @@ use super::Advice;
 /// How long before its expiry a certificate needs attention.
 const WARN_BEFORE_EXPIRY: SignedDuration = SignedDuration::from_hours(30 * 24);
 
-/// A short-lived certificate needs attention in the last quarter of its lifetime. cert-manager renews it when a third remains.
+/// A short-lived certificate needs attention in the last quarter of its lifetime. cert-manager
+/// renews it when a third remains.
 const LIFETIME_PARTS: i32 = 4;
 
-/// Returns the next command if a member's certificate expires soon. Only an apply gives members a new certificate.
+/// Returns the next command if a member's certificate expires soon. Only an apply gives members a
+/// new certificate.
 pub(super) fn next(survey: &StackSurvey, invocation: &Invocation, now: &str) -> Option<Advice> {
     let now = now.parse().ok()?;
     let (why, command) =

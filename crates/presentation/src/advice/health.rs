@@ -1,4 +1,5 @@
-//! Detects faults that resemble a normal start: outages, stalled pods and replicas that stay out of sync.
+//! Detects faults that resemble a normal start: outages, stalled pods and replicas that stay out of
+//! sync.
 
 use tsinfra_model::backup::parse_time;
 use tsinfra_model::k8s::object::ObjectKey;
@@ -9,17 +10,20 @@ use tsinfra_model::wording::summarize_names;
 use tsinfra_planning::model::cluster::ClusterModel;
 use tsinfra_planning::survey::StackSurvey;
 
-/// How long a pod may take to become Ready before `status` reports it, in seconds. Measured starts took less than a minute,
-/// unless the database had a long log to replay.
+/// How long a pod may take to become Ready before `status` reports it, in seconds. Measured starts
+/// took less than a minute, unless the database had a long log to replay.
 const START_SECONDS: i64 = 300;
 
-/// How long replicas may be out of sync after a pod became Ready, in seconds. TDengine took up to 49 s.
+/// How long replicas may be out of sync after a pod became Ready, in seconds. TDengine took up to
+/// 49 s.
 const CATCH_UP_SECONDS: i64 = 120;
 
-/// The age in seconds below which a leader counts as newly elected. A TDengine election timeout is at most 6 s.
+/// The age in seconds below which a leader counts as newly elected. A TDengine election timeout is
+/// at most 6 s.
 const ELECTION_SECONDS: i64 = 10;
 
-/// Describes why a cluster that has a StatefulSet serves no clients, as a sentence without its full stop.
+/// Describes why a cluster that has a StatefulSet serves no clients, as a sentence without its full
+/// stop.
 pub(super) fn outage(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<String> {
     let ClusterModel { name, address, .. } = cluster;
     let exists = cluster.pools.iter().any(|pool| pool.live.is_some());
@@ -48,7 +52,8 @@ pub(super) fn partly_stopped(survey: &StackSurvey) -> Option<ResourceAddress> {
     Some(stack.cluster_address(name))
 }
 
-/// Describes why an unready pod is stalled rather than starting, although Kubernetes reports no error.
+/// Describes why an unready pod is stalled rather than starting, although Kubernetes reports no
+/// error.
 pub(super) fn stalled_pod(key: &ObjectKey, pod: &LiveObject, now: &str) -> Option<String> {
     let name = &key.name;
     if pod.is_terminating() || pod.is_ready() {
@@ -66,7 +71,8 @@ pub(super) fn stalled_pod(key: &ObjectKey, pod: &LiveObject, now: &str) -> Optio
         .then(|| format!("{name} has not been ready for {} minutes", waited / 60))
 }
 
-/// Describes a problem in a responding database that Kubernetes does not show, as a sentence without its full stop.
+/// Describes a problem in a responding database that Kubernetes does not show, as a sentence
+/// without its full stop.
 pub(super) fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> {
     let (topology, address) = (cluster.topology?, &cluster.address);
     let mut unlisted =
@@ -92,8 +98,8 @@ pub(super) fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> 
     let age = elected.zip(parse_time(now)).map(|(at, now)| now - at);
     if is_unexplained && age.is_some_and(|age| age.abs() < ELECTION_SECONDS) {
         return Some(format!(
-            "{address} has just elected a leader, although no member restarted. If this repeats, delete the \
-             leader's pod"
+            "{address} has just elected a leader, although no member restarted. If this repeats, \
+             delete the leader's pod"
         ));
     }
     let unsynced = topology.out_of_sync.first().filter(|_| is_unexplained)?;

@@ -13,18 +13,21 @@ use tsinfra_planning::survey::StackSurvey;
 
 use super::health;
 
-/// The threshold for the ranks of [`pods::why_pod_not_ready`]: from this rank up, an unready pod shows no error.
+/// The threshold for the ranks of [`pods::why_pod_not_ready`]: from this rank up, an unready pod
+/// shows no error.
 const STARTING_RANK: u8 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct HealthProblem {
-    /// The pod of the member that has the problem, or `None` if the problem affects the whole database.
+    /// The pod of the member that has the problem, or `None` if the problem affects the whole
+    /// database.
     pub(super) member: Option<ObjectKey>,
     /// A description of the problem, as a sentence without its full stop.
     pub(super) why: String,
     /// Whether the problem appears to resolve automatically.
     pub(super) is_transient: bool,
-    /// True if no command fixes the problem. The user is then directed to the notes that `plan` prints.
+    /// True if no command fixes the problem. The user is then directed to the notes that `plan`
+    /// prints.
     pub(super) is_explained_by_plan: bool,
 }
 
@@ -124,8 +127,8 @@ fn volume_problem(member: &MemberModel<'_>, observed: &Observed) -> Option<Healt
     member.storage.iter().find_map(|volume| {
         let name = observed.terminating_volume(volume.claim?)?;
         let why = format!(
-            "Risk of data loss: PersistentVolume {name} is being deleted while pod {} uses it. The \
-             volume remains only as long as PVC {} exists",
+            "Risk of data loss: PersistentVolume {name} is being deleted while pod {} uses it. \
+             The volume remains only as long as PVC {} exists",
             member.key.name, volume.key.name
         );
         Some(HealthProblem::without_fix(Some(member.key.clone()), why))

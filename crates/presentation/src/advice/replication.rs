@@ -15,7 +15,8 @@ use super::Advice;
 pub struct ReplicationHealth<'a> {
     /// The replication lag; `None` if nothing replicates asynchronously.
     pub lag: Option<Lag>,
-    /// The pods that stopped uncleanly or failed a comparison of replicas, and have not been repaired.
+    /// The pods that stopped uncleanly or failed a comparison of replicas, and have not been
+    /// repaired.
     pub unclean_stops: Vec<String>,
     pub pending_restart: Vec<&'a str>,
 }

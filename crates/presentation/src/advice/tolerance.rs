@@ -1,7 +1,7 @@
 //! Failure tolerance: which Kubernetes nodes and zones a cluster can lose right now.
 //!
-//! [`deployment`] converts an observation into plain values, [`loss`] computes the effect of one failure, and this module tries
-//! every node and every zone.
+//! [`deployment`] converts an observation into plain values, [`loss`] computes the effect of one
+//! failure, and this module tries every node and every zone.
 
 pub mod deployment;
 pub mod loss;
@@ -19,12 +19,13 @@ use tsinfra_model::stack::Spread;
 pub enum Survival<'a> {
     /// Writes continue, and no stored data is lost.
     Survives,
-    /// Writes continue, but tsinfra cannot confirm that the remaining replicas are current. Holds the reason.
+    /// Writes continue, but tsinfra cannot confirm that the remaining replicas are current. Holds
+    /// the reason.
     LagUnknown(String),
     /// The placement is not known well enough. Holds the reason.
     Unknown(String),
-    /// Losing any of the `critical` nodes or zones stops writes or loses data. `impact` is the effect of losing the first. If
-    /// `critical` is empty, the cluster has that problem already.
+    /// Losing any of the `critical` nodes or zones stops writes or loses data. `impact` is the
+    /// effect of losing the first. If `critical` is empty, the cluster has that problem already.
     Fails { critical: Vec<&'a str>, impact: Box<LossImpact<'a>> },
 }
 
@@ -46,7 +47,8 @@ pub struct FailureTolerance<'a> {
 }
 
 impl<'a> FailureTolerance<'a> {
-    /// Tries the loss of each node and of each zone. Time: the number of replicas times the size of a group.
+    /// Tries the loss of each node and of each zone. Time: the number of replicas times the size of
+    /// a group.
     pub fn of(deployment: &'a Deployment<'a>) -> Self {
         let current = deployment.without(&BTreeSet::new());
         if current.is_harmful() {

@@ -1,4 +1,5 @@
-//! The status of a stack's unattended runs, and the next command if they are not running or need a person.
+//! The status of a stack's unattended runs, and the next command if they are not running or need a
+//! person.
 
 use tsinfra_model::backup::unix_seconds;
 use tsinfra_model::inventory::control::{Attention, Control};
@@ -23,9 +24,11 @@ pub struct UnattendedStatus {
     pub control: Control,
     /// The next run in Unix seconds, or `None` if the runs are paused.
     pub next_run: Option<i64>,
-    /// The next time of each scheduled backup and drill, with the backup's name. A time in the past is overdue.
+    /// The next time of each scheduled backup and drill, with the backup's name. A time in the past
+    /// is overdue.
     pub scheduled: Vec<(Repair, String, i64)>,
-    /// True if a person has run a command since the last check, which may have resolved its findings.
+    /// True if a person has run a command since the last check, which may have resolved its
+    /// findings.
     is_outdated: bool,
     /// The seconds since the last sign of life, if a run is overdue.
     silent_seconds: Option<u64>,
@@ -110,8 +113,9 @@ impl UnattendedStatus {
         // The sandbox runs no CronJobs.
         if let Some(silent) = self.silent_seconds.filter(|_| target != Connection::Sandbox) {
             let why = format!(
-                "No unattended run has finished for {}, so no backups are taken and no repairs are made. Check that the CronJob is \
-                 not suspended, and that its pod can pull `unattended.image`.",
+                "No unattended run has finished for {}, so no backups are taken and no repairs \
+                 are made. Check that the CronJob is not suspended, and that its pod can pull \
+                 `unattended.image`.",
                 approximate_duration(silent)
             );
             let describe = format!("describe pods -l {LABEL_UNATTENDED}={}", stack.name);

@@ -57,7 +57,8 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 bytes(*added_bytes)
             );
             let changed = format!(
-                "Clients changed the series of {} during the backup. A restore does not compare those values.",
+                "Clients changed the series of {} during the backup. A restore does not compare \
+                 those values.",
                 values(*changed_values)
             );
             let changed =
@@ -88,7 +89,8 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 kept.unwrap_or_default()
             );
             let skipped = format!(
-                "The restore did not compare {}, which changed during the backup or may have expired.",
+                "The restore did not compare {}, which changed during the backup or may have \
+                 expired.",
                 values(*skipped_values)
             );
             let skipped =

@@ -1,4 +1,5 @@
-//! Formats the summary after an apply: each cluster's addresses, and a command that connects to each.
+//! Formats the summary after an apply: each cluster's addresses, and a command that connects to
+//! each.
 
 use std::fmt::Write as _;
 
@@ -23,7 +24,8 @@ type Row = (&'static str, String);
 /// The protocols of a cluster, each with the port on which a client reaches it.
 type Ports = Vec<(ClientProtocol, u16)>;
 
-/// Returns the Services to read for [`summary`], because Kubernetes assigns their node ports and addresses.
+/// Returns the Services to read for [`summary`], because Kubernetes assigns their node ports and
+/// addresses.
 pub fn scope(stack: &Stack) -> ReadScope {
     let exposed =
         stack.clusters.values().filter(|cluster| cluster.expose.kind != ExposeKind::ClusterIp);
@@ -33,7 +35,8 @@ pub fn scope(stack: &Stack) -> ReadScope {
     }
 }
 
-/// Describes how to connect to each cluster. A Service that `observed` lacks gets the command that shows its ports.
+/// Describes how to connect to each cluster. A Service that `observed` lacks gets the command that
+/// shows its ports.
 pub fn summary(stack: &Stack, observed: &Observed, invocation: &Invocation) -> String {
     let mut text = String::new();
     for cluster in stack.clusters.values() {
@@ -104,7 +107,8 @@ impl ClusterAccess<'_> {
             }
             (ExposeKind::LoadBalancer, Some(service)) => {
                 let host = service.load_balancer_ip().or(service.load_balancer_host());
-                // The address is printed in a shell command. IPv6 addresses would need different quoting for each client.
+                // The address is printed in a shell command. IPv6 addresses would need different
+                // quoting for each client.
                 let is_plain = |host: &&str| {
                     host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-'))
                 };
@@ -144,7 +148,8 @@ impl ClusterAccess<'_> {
         Some(("  connect with", command?))
     }
 
-    /// Returns the commands that fetch the credentials and certificates that the connection commands use.
+    /// Returns the commands that fetch the credentials and certificates that the connection
+    /// commands use.
     fn login(&self, invocation: &Invocation) -> Vec<Row> {
         let namespace = &self.stack.namespace;
         let mut rows = Vec::new();

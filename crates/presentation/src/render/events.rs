@@ -47,7 +47,8 @@ pub fn title(plan: &Plan, event: &StepEvent) -> String {
     escape_untrusted(&truncate(title, NAME_MAX))
 }
 
-/// True if a progress event should be printed. `Started` events are printed only for steps that wait for a condition.
+/// True if a progress event should be printed. `Started` events are printed only for steps that
+/// wait for a condition.
 pub fn should_print(plan: &Plan, event: &StepEvent) -> bool {
     let waits = plan
         .steps
@@ -56,8 +57,8 @@ pub fn should_print(plan: &Plan, event: &StepEvent) -> bool {
     event.kind != StepEventKind::Started || waits
 }
 
-/// Formats the reasons and the progress of a wait, such as `restart …: demo-data-1 is starting; 1 of 3 restarted; 2 of
-/// 3 serving`.
+/// Formats the reasons and the progress of a wait, such as `restart …: demo-data-1 is starting; 1
+/// of 3 restarted; 2 of 3 serving`.
 pub fn waiting(title: &str, kind: &StepEventKind) -> String {
     let mut parts = Vec::new();
     if let StepEventKind::Waiting { done, total, counts, why } = kind {

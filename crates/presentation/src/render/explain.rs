@@ -11,8 +11,8 @@ use super::text::{count, paragraph, wrap};
 /// The tables of refusals and their fixes. The file is a symlink to `docs/refusals.md`.
 const REFUSALS: &str = include_str!("refusals.md");
 
-/// Describes a key with its type, default and example, or a table with its keys. `entries` lists every place where the
-/// key may appear.
+/// Describes a key with its type, default and example, or a table with its keys. `entries` lists
+/// every place where the key may appear.
 pub fn key(entries: &[&KeyEntry]) -> String {
     let Some((KeyEntry { path, key }, others)) = entries.split_first() else {
         return String::new();
@@ -62,7 +62,8 @@ pub fn rule(rule: Rule) -> String {
     text
 }
 
-/// Returns the cause and the fix from each row of the [`REFUSALS`] tables that has the refusal code of `rule`.
+/// Returns the cause and the fix from each row of the [`REFUSALS`] tables that has the refusal code
+/// of `rule`.
 fn cases(rule: Rule) -> Vec<[String; 2]> {
     let word = format!("`{rule}`");
     let row = |line: &str| {

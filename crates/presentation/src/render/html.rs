@@ -1,7 +1,7 @@
 //! Formats a plan as a self-contained HTML page, for reviews and pull requests.
 //!
-//! All text is untrusted, so it is escaped first by `maud` and then by [`escape_untrusted`]. A Content-Security-Policy allows
-//! only the page's own style and script, by their digests.
+//! All text is untrusted, so it is escaped first by `maud` and then by [`escape_untrusted`]. A
+//! Content-Security-Policy allows only the page's own style and script, by their digests.
 
 mod boxes;
 mod changes;
@@ -21,7 +21,8 @@ use words::prose;
 
 use super::text::escape_untrusted;
 
-/// The text that starts every generated HTML page. An existing file that starts with this text is safe to overwrite.
+/// The text that starts every generated HTML page. An existing file that starts with this text is
+/// safe to overwrite.
 pub const PAGE_PREFIX: &str =
     "<!DOCTYPE html><html lang=\"en\"><head><meta name=\"generator\" content=\"tsinfra\">";
 
@@ -34,8 +35,8 @@ const LINE_START_TAGS: [&str; 12] = [
     "<svg", "<g",
 ];
 
-/// Returns the HTML page. With `full`, it shows all fields of new objects and lists each region group move as a
-/// separate step.
+/// Returns the HTML page. With `full`, it shows all fields of new objects and lists each region
+/// group move as a separate step.
 pub fn page(plan: &Plan, full: bool) -> String {
     let body = body(plan, full).into_string().replace(['\n', '\t'], " ");
     let body = LINE_START_TAGS.iter().fold(escape_untrusted(&body), |body, tag| {
@@ -60,8 +61,8 @@ fn policy() -> String {
     let digest = |text: &str| BASE64_STANDARD.encode(Sha256::digest(text));
     let (style, script) = (digest(STYLE), digest(SCRIPT));
     format!(
-        "default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; base-uri 'none'; \
-         form-action 'none'"
+        "default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; base-uri \
+         'none'; form-action 'none'"
     )
 }
 

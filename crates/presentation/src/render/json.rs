@@ -1,5 +1,5 @@
-//! The versioned JSON output for plans and events. It uses the field names of Terraform's plan JSON and
-//! machine-readable UI where the meaning is the same.
+//! The versioned JSON output for plans and events. It uses the field names of Terraform's plan JSON
+//! and machine-readable UI where the meaning is the same.
 
 use serde_json::{Value, json};
 use tsinfra_execution::apply::ApplyOutcome;
@@ -19,7 +19,8 @@ use super::sections::steps;
 use super::text::{count, unwrap_lines};
 use super::{backups, events, outcome};
 
-/// The version of the JSON output. A minor version only adds fields, and a major version may change them.
+/// The version of the JSON output. A minor version only adds fields, and a major version may change
+/// them.
 pub const FORMAT_VERSION: &str = "1.15";
 
 /// Converts a plan to JSON. Values that look like secrets are redacted.

@@ -12,10 +12,11 @@ use tsinfra_planning::survey::StackSurvey;
 const GENERATED_ANNOTATIONS: [&str; 3] =
     ["tsinfra.dev/", "kubectl.kubernetes.io/", "pv.kubernetes.io/"];
 
-/// Returns the manifests with the StatefulSets last. They describe what runs, even if the stack file differs.
+/// Returns the manifests with the StatefulSets last. They describe what runs, even if the stack
+/// file differs.
 ///
-/// StatefulSets create the PVCs, so those are left out. Secrets are left out because their values must not reach a file. An object
-/// that an interrupted eject has released is still included.
+/// StatefulSets create the PVCs, so those are left out. Secrets are left out because their values
+/// must not reach a file. An object that an interrupted eject has released is still included.
 pub fn plain(survey: &StackSurvey) -> Vec<Value> {
     let StackSurvey { stack, desired, observed, .. } = survey;
     let is_included = |(key, live): &(&ObjectKey, &LiveObject)| {
@@ -71,7 +72,8 @@ fn without_server_fields(key: &ObjectKey, live: &Value) -> Value {
         ("metadata".to_owned(), Value::Object(metadata)),
     ]);
     if let Some(spec) = manifest.get_mut("spec").and_then(Value::as_object_mut) {
-        // An allocated address is valid only in this Kubernetes cluster. `None` marks a headless Service.
+        // An allocated address is valid only in this Kubernetes cluster. `None` marks a headless
+        // Service.
         if spec.get("clusterIP").is_some_and(|address| address != "None") {
             spec.retain(|name, _| !name.starts_with("clusterIP"));
         }
@@ -83,7 +85,8 @@ fn without_server_fields(key: &ObjectKey, live: &Value) -> Value {
     Value::Object(manifest)
 }
 
-/// Gives a variable of a StatefulSet's members a fixed value. The members read the cluster ID from the state, which is deleted.
+/// Gives a variable of a StatefulSet's members a fixed value. The members read the cluster ID from
+/// the state, which is deleted.
 fn set_variable(set: &mut Value, name: &str, value: &str) {
     let all = main_env_mut(&mut set["spec"]["template"]).into_iter().flatten();
     for variable in all.filter(|variable| variable["name"] == name) {

@@ -18,14 +18,15 @@ const MEMBER_DOWN: Alert = Alert {
     description: "Prometheus cannot scrape {{ $labels.pod }}. Run `tsinfra status`.",
 };
 
-/// A pod that is Pending or deleted is not a target, so it has no `up` series. The query ends with the number of members.
+/// A pod that is Pending or deleted is not a target, so it has no `up` series. The query ends with
+/// the number of members.
 const MEMBERS_MISSING: Alert = Alert {
     name: "DatabaseMembersMissing",
     query: "(count(count by (pod) (up{MEMBERS})) or vector(0)) <",
     minutes: 10,
     is_critical: true,
-    description: "Prometheus finds only {{ $value }} of the members that the stack declares. Run `tsinfra status`. After a \
-        scale-in, run `tsinfra alerts` again.",
+    description: "Prometheus finds only {{ $value }} of the members that the stack declares. Run \
+                  `tsinfra status`. After a scale-in, run `tsinfra alerts` again.",
 };
 
 /// Returns a Prometheus rule file, with one group for each cluster that enables `metrics`.
@@ -44,14 +45,15 @@ pub fn rule_file(stack: &Stack) -> String {
     text
 }
 
-/// Returns the rules as a PrometheusRule object. It has the PodMonitors' labels, so that the same Prometheus selects it.
+/// Returns the rules as a PrometheusRule object. It has the PodMonitors' labels, so that the same
+/// Prometheus selects it.
 pub fn prometheus_rule(stack: &Stack) -> String {
     let metrics = stack.clusters.values().filter_map(|cluster| cluster.metrics.as_ref());
     let labels: Labels = metrics.flat_map(|metrics| metrics.labels.clone()).collect();
     let rules: String = rule_file(stack).lines().flat_map(|line| ["  ", line, "\n"]).collect();
     format!(
-        "apiVersion: monitoring.coreos.com/v1\nkind: PrometheusRule\nmetadata:\n  name: {}\n  namespace: {}\n  labels: {}\n\
-         spec:\n{rules}",
+        "apiVersion: monitoring.coreos.com/v1\nkind: PrometheusRule\nmetadata:\n  name: {}\n  \
+         namespace: {}\n  labels: {}\nspec:\n{rules}",
         json!(stack.name),
         json!(stack.namespace),
         json!(labels)
@@ -64,8 +66,8 @@ fn rule(stack: &Stack, cluster: &Cluster, alert: &Alert, query_end: &str) -> Str
     let severity = if alert.is_critical { "critical" } else { "warning" };
     let address = stack.cluster_address(&cluster.name);
     format!(
-        "      - alert: {}\n        expr: {}\n        for: {}m\n        labels: {}\n        annotations:\n          \
-         description: {}\n",
+        "      - alert: {}\n        expr: {}\n        for: {}m\n        labels: {}\n        \
+         annotations:\n          description: {}\n",
         alert.name,
         json!(query),
         alert.minutes,
@@ -74,7 +76,8 @@ fn rule(stack: &Stack, cluster: &Cluster, alert: &Alert, query_end: &str) -> Str
     )
 }
 
-/// Returns the label matchers for a cluster's members. The pods of a renamed cluster may have any of its earlier names.
+/// Returns the label matchers for a cluster's members. The pods of a renamed cluster may have any
+/// of its earlier names.
 fn matchers(stack: &Stack, cluster: &Cluster) -> String {
     let names = Vec::from_iter(stack.possible_names(cluster)).join("|");
     format!("tsinfra_dev_stack=\"{}\",tsinfra_dev_cluster=~\"{names}\"", stack.name)

@@ -19,7 +19,8 @@ use super::text::{count, escape_untrusted, paragraph, wrap};
 /// The most steps outside an allow-list that are listed. The plan above shows them all.
 const STEPS_SHOWN: usize = 20;
 
-pub const FOLLOW_UP_MESSAGE: &str = "\nMore changes remain. These changes could not be planned until the previous steps had finished.\n\n";
+pub const FOLLOW_UP_MESSAGE: &str = "\nMore changes remain. These changes could not be planned \
+                                     until the previous steps had finished.\n\n";
 
 pub fn complete(plan: &Plan, paint: Paint) -> String {
     if plan.is_state_only() {
@@ -136,8 +137,9 @@ fn steps_in_progress(lock: &StackLock) -> String {
 pub fn taken_over(lock: &StackLock) -> String {
     let StackLock { holder, purpose, renewed, .. } = lock;
     let line = format!(
-        "Took over the lock from {holder} (`{purpose}`), which has not renewed it since {renewed}. Steps started but \
-         not finished: {}. tsinfra checks the effects of those steps before it makes any change.",
+        "Took over the lock from {holder} (`{purpose}`), which has not renewed it since \
+         {renewed}. Steps started but not finished: {}. tsinfra checks the effects of those steps \
+         before it makes any change.",
         steps_in_progress(lock)
     );
     wrap(&line, "Note: ", "  ")
@@ -147,7 +149,8 @@ pub fn lock_wait(lock: &StackLock) -> String {
     format!("{}Waiting for the lock.", held_by(lock))
 }
 
-/// Formats a note that an apply whose plan became stale continues with a new plan, retries planning, or stops.
+/// Formats a note that an apply whose plan became stale continues with a new plan, retries
+/// planning, or stops.
 pub fn resume_note(event: ReplanEvent<'_>) -> String {
     let line = match event {
         ReplanEvent::Resumed { why, plan } => {
@@ -156,7 +159,8 @@ pub fn resume_note(event: ReplanEvent<'_>) -> String {
                 steps => format!("the apply continues with the remaining {}", count(steps, "step")),
             };
             format!(
-                "Something changed after the plan was created: {why}. tsinfra created a new plan, and {left}."
+                "Something changed after the plan was created: {why}. tsinfra created a new plan, \
+                 and {left}."
             )
         }
         ReplanEvent::Retrying(Refusal { address, reason, .. }) => {
@@ -191,21 +195,25 @@ pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
     let is_different_database = outcome.cluster_id_mismatch.is_some()
         || outcome.failed.values().any(|end| matches!(end, StepOutcome::ClusterIdMismatch(_)));
     let next_step = match (has_started, is_stale) {
-        _ if is_different_database => {
-            "No further changes were made. First check the database's seed node and its PVC: the seed node may have \
-             lost its data and bootstrapped a new cluster."
-                .to_owned()
+        _ if is_different_database => "No further changes were made. First check the database's \
+                                       seed node and its PVC: the seed node may have lost its \
+                                       data and bootstrapped a new cluster."
+            .to_owned(),
+        _ if plan.is_backup_command() => {
+            format!("Resolve the cause, and then run `{command}` again.")
         }
-        _ if plan.is_backup_command() => format!("Resolve the cause, and then run `{command}` again."),
         _ if outcome.is_only_postponed() => {
-            format!("The apply stopped at a safe point. To finish, run `{command}` with the same `--window` when the window \
-                 opens again. Unattended runs do that for you if they allow `finish-approved`.")
+            format!(
+                "The apply stopped at a safe point. To finish, run `{command}` with the same \
+                 `--window` when the window opens again. Unattended runs do that for you if they \
+                 allow `finish-approved`."
+            )
         }
         (false, true) => "Create a new plan and apply it.".to_owned(),
         (false, false) => format!("Run `{command}` again to create a new plan."),
         (true, _) => format!(
-            "Completed steps are not rolled back, and Kubernetes continues any operation that has started. Run \
-             `{command}` again to finish."
+            "Completed steps are not rolled back, and Kubernetes continues any operation that has \
+             started. Run `{command}` again to finish."
         ),
     };
     text.push_str(&paragraph(&next_step, "", ""));
@@ -243,8 +251,8 @@ fn lock_failure(error: &LockError, paint: Paint) -> String {
             "\n{head}\n{}{}\n",
             held_by(lock),
             wrap(
-                "To wait longer for the lock, increase --lock-timeout. If the lock holder is stuck, see `tsinfra \
-                 unlock --help`.",
+                "To wait longer for the lock, increase --lock-timeout. If the lock holder is \
+                 stuck, see `tsinfra unlock --help`.",
                 "",
                 ""
             )

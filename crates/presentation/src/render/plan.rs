@@ -1,7 +1,7 @@
 //! Formats a plan as text: its changes, reasons, steps and refusals.
 //!
-//! A new object takes one line, to keep a first plan readable, and `--full` shows its fields. Updates always show every
-//! changed field.
+//! A new object takes one line, to keep a first plan readable, and `--full` shows its fields.
+//! Updates always show every changed field.
 
 use std::fmt::Write as _;
 
@@ -53,7 +53,8 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     text.push_str(&blocked(plan, style.paint));
     text.push_str(&notes(plan));
     text.push_str(&partial(plan));
-    // A backup or a restore changes no objects, and its duration depends on data whose size is unknown.
+    // A backup or a restore changes no objects, and its duration depends on data whose size is
+    // unknown.
     if !plan.is_backup_command() {
         text.push_str(&summary(plan, style.paint));
         text.push_str(&impact::text(plan));
@@ -139,7 +140,8 @@ fn state_updates(plan: &Plan, paint: Paint) -> String {
     text
 }
 
-/// Formats the note for a plan that has nothing to apply although some database pods are not running.
+/// Formats the note for a plan that has nothing to apply although some database pods are not
+/// running.
 pub fn not_running_note(missing: &[String]) -> String {
     let (members, are, them) = match missing {
         [_] => ("1 member".to_owned(), "is", "it"),
@@ -179,7 +181,8 @@ pub(super) fn heading(plan: &Plan) -> String {
     )
 }
 
-/// Describes the Kubernetes cluster that a plan targets. Plans print it first, so that users notice a wrong cluster in time.
+/// Describes the Kubernetes cluster that a plan targets. Plans print it first, so that users notice
+/// a wrong cluster in time.
 pub fn describe_target(plan: &Plan) -> String {
     let target = escape_untrusted(&truncate(&plan.basis.target, NAME_MAX));
     match &plan.basis.connection {
@@ -342,7 +345,8 @@ fn partial(plan: &Plan) -> String {
     line.unwrap_or_default()
 }
 
-/// For a plan limited by `--target` or `--exclude`, lists those flags and counts the omitted steps and refusals.
+/// For a plan limited by `--target` or `--exclude`, lists those flags and counts the omitted steps
+/// and refusals.
 pub(super) fn partial_plan_note(plan: &Plan) -> Option<String> {
     let selected = plan.selection.as_ref()?;
     let flags = |flag: &str, addresses: &[String]| -> Vec<String> {
@@ -362,13 +366,14 @@ pub(super) fn partial_plan_note(plan: &Plan) -> Option<String> {
         )
     };
     Some(format!(
-        "This is a partial plan ({}): {left_out} omitted. After you apply the partial plan, plan the whole stack again.",
+        "This is a partial plan ({}): {left_out} omitted. After you apply the partial plan, plan \
+         the whole stack again.",
         by.concat().join(", "),
     ))
 }
 
-/// Formats the number of re-created objects for a plan's summary line. Returns an empty string for zero, so that the rare
-/// non-zero count stands out.
+/// Formats the number of re-created objects for a plan's summary line. Returns an empty string for
+/// zero, so that the rare non-zero count stands out.
 pub(super) fn optional_count(number: usize, word: &str) -> String {
     if number == 0 { String::new() } else { format!(" {number} {word},") }
 }

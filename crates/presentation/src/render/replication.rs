@@ -6,7 +6,8 @@ use tsinfra_model::wording::summarize_names;
 use super::text::{escape_untrusted, paragraph};
 use crate::advice::replication::{Lag, ReplicationHealth};
 
-/// Formats the replication lag, unclean stops and pending restarts that `status` prints below a cluster's table.
+/// Formats the replication lag, unclean stops and pending restarts that `status` prints below a
+/// cluster's table.
 pub(super) fn text(health: &ReplicationHealth<'_>) -> String {
     let mut lines: Vec<String> = health.lag.iter().flat_map(lag).collect();
     if !health.unclean_stops.is_empty() {
@@ -39,7 +40,8 @@ fn lag(lag: &Lag) -> Vec<String> {
     [format!("Replication lag: {}", parts.join("; "))].into_iter().chain(stalled).collect()
 }
 
-/// Returns a cluster's `replication` JSON field. `max_lag` is null unless the lag of every replication link is known.
+/// Returns a cluster's `replication` JSON field. `max_lag` is null unless the lag of every
+/// replication link is known.
 pub(super) fn json(lag: Option<&Lag>) -> Value {
     json!(lag.map(|lag| {
         let is_known = lag.unknown.is_empty() && lag.unmetered.is_empty();

@@ -18,11 +18,13 @@ pub struct Grant {
 
 const API: &str = "rbac.authorization.k8s.io";
 
-/// Returns YAML for a Role and a ClusterRole, plus their bindings if `grant` names any user, group or service account.
+/// Returns YAML for a Role and a ClusterRole, plus their bindings if `grant` names any user, group
+/// or service account.
 pub fn yaml(stack: &Stack, grant: &Grant) -> String {
     let purpose = if grant.plan_only { "plan" } else { "apply" };
     let namespace = &stack.namespace;
-    // The name includes the namespace, because stacks with the same name need separate ClusterRoles.
+    // The name includes the namespace, because stacks with the same name need separate
+    // ClusterRoles.
     let name = format!("tsinfra:{namespace}:{}:{purpose}", stack.name);
     let commands = if grant.plan_only {
         "`tsinfra plan` and `status`"
@@ -30,8 +32,8 @@ pub fn yaml(stack: &Stack, grant: &Grant) -> String {
         "`tsinfra apply`, `destroy` and all other commands"
     };
     let mut text = format!(
-        "# Minimum permissions that {commands} need for this stack.\n\
-         # Create the namespace first: kubectl create namespace {namespace}\n"
+        "# Minimum permissions that {commands} need for this stack.\n# Create the namespace \
+         first: kubectl create namespace {namespace}\n"
     );
     for (kind, scope_namespace) in [("Role", Some(namespace)), ("ClusterRole", None)] {
         text.push_str(&head(kind, &name, scope_namespace));
@@ -63,8 +65,9 @@ pub fn yaml(stack: &Stack, grant: &Grant) -> String {
 }
 
 /// The YAML comment above the optional dry-run rules.
-const DRY_RUNS: &str = "  # Server-side dry runs require write permissions. If you omit the rules below, access is\n  # read-only, \
-     and the plan reports which changes it could not validate.\n";
+const DRY_RUNS: &str = "  # Server-side dry runs require write permissions. If you omit the rules \
+                        below, access is\n  # read-only, and the plan reports which changes it \
+                        could not validate.\n";
 
 fn head(kind: &str, name: &str, namespace: Option<&String>) -> String {
     let namespace = namespace

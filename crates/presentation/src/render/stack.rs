@@ -250,8 +250,8 @@ fn describe_pool(stack: &Stack, cluster: &Cluster, pool: &Pool, workload: &Workl
     let ephemeral = pool.ephemeral_storage.map(|size| format!("{size} ephemeral storage, "));
     let ephemeral = ephemeral.unwrap_or_default();
     format!(
-        "pool `{}` ({}): {}, each with {} CPU, {} memory, {ephemeral}{}; {}, {}; readiness timeout {}, termination \
-         grace period {}",
+        "pool `{}` ({}): {}, each with {} CPU, {} memory, {ephemeral}{}; {}, {}; readiness \
+         timeout {}, termination grace period {}",
         pool.name,
         pool.role,
         count(pool.nodes as usize, workload.title),

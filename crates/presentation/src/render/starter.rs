@@ -19,25 +19,30 @@ pub struct StarterOptions {
     pub file: String,
     pub engine: EngineKind,
     pub disks: VolumeSource,
-    /// True for a disposable cluster: it has no deletion protection, and its CSI volumes are deleted with it.
+    /// True for a disposable cluster: it has no deletion protection, and its CSI volumes are
+    /// deleted with it.
     pub is_throwaway: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VolumeSource {
-    /// Local directories on the named Kubernetes nodes. If too few nodes are named, placeholder names fill the gap.
+    /// Local directories on the named Kubernetes nodes. If too few nodes are named, placeholder
+    /// names fill the gap.
     Local(Vec<String>),
-    /// An existing StorageClass with its reclaim policy, or `None` to create one with a placeholder driver.
+    /// An existing StorageClass with its reclaim policy, or `None` to create one with a placeholder
+    /// driver.
     Csi(Option<(String, Reclaim)>),
 }
 
 /// The number of database pods in each generated pool, enough to survive the loss of one pod.
 const MEMBERS: usize = 3;
 
-/// The maximum length of a generated stack name, excluding its hash. StorageClass and PV names start with the stack name.
+/// The maximum length of a generated stack name, excluding its hash. StorageClass and PV names
+/// start with the stack name.
 const NAME_MAX: usize = 32;
 
-/// Derives a stack name from a file's directory and stem. If characters are dropped, a hash keeps the name unique.
+/// Derives a stack name from a file's directory and stem. If characters are dropped, a hash keeps
+/// the name unique.
 pub fn name(directory: &str, stem: &str) -> String {
     let is_generic = ["stack", "-", directory].contains(&stem);
     let full = if is_generic { directory.to_owned() } else { format!("{directory}-{stem}") };
@@ -76,13 +81,10 @@ fn unformatted_text(starter: &StarterOptions) -> String {
         VolumeSource::Csi(_) => "CSI volumes",
     };
     let mut text = format!(
-        "# {title} on {volume_kind}. See docs/stack.md for all configuration keys.\n\
-         #\n\
-         #   tsinfra plan {file} --sandbox    preview the changes on a simulated cluster\n\
-         #   tsinfra plan {file}              preview the changes on your cluster\n\
-         #   tsinfra apply {file}\n\n\
-         [stack]\n\
-         name = \"{name}\"\n"
+        "# {title} on {volume_kind}. See docs/stack.md for all configuration keys.\n#\n#   \
+         tsinfra plan {file} --sandbox    preview the changes on a simulated cluster\n#   tsinfra \
+         plan {file}              preview the changes on your cluster\n#   tsinfra apply \
+         {file}\n\n[stack]\nname = \"{name}\"\n"
     );
     if let Some(namespace) = namespace {
         text.push_str(&format!("namespace = \"{namespace}\"\n"));
@@ -117,9 +119,9 @@ fn unformatted_text(starter: &StarterOptions) -> String {
             _ => ("mixed", "8Gi", "stores data and serves clients"),
         };
         text.push_str(&format!(
-            "\n[cluster.db.pool.{}]\nrole      = \"{role}\"{}# {note}\nnodes     = {MEMBERS}\n\
-             storage   = {{ tier = \"{tier}\", size = \"{size}\" }}\n\
-             resources = {{ cpu = \"2\", memory = \"{memory}\" }}\n",
+            "\n[cluster.db.pool.{}]\nrole      = \"{role}\"{}# {note}\nnodes     = \
+             {MEMBERS}\nstorage   = {{ tier = \"{tier}\", size = \"{size}\" }}\nresources = {{ \
+             cpu = \"2\", memory = \"{memory}\" }}\n",
             if tier == "meta" { "config" } else { "data" },
             " ".repeat(16 - role.len()),
         ));
@@ -127,9 +129,11 @@ fn unformatted_text(starter: &StarterOptions) -> String {
     text
 }
 
-/// Returns the cluster keys that protect a database from its first start. KaiwuDB uses certificates without any key.
+/// Returns the cluster keys that protect a database from its first start. KaiwuDB uses certificates
+/// without any key.
 fn security(engine: EngineKind) -> String {
-    let password = "credentials = { secret = \"db-root\", generate = true }    # a random password for `root`\n";
+    let password = "credentials = { secret = \"db-root\", generate = true }    # a random \
+                    password for `root`\n";
     let keys = match engine {
         EngineKind::Iotdb => {
             format!("{password}tls = {{ generate = true }}    # encrypts client connections\n")
@@ -137,20 +141,26 @@ fn security(engine: EngineKind) -> String {
         EngineKind::Tdengine => password.to_owned(),
         EngineKind::Kaiwudb(_) => String::new(),
     };
-    keys + "network_policy = { clients = [{ labels = {} }] }    # admits clients only from this namespace\n\
-        # To survive the loss of a zone, set `spread = \"zone\"` before the first apply.\n"
+    keys + "network_policy = { clients = [{ labels = {} }] }    # admits clients only from this \
+            namespace\n# To survive the loss of a zone, set `spread = \"zone\"` before the first \
+            apply.\n"
 }
 
-/// Returns the `[storage.TIER]` TOML table for one tier, with enough volumes for the pool that uses the tier.
+/// Returns the `[storage.TIER]` TOML table for one tier, with enough volumes for the pool that uses
+/// the tier.
 fn storage(word: &str, disks: &VolumeSource, tier: &str, size: &str, reclaim: &str) -> String {
     let mut text = format!("\n[storage.{tier}]\n");
     match disks {
         VolumeSource::Local(nodes) => {
             text.push_str(
-                "kind    = \"local\"\nreclaim = \"retain\"\nprepare = \"create\"    # tsinfra creates the directories\n",
+                "kind    = \"local\"\nreclaim = \"retain\"\nprepare = \"create\"    # tsinfra \
+                 creates the directories\n",
             );
             if nodes.len() < MEMBERS {
-                text.push_str("# Replace the node names with your own. To list them, run `kubectl get nodes`.\n");
+                text.push_str(
+                    "# Replace the node names with your own. To list them, run `kubectl get \
+                     nodes`.\n",
+                );
             }
             text.push_str("volumes = [\n");
             let examples: Vec<String> =
@@ -158,7 +168,8 @@ fn storage(word: &str, disks: &VolumeSource, tier: &str, size: &str, reclaim: &s
             let known = nodes.iter().chain(examples.iter().skip(nodes.len()));
             for node_name in known.take(MEMBERS) {
                 text.push_str(&format!(
-                    "  {{ node = \"{node_name}\", path = \"/data/{word}/{tier}\", capacity = \"{size}\" }},\n"
+                    "  {{ node = \"{node_name}\", path = \"/data/{word}/{tier}\", capacity = \
+                     \"{size}\" }},\n"
                 ));
             }
             text.push_str("]\n");
@@ -169,9 +180,8 @@ fn storage(word: &str, disks: &VolumeSource, tier: &str, size: &str, reclaim: &s
             ));
         }
         VolumeSource::Csi(None) => text.push_str(&format!(
-            "kind        = \"csi\"\n\
-             provisioner = \"ebs.csi.aws.com\"    # your CSI driver; see `kubectl get csidrivers`\n\
-             reclaim     = {reclaim}\n",
+            "kind        = \"csi\"\nprovisioner = \"ebs.csi.aws.com\"    # your CSI driver; see \
+             `kubectl get csidrivers`\nreclaim     = {reclaim}\n",
         )),
     }
     text

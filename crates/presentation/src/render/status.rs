@@ -36,10 +36,12 @@ use crate::advice::{
 /// The JSON value of `pod` for a member without a pod. Scripts compare it, so it must not change.
 const NO_POD: &str = "not there";
 
-/// The maximum width of the POD column in the `status` table. A longer pod status is printed below the table.
+/// The maximum width of the POD column in the `status` table. A longer pod status is printed below
+/// the table.
 const POD_WIDTH: usize = 20;
 
-/// The maximum number of characters in a table cell, equal to the length limit of an RFC 1123 label.
+/// The maximum number of characters in a table cell, equal to the length limit of an RFC 1123
+/// label.
 const CELL_MAX: usize = 63;
 
 struct MemberRow {
@@ -157,7 +159,8 @@ fn lock(stack: &Stack, observed: &Observed) -> Option<StackLock> {
     StackLock::from_lease(observed.objects.get(&StackLock::key(&stack.namespace, &stack.name))?)
 }
 
-/// Formats the `status` lines about a database's quorum members, query nodes, leaders per node and operations in progress.
+/// Formats the `status` lines about a database's quorum members, query nodes, leaders per node and
+/// operations in progress.
 fn topology_lines(topology: &Topology, terms: &EngineTerms) -> String {
     let voters = topology.voters.iter();
     let voters: Vec<String> =
@@ -183,7 +186,8 @@ fn topology_lines(topology: &Topology, terms: &EngineTerms) -> String {
     lines.map(|line| wrap(&escape_untrusted(&line), "  ", "    ") + "\n").collect()
 }
 
-/// Formats warnings about replica groups that have all replicas on one Kubernetes node or all replicas in one zone.
+/// Formats warnings about replica groups that have all replicas on one Kubernetes node or all
+/// replicas in one zone.
 fn colocated(counts: colocation::ColocatedGroups, terms: &EngineTerms) -> String {
     let places =
         [(counts.on_one_node, "on one Kubernetes node"), (counts.in_one_zone, "in one zone")];
@@ -194,7 +198,8 @@ fn colocated(counts: colocation::ColocatedGroups, terms: &EngineTerms) -> String
     lines.map(|line| wrap(&line, "  ", "    ") + "\n").collect()
 }
 
-/// Formats the next command that `status` recommends, with the reason. The command has its own line for easy copying.
+/// Formats the next command that `status` recommends, with the reason. The command has its own line
+/// for easy copying.
 pub fn next(advice: &Advice) -> String {
     let Advice { why, command } = advice;
     let command = escape_untrusted(&truncate(command, MAX_DISPLAYED_CHARS));

@@ -6,8 +6,8 @@ pub use tsinfra_model::wording::{bytes, count, escape_untrusted, seconds, trunca
 /// The maximum line width in columns.
 pub const WIDTH: usize = 100;
 
-/// The most characters of one untrusted string that are displayed. Longer text is unreadable, and wrapping or diffing a megabyte
-/// takes minutes.
+/// The most characters of one untrusted string that are displayed. Longer text is unreadable, and
+/// wrapping or diffing a megabyte takes minutes.
 pub const MAX_DISPLAYED_CHARS: usize = 10_000;
 
 /// The maximum displayed length of a name, path or address. Valid values are never longer.
@@ -23,7 +23,8 @@ pub fn paragraph(text: &str, first: &str, rest: &str) -> String {
     wrap(text, first, rest) + "\n"
 }
 
-/// Wraps a progress line at `width`. Long words are not broken, so that they can be searched for in logs.
+/// Wraps a progress line at `width`. Long words are not broken, so that they can be searched for in
+/// logs.
 pub fn wrap_progress(text: &str, width: usize) -> String {
     wrapped(text, textwrap::Options::new(width).subsequent_indent("    ").break_words(false))
 }
@@ -43,10 +44,12 @@ fn wrapped(text: &str, options: textwrap::Options<'_>) -> String {
     textwrap::fill(&glue_commands(&escape_untrusted(&text), max_width), options).replace(GLUE, " ")
 }
 
-/// A stand-in for a non-breaking space. It is a private-use character, so it does not occur in real text.
+/// A stand-in for a non-breaking space. It is a private-use character, so it does not occur in real
+/// text.
 const GLUE: char = '\u{f8ff}';
 
-/// Keeps each backticked command from being wrapped if it fits on a line. Half a command can be a different valid command.
+/// Keeps each backticked command from being wrapped if it fits on a line. Half a command can be a
+/// different valid command.
 fn glue_commands(text: &str, max_width: usize) -> String {
     let parts = text.split('`').enumerate().map(|(at, part)| {
         let is_command =

@@ -1,4 +1,5 @@
-//! One simulated tsinfra process in a fault-injection trial: its inputs, its executor, and how it plans and applies.
+//! One simulated tsinfra process in a fault-injection trial: its inputs, its executor, and how it
+//! plans and applies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,9 +34,11 @@ pub struct Trial<'a> {
     pub consents: &'a [String],
     /// The faults to inject, by request number.
     pub faults: BTreeMap<usize, Fault>,
-    /// A recording of the real executor's fault-free run in the same cluster, which the trial replays up to its first fault.
+    /// A recording of the real executor's fault-free run in the same cluster, which the trial
+    /// replays up to its first fault.
     pub recording: Option<&'a Recording>,
-    /// If true, the safety invariants are checked only when the simulated clock advances, not after each request.
+    /// If true, the safety invariants are checked only when the simulated clock advances, not after
+    /// each request.
     pub is_large: bool,
 }
 
@@ -58,7 +61,8 @@ impl<'a> Trial<'a> {
 /// Executes plans. Tests implement deliberately broken executors to check the safety monitor.
 #[allow(async_fn_in_trait, reason = "one thread drives a trial; its futures need not be Send")]
 pub trait Executor {
-    /// Lets a test alter a plan before it runs. The returned plan runs unless it contains a refusal.
+    /// Lets a test alter a plan before it runs. The returned plan runs unless it contains a
+    /// refusal.
     fn rewrite(&self, plan: Arc<Plan>) -> Arc<Plan> {
         plan
     }

@@ -1,4 +1,5 @@
-//! Simulates a user after a trial's faults: the user repeats the command, and follows the fix that each refusal suggests.
+//! Simulates a user after a trial's faults: the user repeats the command, and follows the fix that
+//! each refusal suggests.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -34,7 +35,8 @@ struct SimulatedUser<'a, E> {
     executor: &'a E,
 }
 
-/// Plans and applies until the plan is empty. Returns the number of runs that had work, excluding refused runs.
+/// Plans and applies until the plan is empty. Returns the number of runs that had work, excluding
+/// refused runs.
 pub(super) async fn converge(
     scene: &TrialContext,
     trial: &Trial<'_>,
@@ -75,8 +77,9 @@ fn describe_end(end: Option<&ActorResult>) -> String {
     }
 }
 
-/// Follows the fix that a refusal suggests. If the fix runs an apply that suggests another fix, follows the next fix. Returns the stack
-/// if a fix edited it, or `Break` if the user can do nothing.
+/// Follows the fix that a refusal suggests. If the fix runs an apply that suggests another fix,
+/// follows the next fix. Returns the stack if a fix edited it, or `Break` if the user can do
+/// nothing.
 async fn follow_fixes(
     user: &SimulatedUser<'_, impl Executor>,
     mut fix: Option<Fix>,
@@ -160,7 +163,8 @@ fn fix_for_refusals(scene: &TrialContext, trial: &Trial<'_>, plan: &Plan) -> Opt
     plan.refusals.iter().find_map(usual).or_else(for_leftovers).or_else(for_dropped)
 }
 
-/// True if a user scaled a pool in by hand. Nothing else may leave an unused PVC or member that blocks an apply.
+/// True if a user scaled a pool in by hand. Nothing else may leave an unused PVC or member that
+/// blocks an apply.
 fn was_scaled_in(trial: &Trial<'_>) -> bool {
     trial.faults.values().any(|fault| *fault == Fault::Scaled)
 }
@@ -169,7 +173,8 @@ fn apply_request<'a>(stack: &'a Stack, consents: &'a [String]) -> PlanRequest<'a
     PlanRequest { stack, digest: "of-a-trial", operation: Operation::Apply, consents }
 }
 
-/// Runs an apply as part of a refusal's fix, without any consent to delete data. Returns the next fix.
+/// Runs an apply as part of a refusal's fix, without any consent to delete data. Returns the next
+/// fix.
 async fn apply(
     user: &SimulatedUser<'_, impl Executor>,
     request: &PlanRequest<'_>,

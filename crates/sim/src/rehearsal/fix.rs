@@ -1,6 +1,7 @@
 //! Follows the fix that a refusal prints, as an on-call engineer would.
 //!
-//! The fixes are recognised by their text. If a refusal loses its fix, or the fix does not work, the trial fails.
+//! The fixes are recognised by their text. If a refusal loses its fix, or the fix does not work,
+//! the trial fails.
 
 use std::collections::BTreeSet;
 
@@ -42,12 +43,14 @@ pub(super) enum Fix {
     Relabel(ObjectKey),
     /// Restores the volumes of a database from a backup.
     RestoreVolumes,
-    /// The fix is to put a removed pool back into the stack, but the trial does not have the pool's declaration.
+    /// The fix is to put a removed pool back into the stack, but the trial does not have the pool's
+    /// declaration.
     Unavailable,
 }
 
 impl Fix {
-    /// Parses the suggested fix from a refusal's help text. `previous` is the previously applied stack.
+    /// Parses the suggested fix from a refusal's help text. `previous` is the previously applied
+    /// stack.
     pub(super) fn from_refusal(
         refusal: &Refusal,
         world: &SimCluster,
@@ -109,7 +112,8 @@ impl Fix {
         }
     }
 
-    /// Parses the suggested fix for the PVC of a pod that was scaled away before it became a member.
+    /// Parses the suggested fix for the PVC of a pod that was scaled away before it became a
+    /// member.
     pub(super) fn for_unused_claim(refusal: &Refusal, world: &SimCluster) -> Option<Self> {
         let claim: ObjectKey = refusal.address.parse().ok()?;
         let is_unused = refusal.reason.contains("is not in the database")
@@ -117,14 +121,16 @@ impl Fix {
         (is_unused && refusal.help.starts_with("delete the PVC")).then_some(Self::Delete(claim))
     }
 
-    /// Parses the suggested fix for a dropped member that still runs, because a member with a higher ordinal keeps the pool large.
+    /// Parses the suggested fix for a dropped member that still runs, because a member with a
+    /// higher ordinal keeps the pool large.
     pub(super) fn for_dropped_member(refusal: &Refusal) -> Option<Self> {
         let objects = refusal.help.strip_prefix("if you do not need that data, delete ")?;
         let (claim, _) = objects.split_once(" and then ")?;
         Some(Self::ResetMember { claim: claim.parse().ok()?, pod: refusal.address.parse().ok()? })
     }
 
-    /// Parses the suggested fix for a member that was scaled away after it joined, and before it received any data.
+    /// Parses the suggested fix for a member that was scaled away after it joined, and before it
+    /// received any data.
     pub(super) fn for_empty_member(plan: &Plan) -> Option<Self> {
         plan.remedies.iter().find_map(|(member, remedy)| {
             let MemberFix::Consent(consents) = &remedy.fix else { return None };
@@ -166,20 +172,23 @@ fn with_volumes(world: &SimCluster, stack: &Stack, tier: &str) -> Option<Stack> 
 }
 
 impl TrialContext {
-    /// Deletes an object as its owner would, so that the safety monitor does not report the deletion.
+    /// Deletes an object as its owner would, so that the safety monitor does not report the
+    /// deletion.
     pub(super) fn delete_as_owner(&self, object: &ObjectKey) {
         self.monitor.borrow_mut().forget(object);
         self.sandbox.modify_cluster(|cluster| cluster.delete(object));
     }
 
-    /// Resets a PVC's force-removal label to `true`, so that the next run sends the member's removal again.
+    /// Resets a PVC's force-removal label to `true`, so that the next run sends the member's
+    /// removal again.
     pub(super) fn relabel(&self, claim: &ObjectKey) {
         let patch = json!({ "metadata": { "labels": { LABEL_FORCE_REMOVED: "true" } } });
         let _ =
             self.sandbox.modify_cluster(|cluster| cluster.edit_as("kubectl-label", claim, &patch));
     }
 
-    /// Restores the databases as they were before their volumes were lost, and restarts their members.
+    /// Restores the databases as they were before their volumes were lost, and restarts their
+    /// members.
     pub(super) fn restore_volumes(&self) {
         let Some(backup) = self.backups.borrow_mut().pop() else { return };
         self.sandbox.modify_cluster(|cluster| cluster.restore_databases(&backup));

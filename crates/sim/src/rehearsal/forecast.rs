@@ -1,5 +1,5 @@
-//! Rehearses a plan on a copy of the observed world: once without faults, once with a crash after each action, and with every
-//! fault at each request.
+//! Rehearses a plan on a copy of the observed world: once without faults, once with a crash after
+//! each action, and with every fault at each request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -47,7 +47,8 @@ pub struct RehearsalResult {
     pub total_timeout: Duration,
     /// Rule violations and unexpected outcomes in the fault-free run.
     pub violations: Vec<String>,
-    /// The lowest number of ready members that each cluster had, counted separately for control and storage members.
+    /// The lowest number of ready members that each cluster had, counted separately for control and
+    /// storage members.
     pub margins: Vec<QuorumMargin>,
     /// The result of killing tsinfra after each action of the plan.
     pub crashes: Vec<CrashResult>,
@@ -56,12 +57,14 @@ pub struct RehearsalResult {
     pub fault_kinds: usize,
     /// True if faults were injected at only a sample of the requests.
     pub is_sample: bool,
-    /// The trials that violated a safety rule or ended with different objects than the fault-free run.
+    /// The trials that violated a safety rule or ended with different objects than the fault-free
+    /// run.
     pub failures: Vec<TrialFailure>,
 }
 
 impl RehearsalResult {
-    /// True if no safety rule was violated and every trial ended with the same objects as the fault-free run.
+    /// True if no safety rule was violated and every trial ended with the same objects as the
+    /// fault-free run.
     pub fn is_safe(&self) -> bool {
         self.violations.is_empty()
             && self.failures.is_empty()
@@ -69,7 +72,8 @@ impl RehearsalResult {
     }
 }
 
-/// The lowest number of a cluster's control members, or storage members, that were ready after all had first been ready.
+/// The lowest number of a cluster's control members, or storage members, that were ready after all
+/// had first been ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumMargin {
     pub cluster: String,
@@ -91,7 +95,8 @@ pub struct ReplicaMargin {
 /// The result of killing a run after one action.
 #[derive(Clone, Debug)]
 pub struct CrashResult {
-    /// The plan step after which tsinfra was killed. `None` for an action outside the plan, such as releasing the lock.
+    /// The plan step after which tsinfra was killed. `None` for an action outside the plan, such as
+    /// releasing the lock.
     pub step: Option<StepId>,
     /// The action after which tsinfra was killed, e.g. `create StatefulSet/tsdb/history-data`.
     pub after: String,
@@ -139,8 +144,8 @@ impl StartedWork {
 )]
 pub struct SimulationMismatch(pub String);
 
-/// Observes everything that the simulated copy needs: the plan's inputs, all nodes, volumes and StorageClasses, and the replica
-/// map of clusters that scale.
+/// Observes everything that the simulated copy needs: the plan's inputs, all nodes, volumes and
+/// StorageClasses, and the replica map of clusters that scale.
 pub async fn observe(world: &dyn World, stack: &Stack) -> Result<Observed, ReadError> {
     let widen_scope = |scope: &mut ReadScope| {
         for kind in [Kind::Node, Kind::PersistentVolume, Kind::StorageClass] {
@@ -297,12 +302,14 @@ fn find_mismatch(plan: &Plan, actions: &[(usize, String)]) -> Option<String> {
     missing.or_else(|| more.map(|action| format!("with `{action}`")))
 }
 
-/// Returns a key to match a planned action with its executed form. Statements share one key, because their text can change.
+/// Returns a key to match a planned action with its executed form. Statements share one key,
+/// because their text can change.
 fn action_key(action: &str) -> &str {
     if action.starts_with("send ") { "send" } else { action }
 }
 
-/// True if an executed action's description equals the planned one, with IDs in place of the member placeholders.
+/// True if an executed action's description equals the planned one, with IDs in place of the member
+/// placeholders.
 fn is_same(planned: &str, done: &str) -> bool {
     let named =
         planned.split_once('<').and_then(|(before, rest)| Some((before, rest.split_once('>')?.1)));

@@ -1,4 +1,5 @@
-//! The lifecycle operations, such as create, scale out and upgrade, that trials test, each with its initial cluster state.
+//! The lifecycle operations, such as create, scale out and upgrade, that trials test, each with its
+//! initial cluster state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -42,13 +43,14 @@ pub struct TrialOperation {
     pub baseline: TrialReport,
 }
 
-/// The lifecycle operations that the stack's engine and storage support. Expansion and pool migration require CSI volumes, and
-/// member replacement requires local volumes.
+/// The lifecycle operations that the stack's engine and storage support. Expansion and pool
+/// migration require CSI volumes, and member replacement requires local volumes.
 pub async fn operations(name: &str, stack: &Stack) -> Vec<TrialOperation> {
     operations_in(name, stack, initial_world(stack)).await
 }
 
-/// Like [`operations`], starting from `empty`, in which the stack may already have taken a database over.
+/// Like [`operations`], starting from `empty`, in which the stack may already have taken a database
+/// over.
 pub async fn operations_in(name: &str, stack: &Stack, empty: SimCluster) -> Vec<TrialOperation> {
     let consents: Vec<String> =
         stack.clusters.keys().map(|cluster| format!("cluster.{cluster}")).collect();
@@ -92,8 +94,9 @@ pub async fn operations_in(name: &str, stack: &Stack, empty: SimCluster) -> Vec<
     operations
 }
 
-/// Builds a simulated cluster in which one member's node is deleted. Returns the cluster, the stack with a spare volume, and the
-/// member's pod. Returns `None` without local volumes, because the member would simply move.
+/// Builds a simulated cluster in which one member's node is deleted. Returns the cluster, the stack
+/// with a spare volume, and the member's pod. Returns `None` without local volumes, because the
+/// member would simply move.
 pub fn with_lost_member(
     base: &SimCluster,
     stack: &Stack,
@@ -185,7 +188,8 @@ impl TrialOperation {
         }
     }
 
-    /// Runs a trial. Unless a fault is an outside change to the stack, the final objects must match the fault-free run.
+    /// Runs a trial. Unless a fault is an outside change to the stack, the final objects must match
+    /// the fault-free run.
     pub async fn run_with_faults(&self, faults: BTreeMap<usize, Fault>) -> TrialReport {
         self.run_trial(&RealExecutor, faults, self.recording.as_ref()).await
     }
@@ -227,7 +231,8 @@ impl TrialOperation {
     }
 }
 
-/// Builds a simulated cluster with a stack's prerequisites, but without the directories that the stack creates itself.
+/// Builds a simulated cluster with a stack's prerequisites, but without the directories that the
+/// stack creates itself.
 pub fn initial_world(stack: &Stack) -> SimCluster {
     let mut prerequisites = Prerequisites::for_stack(stack);
     // One spare node for the scale-out.
@@ -261,7 +266,8 @@ pub async fn after_operation(
     context.sandbox.snapshot()
 }
 
-/// Writes a little data to every simulated database, so that operations have regions to move and replicate.
+/// Writes a little data to every simulated database, so that operations have regions to move and
+/// replicate.
 pub fn with_data(mut cluster: SimCluster) -> SimCluster {
     let load = Load { databases: 1, groups: 4, bytes: 1 << 20, partitions: 1 };
     for name in cluster.databases.clone().keys() {
@@ -285,7 +291,8 @@ fn migrate(stack: &mut Stack) {
     }
 }
 
-/// Upgrades each cluster to the next release series, if that series cannot run alongside the current version.
+/// Upgrades each cluster to the next release series, if that series cannot run alongside the
+/// current version.
 fn upgrade_at_once(stack: &mut Stack) {
     for cluster in stack.clusters.values_mut() {
         let next = next_version(&cluster.version, 1);
@@ -337,7 +344,8 @@ fn change_resources(stack: &mut Stack) {
     }
 }
 
-/// Doubles the volume sizes of every CSI pool, and adds a member to the last CSI pool that is not a control pool.
+/// Doubles the volume sizes of every CSI pool, and adds a member to the last CSI pool that is not a
+/// control pool.
 fn expand_volumes(stack: &mut Stack) {
     let mut csi_tiers = BTreeSet::new();
     for (name, tier) in &mut stack.storage {

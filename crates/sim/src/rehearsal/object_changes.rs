@@ -19,7 +19,8 @@ pub struct ObjectChanges {
 }
 
 impl ObjectChanges {
-    /// Compares a stack's objects in two snapshots. Ignores pods, nodes and tsinfra's own Jobs, Leases and ConfigMaps.
+    /// Compares a stack's objects in two snapshots. Ignores pods, nodes and tsinfra's own Jobs,
+    /// Leases and ConfigMaps.
     pub fn between(before: &SimCluster, after: &SimCluster, stack: &Stack) -> Self {
         let ours = |cluster: &SimCluster| -> BTreeSet<ObjectKey> {
             let all = cluster.objects.iter().filter(|(key, object)| {

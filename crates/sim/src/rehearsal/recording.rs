@@ -49,7 +49,8 @@ impl Recording {
         self.report.as_ref().is_some_and(|report| report.violations.is_empty())
     }
 
-    /// Builds a trial's report from the recorded run, for a trial whose fault at request number `effect` changed nothing.
+    /// Builds a trial's report from the recorded run, for a trial whose fault at request number
+    /// `effect` changed nothing.
     pub(super) fn report_for_harmless_fault(
         &self,
         effect: usize,

@@ -31,7 +31,8 @@ const MAX_LINE_CHARS: usize = 400;
 
 const MAX_FAILURES: usize = 3;
 
-/// The maximum number of crashes after one kind of action that are listed individually. More are summarized in one line.
+/// The maximum number of crashes after one kind of action that are listed individually. More are
+/// summarized in one line.
 const MAX_SIMILAR: usize = 6;
 
 pub fn text(plan: &Plan, result: &RehearsalResult) -> String {
@@ -225,7 +226,8 @@ impl RehearsalText<'_> {
     }
 }
 
-/// The objects added, changed and destroyed, and the restarts, moves and statements started before a crash.
+/// The objects added, changed and destroyed, and the restarts, moves and statements started before
+/// a crash.
 fn counts(crash: &CrashResult) -> [usize; 6] {
     let ObjectChanges { created, changed, deleted } = &crash.changes;
     let StartedWork { restarts, moves, statements } = crash.started;
@@ -252,7 +254,8 @@ fn describe_counts(counts: [usize; 6]) -> String {
     if parts.is_empty() { "only labels or the state changed".to_owned() } else { parts.join(", ") }
 }
 
-/// Returns a request's action, formatted to be appended to a message. Empty if the request is not a plan action.
+/// Returns a request's action, formatted to be appended to a message. Empty if the request is not a
+/// plan action.
 fn action_suffix(report: &TrialReport, request: usize) -> String {
     let action = report.actions.iter().find(|(number, _)| *number == request);
     action.map_or_else(String::new, |(_, action)| format!(", `{action}`"))

@@ -1,4 +1,5 @@
-//! Samples the trials of a large plan. Each trial runs the whole plan, so one trial per request would take quadratic time.
+//! Samples the trials of a large plan. Each trial runs the whole plan, so one trial per request
+//! would take quadratic time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +8,16 @@ use tsinfra_model::stack::Stack;
 
 use super::faults::fault::{Fault, TrialCase};
 
-/// A plan is tested exhaustively if its number of steps times its number of members is at most this value.
+/// A plan is tested exhaustively if its number of steps times its number of members is at most this
+/// value.
 const EXHAUSTIVE_WORK_MAX: usize = 4_000;
 /// The number of crashes sampled from a large plan.
 pub const CRASH_SAMPLES: usize = 16;
-/// Above this many actions or members, only one crash per action kind is tried, because each can take as long as the whole run.
+/// Above this many actions or members, only one crash per action kind is tried, because each can
+/// take as long as the whole run.
 const ACTIONS_OR_MEMBERS_MAX: usize = 1_000;
-/// The fault-free run of a sampled plan is recorded only up to this many steps, as each write and wait stores a snapshot.
+/// The fault-free run of a sampled plan is recorded only up to this many steps, as each write and
+/// wait stores a snapshot.
 const SHARING_STEPS_MAX: usize = 100;
 /// Each kind of fault is injected at this many requests of a large plan.
 const SAMPLES_PER_FAULT: usize = 4;
@@ -21,9 +25,11 @@ const SAMPLES_PER_FAULT: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TrialCoverage {
     Exhaustive,
-    /// Only a sample of trials runs, for a plan with few steps and many members. The trials replay the recorded fault-free run.
+    /// Only a sample of trials runs, for a plan with few steps and many members. The trials replay
+    /// the recorded fault-free run.
     SharedSample,
-    /// Only a sample of trials runs, for a plan with many steps. Each trial runs from the start, without a recording.
+    /// Only a sample of trials runs, for a plan with many steps. Each trial runs from the start,
+    /// without a recording.
     SeparateSample,
 }
 
@@ -44,7 +50,8 @@ pub(super) fn member_count(stack: &Stack) -> usize {
     pools.map(|pool| pool.nodes as usize).sum()
 }
 
-/// Selects the requests to crash after: the middle action of each kind, then others spread over the run.
+/// Selects the requests to crash after: the middle action of each kind, then others spread over the
+/// run.
 pub fn sample_crashes(actions: &[(usize, String)], member_count: usize) -> BTreeSet<usize> {
     let mut by_kind: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (request, action) in actions {

@@ -1,4 +1,5 @@
-//! Runs many trials, with every fault or with seeded random faults, and reduces each failure to the faults that cause it.
+//! Runs many trials, with every fault or with seeded random faults, and reduces each failure to the
+//! faults that cause it.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

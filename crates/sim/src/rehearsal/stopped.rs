@@ -1,6 +1,8 @@
-//! Rebuilds a database that cannot be queried because it is stopped, as after a `destroy` that retained its volumes.
+//! Rebuilds a database that cannot be queried because it is stopped, as after a `destroy` that
+//! retained its volumes.
 //!
-//! A simulated cluster is bootstrapped on the same volumes in a separate world. It then gets the recorded ids, and is stopped.
+//! A simulated cluster is bootstrapped on the same volumes in a separate world. It then gets the
+//! recorded ids, and is stopped.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +17,8 @@ use tsinfra_planning::desired::members;
 use super::matrix;
 use crate::sandbox::{SimCluster, StoppedDatabases};
 
-/// Builds simulated copies of a stack's stopped databases. `stack` must use the names from before any rename.
+/// Builds simulated copies of a stack's stopped databases. `stack` must use the names from before
+/// any rename.
 pub(super) async fn rebuild_databases(observed: &Observed, stack: &Stack) -> StoppedDatabases {
     let earlier = stopped_clusters(observed, stack);
     if earlier.clusters.is_empty() {
@@ -37,7 +40,8 @@ pub(super) async fn rebuild_databases(observed: &Observed, stack: &Stack) -> Sto
     running.stopped_databases(observed, &members::databases(&earlier))
 }
 
-/// Returns a copy of a stack with only its stopped clusters, each pool sized to the members that have stored data.
+/// Returns a copy of a stack with only its stopped clusters, each pool sized to the members that
+/// have stored data.
 fn stopped_clusters(observed: &Observed, stack: &Stack) -> Stack {
     let mut earlier = Stack { moved: Vec::new(), renames: RenameMap::default(), ..stack.clone() };
     earlier.clusters.retain(|name, cluster| {

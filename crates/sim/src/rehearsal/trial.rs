@@ -90,7 +90,8 @@ async fn run_in(
     }
 }
 
-/// Runs tsinfra with a trial's faults, plus a concurrent apply if a fault requires one. Returns the number of writes.
+/// Runs tsinfra with a trial's faults, plus a concurrent apply if a fault requires one. Returns the
+/// number of writes.
 async fn faulty_run(context: &TrialContext, trial: &Trial<'_>, executor: &impl Executor) -> usize {
     let may_delete = may_delete(trial, &[]);
     let anna = FaultyWorld::new(context, "anna", may_delete, trial.faults.clone())

@@ -1,4 +1,5 @@
-//! The state that a trial's simulated tsinfra processes share: the sandbox, the safety monitor and the request log.
+//! The state that a trial's simulated tsinfra processes share: the sandbox, the safety monitor and
+//! the request log.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -22,7 +23,8 @@ pub struct TrialContext {
     pub(super) delayed: RefCell<Vec<DelayedWrite>>,
     pub rival_finished: Cell<bool>,
     pub rival_may_start: Cell<bool>,
-    /// Snapshots taken before each fault that wipes all volumes. A simulated user restores the databases from them.
+    /// Snapshots taken before each fault that wipes all volumes. A simulated user restores the
+    /// databases from them.
     pub(super) backups: RefCell<Vec<SimCluster>>,
     /// The number of refusals whose fix was applied.
     pub(super) fixes: Cell<usize>,
@@ -32,7 +34,8 @@ pub struct TrialContext {
     pub actions: RefCell<Vec<(usize, String)>>,
     /// The recording of the trial's first run, or `None` if recording is off.
     pub(super) recorded_run: RefCell<Option<Recording>>,
-    /// The number of the request whose fault changed nothing. The rest of the trial would match the recorded fault-free run.
+    /// The number of the request whose fault changed nothing. The rest of the trial would match the
+    /// recorded fault-free run.
     pub(super) harmless_fault_at: Cell<Option<usize>>,
     /// See [`Trial::is_large`](super::trial::Trial::is_large).
     pub(super) is_large: bool,
@@ -45,7 +48,8 @@ pub(super) struct DelayedWrite {
     pub(super) arrives_at: Duration,
     pub(super) holder: String,
     pub(super) may_delete: bool,
-    /// The cluster as the sender last observed it. Safety checks use this state, because a sent request cannot be recalled.
+    /// The cluster as the sender last observed it. Safety checks use this state, because a sent
+    /// request cannot be recalled.
     pub(super) last_observed: Option<SimCluster>,
     pub(super) request: WriteRequest,
 }

@@ -1,6 +1,7 @@
 //! Simulated backups: serves the requests of backups and restores.
 //!
-//! A request takes effect at once, after the time of its transfer has passed. A killed process therefore leaves no partial transfer.
+//! A request takes effect at once, after the time of its transfer has passed. A killed process
+//! therefore leaves no partial transfer.
 
 pub(super) mod state;
 pub(super) mod workers;
@@ -18,7 +19,8 @@ use super::databases::SimDataError;
 use super::{Sandbox, databases};
 
 impl Sandbox {
-    /// Waits in `world` for as long as the request transfers files. `world` is this sandbox, or wraps it.
+    /// Waits in `world` for as long as the request transfers files. `world` is this sandbox, or
+    /// wraps it.
     pub(crate) async fn transfer(&self, world: &dyn World, request: &DataRequest<'_>) {
         let DataRequest::Worker(pod, command) = request else { return };
         let time = restic::begin_transfer(&mut self.cluster.borrow_mut(), pod, command);

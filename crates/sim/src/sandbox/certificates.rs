@@ -33,7 +33,8 @@ pub(super) fn issue(cluster: &mut SimCluster, key: &ObjectKey) {
     });
 }
 
-/// Returns the certificate in a user's Secret. The sandbox assumes that a missing Secret has a certificate that never expires.
+/// Returns the certificate in a user's Secret. The sandbox assumes that a missing Secret has a
+/// certificate that never expires.
 pub(super) fn supplied(cluster: &SimCluster, key: &ObjectKey) -> SuppliedCertificate {
     let ([file, _], secret) = (SERVER_FILES, cluster.get(key));
     let certificate = secret.and_then(|secret| secret["data"][file].as_str()).unwrap_or(&key.name);

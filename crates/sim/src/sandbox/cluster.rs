@@ -39,7 +39,8 @@ pub struct SimCluster {
     /// The latest `resourceVersion`. It increases with every write and every new warning.
     pub revision: u64,
     pub addresses: u64,
-    /// All Kubernetes objects. Clones of the simulation share them, because the simulation is cloned before each change.
+    /// All Kubernetes objects. Clones of the simulation share them, because the simulation is
+    /// cloned before each change.
     pub objects: SharedMap<ObjectKey, Arc<LiveObject>>,
     /// The kubelets' internal state for each pod, beyond the pod's status.
     pub pods: SharedMap<ObjectKey, PodLifecycle>,
@@ -61,7 +62,8 @@ pub struct SimCluster {
     /// The space in use on each PVC. Only tests set it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub used_bytes: BTreeMap<ObjectKey, u64>,
-    /// A cache that records which simulated controllers have no work, so that a simulation step can skip them.
+    /// A cache that records which simulated controllers have no work, so that a simulation step can
+    /// skip them.
     #[serde(skip)]
     pub(super) idle_tracker: IdleTracker,
 }
@@ -183,7 +185,8 @@ impl SimCluster {
         named.map(|(key, object)| (key, &*object.value))
     }
 
-    /// Returns the revision of the last change to an object of these kinds, or 0 if none has changed since loading.
+    /// Returns the revision of the last change to an object of these kinds, or 0 if none has
+    /// changed since loading.
     pub(crate) fn last_change(&self, kinds: &[Kind]) -> u64 {
         self.idle_tracker.last_change(kinds)
     }
@@ -243,8 +246,8 @@ impl SimCluster {
         self.objects.insert(key.clone(), Arc::new(object));
     }
 
-    /// Edits an object as a controller, which takes ownership of the changed fields. Stores nothing if the object is
-    /// unchanged.
+    /// Edits an object as a controller, which takes ownership of the changed fields. Stores nothing
+    /// if the object is unchanged.
     pub(super) fn modify(&mut self, manager: &str, key: &ObjectKey, edit: impl FnOnce(&mut Value)) {
         let Some(old) = self.objects.get(key) else { return };
         let mut new = LiveObject::clone(old);
@@ -321,13 +324,14 @@ pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Returns whether to track an object's field managers. Pods and Leases are exempt: they are never applied, and they
-/// change more often than all other objects together.
+/// Returns whether to track an object's field managers. Pods and Leases are exempt: they are never
+/// applied, and they change more often than all other objects together.
 pub(super) fn tracks_managers(key: &ObjectKey) -> bool {
     !matches!(key.kind, Kind::Pod | Kind::Lease)
 }
 
-/// Returns the fields that a manager owns by sending this object: all that it sets, except the name.
+/// Returns the fields that a manager owns by sending this object: all that it sets, except the
+/// name.
 pub(super) fn fields_set_by(value: &Value) -> BTreeSet<String> {
     let mut names = names(value);
     names.retain(|name| {
@@ -338,8 +342,8 @@ pub(super) fn fields_set_by(value: &Value) -> BTreeSet<String> {
     names
 }
 
-/// Transfers every changed field to `manager`, as the API server does for writes other than server-side apply. Removed
-/// fields lose their owners.
+/// Transfers every changed field to `manager`, as the API server does for writes other than
+/// server-side apply. Removed fields lose their owners.
 pub(super) fn transfer_ownership(manager: &str, old: &Value, new: &mut LiveObject) {
     let (mut names, mut changed) = (BTreeSet::new(), BTreeSet::new());
     walk(&new.value, Some(old), &mut |field| {
@@ -366,8 +370,8 @@ pub struct Directories {
     /// The entries of non-empty directories.
     #[serde(rename = "filled")]
     pub(super) entries: BTreeMap<String, BTreeSet<String>>,
-    /// The UID of the PVC that first wrote to each directory or volume. The UID still identifies the data after a different PVC
-    /// is bound to the volume.
+    /// The UID of the PVC that first wrote to each directory or volume. The UID still identifies
+    /// the data after a different PVC is bound to the volume.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) first_claims: BTreeMap<String, String>,
 }

@@ -1,4 +1,5 @@
-//! Connects simulated pods to simulated databases: runs their processes and routes statements to them.
+//! Connects simulated pods to simulated databases: runs their processes and routes statements to
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -127,7 +128,8 @@ fn pod_process(pod: &Value) -> Option<DatabaseProcess> {
     Some(DatabaseProcess { kind, address, data: String::new(), image, env })
 }
 
-/// True if a pod runs a database member that serves clients. These members join the cluster through the control members.
+/// True if a pod runs a database member that serves clients. These members join the cluster through
+/// the control members.
 pub(super) fn serves_clients(pod: &Value) -> bool {
     database_container(pod).is_some_and(|(kind, _)| kind.serves_clients())
 }
@@ -137,7 +139,8 @@ pub(super) fn start_ms(pod: &Value) -> Option<u64> {
     database_container(pod).map(|(kind, _)| kind.start_ms())
 }
 
-/// Returns an ID for a pod's data: the ID of the data on its first PVC, or the pod's UID if it has no PVC.
+/// Returns an ID for a pod's data: the ID of the data on its first PVC, or the pod's UID if it has
+/// no PVC.
 fn data_identity(cluster: &SimCluster, key: &ObjectKey, pod: &Value) -> String {
     let on_pvc = pod_claims(key, pod).first().and_then(|claim| claim_data_id(cluster, pod, claim));
     on_pvc.unwrap_or_else(|| text(pod, "/metadata/uid").to_owned())
@@ -181,7 +184,8 @@ pub(super) fn notify_exited(cluster: &mut SimCluster, key: &ObjectKey, pod: &Val
     notify(cluster, key, pod, Simulated::member_down);
 }
 
-/// Notifies the database that a pod's process was killed. Call [`notify_exited`] or [`notify_dns_removed`] next.
+/// Notifies the database that a pod's process was killed. Call [`notify_exited`] or
+/// [`notify_dns_removed`] next.
 pub(super) fn notify_killed(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
     notify(cluster, key, pod, Simulated::member_killed);
 }
@@ -209,7 +213,8 @@ fn notify(
     }
 }
 
-/// True if a pod's process has exited but its preStop hook still delays deletion, which keeps the pod's DNS name alive.
+/// True if a pod's process has exited but its preStop hook still delays deletion, which keeps the
+/// pod's DNS name alive.
 pub(super) fn is_in_pre_stop(cluster: &SimCluster, key: &ObjectKey, pod: &Value) -> bool {
     let Some((kind, _)) = database_container(pod) else { return false };
     let delay = stop_delay(driver(kind.engine()), pod);
@@ -322,7 +327,8 @@ pub(super) fn query(
         .ok_or(SimDataError::NoResponse)
 }
 
-/// Queries the replica placement of a database with a known topology, through the first pod that responds.
+/// Queries the replica placement of a database with a known topology, through the first pod that
+/// responds.
 pub(super) fn query_replica_map(
     cluster: &SimCluster,
     scope: &DatabaseScope,
@@ -353,12 +359,14 @@ pub(super) fn drain_blocker(
 }
 
 impl SimCluster {
-    /// Returns whether the process in a pod passes its readiness probe now. The pod's status can lag behind.
+    /// Returns whether the process in a pod passes its readiness probe now. The pod's status can
+    /// lag behind.
     pub fn is_serving(&self, pod: &ObjectKey) -> bool {
         self.get(pod).is_some_and(|value| is_responding(self, pod, value))
     }
 
-    /// Writes test data to the database `name` (`namespace/cluster`) until it holds the regions that `load` specifies.
+    /// Writes test data to the database `name` (`namespace/cluster`) until it holds the regions
+    /// that `load` specifies.
     pub fn load_database(&mut self, name: &str, load: Load) -> Result<(), LoadError> {
         let loaded = self.databases.get_mut(name).ok_or(LoadError::Absent)?.load(load);
         self.revision += u64::from(loaded.is_ok());
@@ -366,7 +374,8 @@ impl SimCluster {
     }
 }
 
-/// Sends a statement about `member` to its database, through a ready pod that matches `statement.recipient`.
+/// Sends a statement about `member` to its database, through a ready pod that matches
+/// `statement.recipient`.
 pub(super) fn execute(
     cluster: &mut SimCluster,
     scope: &DatabaseScope,
@@ -442,8 +451,8 @@ fn queryable_pods<'a>(
     })
 }
 
-/// Drops the databases that have neither a pod nor a PVC left. A database is set aside while volumes of its namespace remain,
-/// and returns when its volumes are rebound.
+/// Drops the databases that have neither a pod nor a PVC left. A database is set aside while
+/// volumes of its namespace remain, and returns when its volumes are rebound.
 pub(super) fn drop_deleted_databases(cluster: &mut SimCluster) {
     if cluster.databases.is_empty() && cluster.stranded_databases.is_empty() {
         return;
@@ -502,8 +511,8 @@ pub(super) fn metrics(
     pods.into_iter().map(|key| (key.clone(), read(key))).collect()
 }
 
-/// Returns the termination message of a pod's init container, if that container finds the marker of an unclean stop on
-/// the volume.
+/// Returns the termination message of a pod's init container, if that container finds the marker of
+/// an unclean stop on the volume.
 pub(super) fn unclean_stop_message(
     cluster: &SimCluster,
     key: &ObjectKey,

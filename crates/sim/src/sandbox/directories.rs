@@ -1,5 +1,5 @@
-//! Directories on simulated nodes, and how mounts and helper Jobs affect them. By default, a directory exists and is
-//! empty.
+//! Directories on simulated nodes, and how mounts and helper Jobs affect them. By default, a
+//! directory exists and is empty.
 
 use serde_json::Value;
 use tsinfra_model::k8s::object::{LABEL_TASK, ObjectKey};
@@ -43,8 +43,8 @@ impl SimCluster {
     }
 }
 
-/// Mounts a pod's directories, or returns the kubelet's error message (`hostpath_type_check` and `local` in
-/// `pkg/volume`, Kubernetes 1.36).
+/// Mounts a pod's directories, or returns the kubelet's error message (`hostpath_type_check` and
+/// `local` in `pkg/volume`, Kubernetes 1.36).
 pub(super) fn mount(
     cluster: &mut SimCluster,
     key: &ObjectKey,
@@ -87,8 +87,9 @@ pub(super) fn mark_written(cluster: &mut SimCluster, key: &ObjectKey, pod: &Valu
     }
 }
 
-/// Returns an ID for the data behind a pod's PVC: the UID of the PVC that first wrote the data. Falls back to the current PVC's
-/// UID, because a simulation copied from another cluster has no write history.
+/// Returns an ID for the data behind a pod's PVC: the UID of the PVC that first wrote the data.
+/// Falls back to the current PVC's UID, because a simulation copied from another cluster has no
+/// write history.
 pub(super) fn claim_data_id(
     cluster: &SimCluster,
     pod: &Value,
@@ -106,7 +107,8 @@ fn data_location(cluster: &SimCluster, pod: &Value, claim: &ObjectKey) -> Option
     Some(uid(cluster.bound_volume(cluster.get(claim)?)?).to_owned())
 }
 
-/// Runs a helper pod's task: wipes or checks its host directories. The error is the container's termination message.
+/// Runs a helper pod's task: wipes or checks its host directories. The error is the container's
+/// termination message.
 pub(super) fn run_helper_task(cluster: &mut SimCluster, pod: &Value) -> Result<(), DirectoryError> {
     let node = node_name(pod);
     let wipes = label(pod, LABEL_TASK) == TASK_SCRUB;

@@ -19,7 +19,8 @@ pub struct InjectedFaults {
     pub(super) unreachable_nodes: BTreeMap<String, u64>,
     /// The virtual time in milliseconds until which volume provisioning is stalled.
     pub(super) storage_stalls: u64,
-    /// The volumes that the CSI driver fails to delete, each with an optional error message and the fault's end time.
+    /// The volumes that the CSI driver fails to delete, each with an optional error message and the
+    /// fault's end time.
     #[serde(default)]
     pub(super) undeletable: BTreeMap<ObjectKey, (Option<String>, u64)>,
     /// The faulty databases, by `namespace/cluster`.

@@ -1,5 +1,5 @@
-//! Fault injection: crash-looping pods, unreachable nodes, stalled storage and misbehaving databases. Each fault lasts
-//! for a span of virtual time.
+//! Fault injection: crash-looping pods, unreachable nodes, stalled storage and misbehaving
+//! databases. Each fault lasts for a span of virtual time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,7 +39,8 @@ impl SimCluster {
         }
     }
 
-    /// Makes a member's process stop responding while its container keeps running. Only a restart ends the fault.
+    /// Makes a member's process stop responding while its container keeps running. Only a restart
+    /// ends the fault.
     pub fn hang(&mut self, pod: &ObjectKey) {
         let Some(live) = self.get_shared(pod).filter(|live| live.is_ready()) else { return };
         databases::notify_killed(self, pod, &live.value);

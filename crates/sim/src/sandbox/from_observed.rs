@@ -15,18 +15,20 @@ use super::databases;
 use super::fault_state::DatabaseFault;
 use super::values::{is_ready, node_name};
 
-/// How long a copied cluster is assumed to have been running, in milliseconds. The value exceeds the time that a database takes
-/// to report a started member as running.
+/// How long a copied cluster is assumed to have been running, in milliseconds. The value exceeds
+/// the time that a database takes to report a started member as running.
 const OBSERVED_AGE_MS: u64 = 120_000;
 
 /// How long the simulated copy of an unreachable database stays unreachable: longer than any run.
 const UNREACHABLE_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The UID seed for a simulation copied from another cluster. Copied objects keep their UIDs, so the sandbox's own seed could
-/// reissue a UID, and an object of another owner would then appear to belong to the stack.
+/// The UID seed for a simulation copied from another cluster. Copied objects keep their UIDs, so
+/// the sandbox's own seed could reissue a UID, and an object of another owner would then appear to
+/// belong to the stack.
 const SEED: u64 = 2;
 
-/// Simulated databases whose members are all stopped, but whose data remains on the volumes of a copied cluster.
+/// Simulated databases whose members are all stopped, but whose data remains on the volumes of a
+/// copied cluster.
 #[derive(Debug, Default)]
 pub struct StoppedDatabases {
     databases: Vec<(String, Simulated)>,
@@ -36,14 +38,15 @@ pub struct StoppedDatabases {
 impl SimCluster {
     /// Builds a simulation that continues from an observation.
     ///
-    /// The copy keeps the objects with their UIDs and field managers, the readiness of pods, the databases' IDs and members, and
-    /// the stack's state. A node has the images of its observed pods. A database holds regions only if its replica map was
-    /// observed.
+    /// The copy keeps the objects with their UIDs and field managers, the readiness of pods, the
+    /// databases' IDs and members, and the stack's state. A node has the images of its observed
+    /// pods. A database holds regions only if its replica map was observed.
     pub fn from_observed(observed: &Observed, databases: &[DatabaseScope]) -> Self {
         Self::from_observed_with(observed, databases, StoppedDatabases::default())
     }
 
-    /// Like [`Self::from_observed`], but also adds the `stopped` databases, which had no ready member to query.
+    /// Like [`Self::from_observed`], but also adds the `stopped` databases, which had no ready
+    /// member to query.
     pub fn from_observed_with(
         observed: &Observed,
         databases: &[DatabaseScope],
@@ -90,7 +93,8 @@ impl SimCluster {
         cluster
     }
 
-    /// Returns stopped copies of the databases, with the cluster and member IDs that `observed` has recorded.
+    /// Returns stopped copies of the databases, with the cluster and member IDs that `observed` has
+    /// recorded.
     pub fn stopped_databases(
         &self,
         observed: &Observed,
@@ -123,7 +127,8 @@ impl SimCluster {
         }
     }
 
-    /// Starts the process of every scheduled pod. Control members start first, because other members join through them.
+    /// Starts the process of every scheduled pod. Control members start first, because other
+    /// members join through them.
     fn start_copied_pods(&mut self) {
         let mut scheduled: Vec<(bool, ObjectKey)> = Vec::new();
         for (key, pod) in self.of_kind(Kind::Pod) {

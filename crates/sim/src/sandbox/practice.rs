@@ -26,7 +26,8 @@ pub enum FaultTargetError {
 }
 
 impl SimCluster {
-    /// Finds the node, zone, pod, database cluster (`cluster.NAME`) or repository fault that `name` refers to.
+    /// Finds the node, zone, pod, database cluster (`cluster.NAME`) or repository fault that `name`
+    /// refers to.
     pub fn find_fault_target(&self, name: &str) -> Result<FaultTarget, FaultTargetError> {
         match name {
             "repository" => return Ok(FaultTarget::Repository),
@@ -82,7 +83,8 @@ impl SimCluster {
         self.advance(DETECTION_TIME);
     }
 
-    /// Ends the injected failure of `target`, or all failures if `target` is `None`. Returns true if a failure was active.
+    /// Ends the injected failure of `target`, or all failures if `target` is `None`. Returns true
+    /// if a failure was active.
     pub fn recover(&mut self, target: Option<&FaultTarget>) -> bool {
         let faults = |cluster: &Self| {
             (cluster.remaining_faults(), cluster.backups.is_unreachable, cluster.backups.is_corrupt)
@@ -97,7 +99,8 @@ impl SimCluster {
         has_ended
     }
 
-    /// Cordons or uncordons a node as `kubectl` does, with the taint that the node controller adds. Returns whether it exists.
+    /// Cordons or uncordons a node as `kubectl` does, with the taint that the node controller adds.
+    /// Returns whether it exists.
     pub fn set_cordon(&mut self, node: &str, is_cordoned: bool) -> bool {
         const TAINT: &str = "node.kubernetes.io/unschedulable";
         let key = ObjectKey::cluster_scoped(Kind::Node, node);
@@ -120,7 +123,8 @@ impl SimCluster {
         exists
     }
 
-    /// Builds a stack lock that looks as if a hung apply holds it. The caller stores the lock as the stack's Lease.
+    /// Builds a stack lock that looks as if a hung apply holds it. The caller stores the lock as
+    /// the stack's Lease.
     pub fn hung_lock(&self, namespace: &str, stack: &str) -> StackLock {
         let lease = self.get(&StackLock::key(namespace, stack));
         let epoch = lease.and_then(|lease| lease["spec"]["leaseTransitions"].as_i64()).unwrap_or(0);

@@ -1,4 +1,5 @@
-//! The nodes, node labels, StorageClasses and PVCs that a cluster administrator provides before a stack is applied.
+//! The nodes, node labels, StorageClasses and PVCs that a cluster administrator provides before a
+//! stack is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,8 @@ use super::controllers::nodes::{NODE_CPUS, NODE_MAX_PODS, NODE_MEMORY_GIB, add_n
 use super::controllers::volumes;
 use super::values::{at, put};
 
-/// The minimum number of nodes to provide for each node selector, so that three members can run on separate nodes.
+/// The minimum number of nodes to provide for each node selector, so that three members can run on
+/// separate nodes.
 const MIN_NODES: usize = 3;
 
 const ZONES: [&str; 3] = ["zone-a", "zone-b", "zone-c"];
@@ -103,8 +105,8 @@ impl Prerequisites {
         prerequisites
     }
 
-    /// Adds a pool's node selector labels to the nodes that hold its local volumes. Does nothing if another pool uses one of the
-    /// same storage tiers and requires a different value for a label.
+    /// Adds a pool's node selector labels to the nodes that hold its local volumes. Does nothing if
+    /// another pool uses one of the same storage tiers and requires a different value for a label.
     fn label_nodes_with_volumes(&mut self, stack: &Stack, pool: &Pool) {
         let own = pool.tiers();
         let mut others = stack.clusters.values().flat_map(|cluster| cluster.pools.values());
@@ -129,7 +131,8 @@ impl Prerequisites {
     }
 }
 
-/// Returns labels with which a node meets the `In` and `Exists` requirements of the first term of a pool's node affinity.
+/// Returns labels with which a node meets the `In` and `Exists` requirements of the first term of a
+/// pool's node affinity.
 fn affinity_labels(pool: &Pool) -> Labels {
     let term = pool.pod.patch.node_terms().iter().take(1);
     let requirements = term.flat_map(|term| term["matchExpressions"].as_array()).flatten();
@@ -188,7 +191,8 @@ pub(super) fn add_missing(cluster: &mut SimCluster, prerequisites: &Prerequisite
     }
 }
 
-/// Makes `at_least` nodes match `labels`: first labels existing nodes that have no conflicting value, then adds new nodes.
+/// Makes `at_least` nodes match `labels`: first labels existing nodes that have no conflicting
+/// value, then adds new nodes.
 fn label_nodes(cluster: &mut SimCluster, labels: &Labels, at_least: usize) {
     let required = json!(labels);
     let has_them = |node: &Value| has_labels(at(node, "/metadata/labels"), &required);

@@ -22,12 +22,14 @@ const LOCK_FILE: &str = "sandbox.lock";
 pub enum SandboxError {
     /// Another process holds the lock on the sandbox directory.
     #[error(
-        "the sandbox in `{dir}` is in use by another tsinfra command{holder}; wait for it to finish",
+        "the sandbox in `{dir}` is in use by another tsinfra command{holder}; wait for it to \
+         finish",
         dir = dir.display()
     )]
     Locked {
         dir: PathBuf,
-        /// A message suffix that names the lock holder, such as ` (process 4711)`. Empty if the holder is unknown.
+        /// A message suffix that names the lock holder, such as ` (process 4711)`. Empty if the
+        /// holder is unknown.
         holder: String,
     },
     /// The file is corrupt or is not a sandbox file.
@@ -38,8 +40,8 @@ pub enum SandboxError {
     Corrupt { file: PathBuf, reason: String },
     /// A newer tsinfra wrote the file.
     #[error(
-        "`{file}` was written by a newer version of tsinfra (format {found}; this version supports {FORMAT}). Use the \
-         newer version, or delete the file to start with a new sandbox",
+        "`{file}` was written by a newer version of tsinfra (format {found}; this version supports \
+         {FORMAT}). Use the newer version, or delete the file to start with a new sandbox",
         file = file.display()
     )]
     NewerFormat { file: PathBuf, found: u32 },
@@ -52,11 +54,13 @@ pub enum SandboxError {
     },
 }
 
-/// While the sandbox file is at most this many bytes, every save is written immediately. Larger saves are throttled.
+/// While the sandbox file is at most this many bytes, every save is written immediately. Larger
+/// saves are throttled.
 const SYNC_SAVE_MAX_BYTES: usize = 1 << 18;
 
-/// After writing a large sandbox file, saves are deferred for this multiple of the write's duration. Otherwise an apply would
-/// take quadratic time, because both the number and the size of its writes grow with the stack.
+/// After writing a large sandbox file, saves are deferred for this multiple of the write's
+/// duration. Otherwise an apply would take quadratic time, because both the number and the size of
+/// its writes grow with the stack.
 const THROTTLE_FACTOR: u32 = 10;
 
 /// A sandbox directory that this process has locked.
@@ -94,8 +98,8 @@ impl Store {
         Ok(Self { dir: dir.to_owned(), next_write, is_dirty, _lock: lock })
     }
 
-    /// Saves the simulation state. Writing a large state may be deferred until a later save or [`Store::flush`], so a killed
-    /// process can lose its most recent changes.
+    /// Saves the simulation state. Writing a large state may be deferred until a later save or
+    /// [`Store::flush`], so a killed process can lose its most recent changes.
     pub(super) fn save(&self, cluster: &SimCluster) -> Result<(), SandboxError> {
         if self.next_write.get().is_some_and(|next_write| Instant::now() < next_write) {
             self.is_dirty.set(true);

@@ -1,5 +1,5 @@
-//! A cache of each simulated database's reported state, which waiting steps query repeatedly. The cache is valid while the clock,
-//! pods, databases and faults are unchanged.
+//! A cache of each simulated database's reported state, which waiting steps query repeatedly. The
+//! cache is valid while the clock, pods, databases and faults are unchanged.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,8 +17,8 @@ use super::fault_state::InjectedFaults;
 #[derive(Debug, Default)]
 pub(super) struct ViewCache(RefCell<Option<CachedViews>>);
 
-/// Cached database query results, with the simulation state that produced them. Holding that state forces the cluster to copy on
-/// write, so comparing pointers detects changes.
+/// Cached database query results, with the simulation state that produced them. Holding that state
+/// forces the cluster to copy on write, so comparing pointers detects changes.
 #[derive(Debug)]
 struct CachedViews {
     clock_ms: u64,
@@ -43,7 +43,8 @@ impl CachedViews {
     }
 
     fn is_current(&self, cluster: &SimCluster) -> bool {
-        // Only pods affect the views. Ignore other objects, because the lock is written before every step.
+        // Only pods affect the views. Ignore other objects, because the lock is written before
+        // every step.
         let pods_are_unchanged = self.objects.ptr_eq(&cluster.objects)
             || (cluster.last_change(&[Kind::Pod])..cluster.revision).contains(&self.revision);
         self.clock_ms == cluster.clock_ms

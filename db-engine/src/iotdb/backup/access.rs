@@ -40,7 +40,8 @@ pub(super) fn add_definitions(answers: &Answers, all: &mut Definitions) -> Query
     let mut has_table_privileges = false;
     for grantee in &grantees {
         let listed = answers.table(&privileges(grantee))?;
-        // Releases with table-model privileges have renamed the column, and leave it empty for a system privilege.
+        // Releases with table-model privileges have renamed the column, and leave it empty for a
+        // system privilege.
         has_table_privileges = listed.table.column("Scope").is_some();
         let column = if has_table_privileges { "Scope" } else { "Path" };
         for grant in own_grants(listed, column, grantee)? {
@@ -93,7 +94,8 @@ fn own_grants(
         .collect())
 }
 
-/// Adds the privileges on tables, which only the table dialect lists. Both dialects list the system privileges.
+/// Adds the privileges on tables, which only the table dialect lists. Both dialects list the system
+/// privileges.
 fn add_table_privileges(
     answers: &Answers,
     grantees: &[String],
@@ -107,7 +109,8 @@ fn add_table_privileges(
             let tables = all.database(database).map_or(&[][..], |database| &database.tables);
             let object = match (database, table) {
                 ("*", "*") => "ANY".to_owned(),
-                // The scope could be the database or the table, and a wrong guess would grant too much.
+                // The scope could be the database or the table, and a wrong guess would grant too
+                // much.
                 (_, "*") if tables.iter().any(|table| table.name == "*") => {
                     all.omitted.push(format!(
                         "the privilege {} on {} of {grantee}",

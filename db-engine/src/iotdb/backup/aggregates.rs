@@ -1,4 +1,5 @@
-//! Computes fingerprints. IoTDB takes `count` and `avg` from file statistics, so only the other aggregates read the values.
+//! Computes fingerprints. IoTDB takes `count` and `avg` from file statistics, so only the other
+//! aggregates read the values.
 
 use serde_json::Value;
 
@@ -11,7 +12,8 @@ use crate::backup::{
 use crate::iotdb::databases::is_tree_model;
 use crate::statement::{ResultTable, Statement};
 
-/// The number of series in one query. IoTDB ends a query after `query_timeout_threshold`, which is 60 s by default.
+/// The number of series in one query. IoTDB ends a query after `query_timeout_threshold`, which is
+/// 60 s by default.
 const SERIES_PER_QUERY: usize = 50;
 
 struct Batch<'a> {
@@ -26,7 +28,8 @@ fn batches(database: &DatabaseDefinition) -> impl Iterator<Item = Batch<'_>> {
     })
 }
 
-/// Selects `expressions`, each with an alias, because the tree dialect omits the columns of series that do not exist.
+/// Selects `expressions`, each with an alias, because the tree dialect omits the columns of series
+/// that do not exist.
 fn select(
     database: &DatabaseDefinition,
     table: &TableShape,

@@ -1,7 +1,8 @@
-//! Handles the dropped tables and columns that are still in the data files of a table-model database.
+//! Handles the dropped tables and columns that are still in the data files of a table-model
+//! database.
 //!
-//! `LOAD` creates them again if the file has their schema. If the file has only their rows, `LOAD` fails unless the table exists;
-//! see `tables.sh`.
+//! `LOAD` creates them again if the file has their schema. If the file has only their rows, `LOAD`
+//! fails unless the table exists; see `tables.sh`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +23,8 @@ fn decode_table(line: &str) -> Option<String> {
     String::from_utf8(bytes.collect::<Option<_>>()?).ok()
 }
 
-/// Creates each table in the script's `output`. It gets no columns, so that `LOAD` can add those of any file.
+/// Creates each table in the script's `output`. It gets no columns, so that `LOAD` can add those of
+/// any file.
 pub(super) fn create_placeholders(database: &DatabaseDefinition, output: &str) -> Vec<Statement> {
     let create = |table: String| {
         let (database, table) = (identifier(&database.name), identifier(&table));
@@ -37,9 +39,10 @@ pub(super) fn create_placeholders(database: &DatabaseDefinition, output: &str) -
 
 /// Creates the devices of the files that have a dropped column, if the script has found such files.
 ///
-/// `LOAD` mistakes the column's deletion for that of the whole device. It stores the rows, but does not create the device, so no
-/// query finds them. With the threshold, `LOAD` inserts the rows instead, which is slower. The usual `LOAD` of all files follows,
-/// so that the newest value still wins.
+/// `LOAD` mistakes the column's deletion for that of the whole device. It stores the rows, but does
+/// not create the device, so no query finds them. With the threshold, `LOAD` inserts the rows
+/// instead, which is slower. The usual `LOAD` of all files follows, so that the newest value still
+/// wins.
 pub(super) fn create_devices(
     database: &DatabaseDefinition,
     version: &str,

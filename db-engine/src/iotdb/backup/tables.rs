@@ -101,7 +101,8 @@ fn add_table(
     ])?;
     let of = |wanted: &'static str| columns.iter().filter(move |[.., category]| category == wanted);
     let table = identifier(name);
-    // By default, a table starts with the column `time`. Older releases cannot declare any other time column.
+    // By default, a table starts with the column `time`. Older releases cannot declare any other
+    // time column.
     let has_default_time =
         columns.first().is_some_and(|[name, _, category]| name == sql::TIME && category == "TIME");
     let declared = columns
@@ -147,7 +148,8 @@ fn add_table(
     Ok((!attributes.is_empty()).then_some(DeviceList { table, tags, attributes, query }))
 }
 
-/// The query for the devices of a table. Its result has the tags, followed by the attributes. All names are quoted.
+/// The query for the devices of a table. Its result has the tags, followed by the attributes. All
+/// names are quoted.
 struct DeviceList {
     table: String,
     tags: Vec<String>,

@@ -1,7 +1,8 @@
-//! Reads the definitions of the tree model: databases, templates, series, TTLs and continuous queries.
+//! Reads the definitions of the tree model: databases, templates, series, TTLs and continuous
+//! queries.
 //!
-//! A tree-model database cannot be renamed, so these statements contain its name. Its shape is one unnamed table, whose columns
-//! are the paths below the database.
+//! A tree-model database cannot be renamed, so these statements contain its name. Its shape is one
+//! unnamed table, whose columns are the paths below the database.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,8 @@ use crate::backup::{
 };
 use crate::statement::Statement;
 
-/// Above this number, a database's series are listed by device. A response holds 16 MiB, and a series takes about 150 bytes.
+/// Above this number, a database's series are listed by device. A response holds 16 MiB, and a
+/// series takes about 150 bytes.
 const SERIES_PER_RESPONSE: u64 = 50_000;
 
 /// The prefix of IoTDB's own databases.
@@ -195,7 +197,8 @@ fn add_series(
             )
         } else {
             format!(
-                "CREATE TIMESERIES {path} WITH DATATYPE={data_type}, ENCODING={encoding}, COMPRESSOR={compression}"
+                "CREATE TIMESERIES {path} WITH DATATYPE={data_type}, ENCODING={encoding}, \
+                 COMPRESSOR={compression}"
             )
         };
         if device.template.is_empty() {
@@ -233,7 +236,8 @@ fn add_series(
     Ok(())
 }
 
-/// Converts `{"k":"v"}` to `'k'='v'`. IoTDB does not escape the keys and values, so this returns `None` if they are ambiguous.
+/// Converts `{"k":"v"}` to `'k'='v'`. IoTDB does not escape the keys and values, so this returns
+/// `None` if they are ambiguous.
 fn pairs(text: &str) -> Option<String> {
     let pair = |pair: &str| {
         let (key, value) =
@@ -244,7 +248,8 @@ fn pairs(text: &str) -> Option<String> {
     Some(Vec::from_iter(pairs.collect::<Option<BTreeSet<String>>>()?).join(", "))
 }
 
-/// True for the entries that IoTDB lists although no statement has set them. Releases before 1.3.3 list every database.
+/// True for the entries that IoTDB lists although no statement has set them. Releases before 1.3.3
+/// list every database.
 fn is_default(path: &str, pattern: &str, all: &Definitions) -> bool {
     path == "root" || all.database(pattern).is_some()
 }

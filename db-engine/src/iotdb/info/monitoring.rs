@@ -1,4 +1,5 @@
-//! IoTDB's Prometheus reporter. The metric names are from pages that a ConfigNode and a DataNode of 2.0.1-beta served.
+//! IoTDB's Prometheus reporter. The metric names are from pages that a ConfigNode and a DataNode of
+//! 2.0.1-beta served.
 
 use crate::cluster::Role;
 use crate::engine::{Alert, Exporter, Monitoring, Panel, Setting, Unsupported};
@@ -51,46 +52,49 @@ const ALERTS: [Alert; 6] = [
         query: r#"max by (type) (node_num{MEMBERS,status="Unknown"}) > 0"#,
         minutes: 5,
         is_critical: true,
-        description: "The ConfigNode leader gets no heartbeat from {{ $value }} {{ $labels.type }}(s). Run `tsinfra status`.",
+        description: "The ConfigNode leader gets no heartbeat from {{ $value }} {{ $labels.type \
+                      }}(s). Run `tsinfra status`.",
     },
     Alert {
         name: "IoTDBRegionReadOnly",
         query: r#"max by (type) (region_num{MEMBERS,status="ReadOnly"}) > 0"#,
         minutes: 5,
         is_critical: true,
-        description: "{{ $value }} {{ $labels.type }} replica(s) reject writes, usually because a volume is full. Run \
-            `tsinfra status`.",
+        description: "{{ $value }} {{ $labels.type }} replica(s) reject writes, usually because a \
+                      volume is full. Run `tsinfra status`.",
     },
     Alert {
         name: "IoTDBReplicationLag",
         query: r#"max by (pod) (iot_consensus{MEMBERS,type="syncLag"}) > 100"#,
         minutes: 5,
         is_critical: false,
-        description: "{{ $labels.pod }} has {{ $value }} write requests that other replicas lack. Losing its volume now causes \
-            data loss. Run `tsinfra status`.",
+        description: "{{ $labels.pod }} has {{ $value }} write requests that other replicas lack. \
+                      Losing its volume now causes data loss. Run `tsinfra status`.",
     },
     Alert {
         name: "IoTDBVolumeFillingUp",
-        query: "min by (pod) (sys_disk_available_space{MEMBERS} / sys_disk_total_space{MEMBERS}) < 0.15",
+        query: "min by (pod) (sys_disk_available_space{MEMBERS} / sys_disk_total_space{MEMBERS}) \
+                < 0.15",
         minutes: 10,
         is_critical: false,
-        description: "The volume of {{ $labels.pod }} is more than 85% full. IoTDB rejects writes at 95% by default. Increase \
-            `storage.size`.",
+        description: "The volume of {{ $labels.pod }} is more than 85% full. IoTDB rejects writes \
+                      at 95% by default. Increase `storage.size`.",
     },
     Alert {
         name: "IoTDBGarbageCollectionHigh",
         query: "sum by (pod) (rate(jvm_gc_pause_seconds_sum{MEMBERS}[5m])) > 0.2",
         minutes: 10,
         is_critical: false,
-        description: "{{ $labels.pod }} pauses for garbage collection more than 20% of the time. Increase `resources.memory`.",
+        description: "{{ $labels.pod }} pauses for garbage collection more than 20% of the time. \
+                      Increase `resources.memory`.",
     },
     Alert {
         name: "IoTDBWriteAheadLogLarge",
         query: r#"max by (pod) (file_size{MEMBERS,name="wal"}) > 20 * 2^30"#,
         minutes: 30,
         is_critical: false,
-        description: "The write-ahead log of {{ $labels.pod }} exceeds 20 GiB. IoTDB keeps it until all replicas have caught \
-            up. Run `tsinfra status`.",
+        description: "The write-ahead log of {{ $labels.pod }} exceeds 20 GiB. IoTDB keeps it \
+                      until all replicas have caught up. Run `tsinfra status`.",
     },
 ];
 

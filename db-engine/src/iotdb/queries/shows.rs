@@ -1,7 +1,7 @@
 //! The `SHOW` statements that tsinfra uses, with their result columns.
 //!
-//! The columns were recorded from 2.0.1-beta. The documentation of later releases (apache/iotdb-docs at ec936229,
-//! Maintenance-commands) lists the same columns, unless noted.
+//! The columns were recorded from 2.0.1-beta. The documentation of later releases
+//! (apache/iotdb-docs at ec936229, Maintenance-commands) lists the same columns, unless noted.
 
 use crate::statement::QuerySpec;
 
@@ -25,7 +25,8 @@ pub const CLUSTER: QuerySpec = QuerySpec {
     ],
 };
 
-/// [`CLUSTER`] with all ports. The additional ports are strings, which are empty if a node lacks the port.
+/// [`CLUSTER`] with all ports. The additional ports are strings, which are empty if a node lacks
+/// the port.
 pub const CLUSTER_DETAILS: QuerySpec = QuerySpec {
     text: "SHOW CLUSTER DETAILS",
     columns: &[
@@ -45,7 +46,8 @@ pub const CLUSTER_DETAILS: QuerySpec = QuerySpec {
     ],
 };
 
-/// The query for all DataNodes and their replica counts, which include replicas that are being added.
+/// The query for all DataNodes and their replica counts, which include replicas that are being
+/// added.
 pub const DATA_NODES: QuerySpec = QuerySpec {
     text: "SHOW DATANODES",
     columns: &["NodeID", "Status", "RpcAddress", "RpcPort", "DataRegionNum", "SchemaRegionNum"],
@@ -56,7 +58,8 @@ pub const CONFIG_NODES: QuerySpec = QuerySpec {
     columns: &["NodeID", "Status", "InternalAddress", "InternalPort", "Role"],
 };
 
-/// The query for all region replicas, one per row. According to its documentation, 2.0.10 adds `CompressionRatio`.
+/// The query for all region replicas, one per row. According to its documentation, 2.0.10 adds
+/// `CompressionRatio`.
 pub const REGIONS: QuerySpec = QuerySpec {
     text: "SHOW REGIONS",
     columns: &[

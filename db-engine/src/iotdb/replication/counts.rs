@@ -1,5 +1,6 @@
-//! Counts the values of one replica from the statistics in its data files. A query cannot do that, because IoTDB sends every
-//! query to the region's leader. `counts.sh` runs in the DataNode's container.
+//! Counts the values of one replica from the statistics in its data files. A query cannot do that,
+//! because IoTDB sends every query to the region's leader. `counts.sh` runs in the DataNode's
+//! container.
 
 use serde_json::Value;
 

@@ -1,9 +1,11 @@
-//! The password of IoTDB's `root` user: its statement, its rules and the REST service's login cache. Observed with 2.0.1-beta.
+//! The password of IoTDB's `root` user: its statement, its rules and the REST service's login
+//! cache. Observed with 2.0.1-beta.
 
 use crate::engine::{LoginCacheSetting, Unsupported};
 use crate::statement::Statement;
 
-/// The REST service accepts a cached login without checking the password again. Other protocols check every login.
+/// The REST service accepts a cached login without checking the password again. Other protocols
+/// check every login.
 pub(in crate::iotdb) const LOGIN_CACHE: LoginCacheSetting = LoginCacheSetting {
     name: "cache_expire_in_seconds",
     default_seconds: 28_800,
@@ -17,8 +19,8 @@ pub(in crate::iotdb) fn statement(user: &str, password: &str) -> Statement {
     Statement::change(format!("ALTER USER {user} SET PASSWORD '{}'", password.replace('\'', "''")))
 }
 
-/// Rejects a password that IoTDB would reject with an error that quotes it. Stricter rules that depend on a setting, such as
-/// `enforce_strong_password` of newer releases, are left to IoTDB.
+/// Rejects a password that IoTDB would reject with an error that quotes it. Stricter rules that
+/// depend on a setting, such as `enforce_strong_password` of newer releases, are left to IoTDB.
 pub(in crate::iotdb) fn check(password: &str) -> Result<(), Unsupported> {
     let reason = if !password
         .chars()

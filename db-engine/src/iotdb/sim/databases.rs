@@ -1,4 +1,5 @@
-//! The databases of a simulated cluster and their TTL. Each database has one TTL; rules for other paths are not simulated.
+//! The databases of a simulated cluster and their TTL. Each database has one TTL; rules for other
+//! paths are not simulated.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,8 @@ use crate::engine::database_option::ttl_ms;
 use crate::iotdb::databases::is_tree_model;
 use crate::statement::{Answer, SqlDialect};
 
-/// Parses a statement that creates a database or sets its TTL into the database, whether to create it, and the TTL.
+/// Parses a statement that creates a database or sets its TTL into the database, whether to create
+/// it, and the TTL.
 fn parse<'a>(words: &[&'a str]) -> Option<(&'a str, bool, Option<u64>)> {
     let upper: Vec<String> = words.iter().map(|word| word.to_uppercase()).collect();
     let upper: Vec<&str> = upper.iter().map(String::as_str).collect();
@@ -36,7 +38,8 @@ pub(super) fn is_change(upper: &str) -> bool {
 }
 
 impl IotdbSim {
-    /// Runs a statement that creates a database or sets its TTL, or returns `None` for other statements.
+    /// Runs a statement that creates a database or sets its TTL, or returns `None` for other
+    /// statements.
     pub(super) fn define_database(
         &mut self,
         dialect: SqlDialect,
@@ -71,7 +74,8 @@ impl IotdbSim {
         }
     }
 
-    /// Puts the databases that have regions first, because regions refer to them by index, and keeps the other databases.
+    /// Puts the databases that have regions first, because regions refer to them by index, and
+    /// keeps the other databases.
     pub(super) fn list_databases_first(&mut self, first: Vec<String>) {
         let mut others = std::mem::replace(&mut self.databases, first);
         let listed: BTreeSet<&String> = self.databases.iter().collect();

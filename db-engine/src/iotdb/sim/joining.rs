@@ -1,4 +1,5 @@
-//! Process starts and stops in a simulated cluster: which nodes join, and which bootstrap a second cluster.
+//! Process starts and stops in a simulated cluster: which nodes join, and which bootstrap a second
+//! cluster.
 
 use super::IotdbSim;
 use super::member::{IotdbNode, MemberKind, StartParameters};
@@ -6,9 +7,10 @@ use super::member::{IotdbNode, MemberKind, StartParameters};
 impl IotdbSim {
     /// Handles the start of a process.
     ///
-    /// A process with a registered data directory rejoins under its old ID once the ConfigNodes have a quorum. The seed
-    /// ConfigNode bootstraps the cluster. Any other new process needs a quorum, a running seed and an unregistered
-    /// address, and crash-loops until then. A member that was removed while down crash-loops forever on its old data.
+    /// A process with a registered data directory rejoins under its old ID once the ConfigNodes
+    /// have a quorum. The seed ConfigNode bootstraps the cluster. Any other new process needs a
+    /// quorum, a running seed and an unregistered address, and crash-loops until then. A member
+    /// that was removed while down crash-loops forever on its old data.
     pub fn member_up(&mut self, process: &StartParameters, now_ms: u64) {
         self.finish_due(now_ms);
         if self.exiting.contains_key(&process.address) {
@@ -41,7 +43,8 @@ impl IotdbSim {
         self.admit_waiting(now_ms);
     }
 
-    /// Lets waiting nodes join and runs queued removals, if the quorum or the seed node that they need is now available.
+    /// Lets waiting nodes join and runs queued removals, if the quorum or the seed node that they
+    /// need is now available.
     pub(super) fn admit_waiting(&mut self, now_ms: u64) {
         if self.has_quorum() {
             self.nodes.update(self.nodes.waiting(), |node| {
@@ -99,7 +102,8 @@ impl IotdbSim {
         self.update_removal_targets(now_ms);
     }
 
-    /// Returns whether this cluster has a node or a waiting process with the data directory of `process`.
+    /// Returns whether this cluster has a node or a waiting process with the data directory of
+    /// `process`.
     fn has_process(&self, process: &StartParameters) -> bool {
         self.pending_joins.contains(process)
             || self
@@ -108,7 +112,8 @@ impl IotdbSim {
                 .any(|node| !process.data.is_empty() && node.matches_process(process))
     }
 
-    /// Returns the cluster of the process at `address`: `self`, or a second cluster that a wiped seed ConfigNode bootstrapped.
+    /// Returns the cluster of the process at `address`: `self`, or a second cluster that a wiped
+    /// seed ConfigNode bootstrapped.
     pub(super) fn cluster_at(&self, address: &str) -> &Self {
         let is_running =
             |cluster: &&Self| cluster.nodes.values().any(|node| node.up && node.address == address);
@@ -120,8 +125,9 @@ impl IotdbSim {
         if joiner.seed.is_empty() { &self.bootstrap.seed } else { &joiner.seed }
     }
 
-    /// True if a new process ends up in a second, separate cluster. An empty ConfigNode that is its own seed always bootstraps a
-    /// new cluster, and nodes that use that ConfigNode as their seed join the new cluster (recorded).
+    /// True if a new process ends up in a second, separate cluster. An empty ConfigNode that is its
+    /// own seed always bootstraps a new cluster, and nodes that use that ConfigNode as their seed
+    /// join the new cluster (recorded).
     fn joins_second_cluster(&self, joiner: &StartParameters) -> bool {
         let seed = self.seed(joiner);
         let is_new = !self.removed_data_dirs.contains(&joiner.data);

@@ -22,7 +22,8 @@ impl MemberKind {
     }
 }
 
-/// The ports that a simulated node registers. A ConfigNode never reports the DataNode ports, and vice versa.
+/// The ports that a simulated node registers. A ConfigNode never reports the DataNode ports, and
+/// vice versa.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ports {
     /// `cn_internal_port` or `dn_internal_port`.
@@ -58,13 +59,15 @@ pub(super) struct IotdbNode {
     pub(super) address: String,
     pub(super) ports: Ports,
     pub(super) up: bool,
-    /// Whether the process is waiting for the ConfigNodes to elect a leader. It opens no port until then.
+    /// Whether the process is waiting for the ConfigNodes to elect a leader. It opens no port until
+    /// then.
     #[serde(rename = "waits", default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_waiting: bool,
     /// The time at which the process last started or stopped, in the caller's milliseconds.
     #[serde(rename = "turned_ms")]
     pub(super) changed_ms: u64,
-    /// The time at which the node's removal began. The ConfigNode leader's removal begins when its successor takes over.
+    /// The time at which the node's removal began. The ConfigNode leader's removal begins when its
+    /// successor takes over.
     #[serde(rename = "leaving_ms", default)]
     pub(super) removal_started_ms: Option<u64>,
     /// The time at which the removal fails, or `u64::MAX` while no DataNode can take the regions.
@@ -76,13 +79,15 @@ pub(super) struct IotdbNode {
     /// Whether the node is ReadOnly. This lasts until the process exits or the status is reset.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_read_only: bool,
-    /// The release of the node's last process, or empty for the release in [`super::IotdbBootstrap`].
+    /// The release of the node's last process, or empty for the release in
+    /// [`super::IotdbBootstrap`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) version: String,
 }
 
 impl IotdbNode {
-    /// Returns the time at which the node is drained and unregistered, if a removal is on course to succeed.
+    /// Returns the time at which the node is drained and unregistered, if a removal is on course to
+    /// succeed.
     pub(super) fn removed_ms(&self) -> Option<u64> {
         let duration_ms = match self.kind {
             MemberKind::DataNode => DATA_NODE_REMOVAL_MS,
@@ -97,7 +102,8 @@ impl IotdbNode {
         self.removed_ms().is_some_and(|at| now_ms >= at)
     }
 
-    /// True if all replicas of a leaving node have been copied to other nodes. The node may still hold the originals.
+    /// True if all replicas of a leaving node have been copied to other nodes. The node may still
+    /// hold the originals.
     pub(super) fn is_copied(&self, now_ms: u64) -> bool {
         self.removed_ms().is_some_and(|at| now_ms + DATA_NODE_REMOVAL_MS / 2 >= at)
     }
@@ -135,11 +141,12 @@ pub struct StartParameters {
     pub address: String,
     /// The ports that the process registers.
     pub ports: Ports,
-    /// The identity of the data directory, or empty if unknown. A new identity means a new, empty directory.
+    /// The identity of the data directory, or empty if unknown. A new identity means a new, empty
+    /// directory.
     #[serde(default)]
     pub data: String,
-    /// The address that a new process contacts to join, or empty for the cluster's original seed. A ConfigNode that is
-    /// its own seed bootstraps a cluster.
+    /// The address that a new process contacts to join, or empty for the cluster's original seed. A
+    /// ConfigNode that is its own seed bootstraps a cluster.
     #[serde(default)]
     pub seed: String,
     /// Whether the process sets itself to ReadOnly before the cluster sees it as Running.
@@ -156,14 +163,16 @@ const DATA_NODE_REMOVAL_MS: u64 = 25_000;
 /// The duration of the removal of a follower ConfigNode, running or not (recorded).
 const CONFIG_NODE_REMOVAL_MS: u64 = 400;
 
-/// The time for which a removed member's process keeps running. Recorded for DataNodes; ConfigNodes took 7 and 18 s.
+/// The time for which a removed member's process keeps running. Recorded for DataNodes; ConfigNodes
+/// took 7 and 18 s.
 pub(super) const EXIT_DELAY_MS: u64 = 19_000;
 
-/// The delay between the opening of a DataNode's client port and its REST port. Observed: up to 33 s on a busy host.
+/// The delay between the opening of a DataNode's client port and its REST port. Observed: up to 33
+/// s on a busy host.
 pub(super) const REST_DELAY_MS: u64 = 3_000;
 
-/// The delay between a restarted node becoming Running and its replicas becoming leaders. Recorded: 4 to 6 s for a
-/// single-replica group.
+/// The delay between a restarted node becoming Running and its replicas becoming leaders. Recorded:
+/// 4 to 6 s for a single-replica group.
 const LEADER_DELAY_MS: u64 = 5_000;
 
 /// The time for which the replicas of a stopped node are still reported as running (recorded).
@@ -173,9 +182,10 @@ pub(super) const RUNNING: &str = "Running";
 pub(super) const UNKNOWN: &str = "Unknown";
 const REMOVING: &str = "Removing";
 
-/// Returns the status that the cluster reports for a node. A node is `Unknown` for 2 to 5 s after it starts, and stays
-/// `Running` for 1.5 to 2 s after it stops. The seed node is `Running` before any query is possible. The delays were
-/// recorded for DataNodes and are assumed for the other ConfigNodes.
+/// Returns the status that the cluster reports for a node. A node is `Unknown` for 2 to 5 s after
+/// it starts, and stays `Running` for 1.5 to 2 s after it stops. The seed node is `Running` before
+/// any query is possible. The delays were recorded for DataNodes and are assumed for the other
+/// ConfigNodes.
 pub(super) fn status(id: i64, node: &IotdbNode, now_ms: u64) -> &'static str {
     let jitter = id.unsigned_abs();
     let elapsed = now_ms.saturating_sub(node.changed_ms);

@@ -101,7 +101,8 @@ impl IotdbSim {
         self.regions.0.iter().any(|region| region.migration.is_some())
     }
 
-    /// Completes the migrations that are due. Silently rolls back those whose source or target is down (recorded).
+    /// Completes the migrations that are due. Silently rolls back those whose source or target is
+    /// down (recorded).
     pub(super) fn finish_migrations(&mut self, now_ms: u64) {
         if !self.has_migrations() {
             return;

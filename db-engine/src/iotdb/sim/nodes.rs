@@ -1,4 +1,5 @@
-//! The node list of a simulated cluster, indexed so that an event on one node needs no scan of all nodes.
+//! The node list of a simulated cluster, indexed so that an event on one node needs no scan of all
+//! nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -116,7 +117,8 @@ impl IotdbSim {
         self.version_of(self.leader(now_ms).and_then(|id| self.nodes.get(&id)))
     }
 
-    /// Whether a DataNode of this release can read the ConfigNode leader's list of databases (recorded with 2.0.10 and 2.0.12).
+    /// Whether a DataNode of this release can read the ConfigNode leader's list of databases
+    /// (recorded with 2.0.10 and 2.0.12).
     pub(super) fn can_list_databases(&self, version: &str, now_ms: u64) -> bool {
         let has_counts = |version| releases::for_version(version).lists_min_group_counts;
         !has_counts(version) || has_counts(self.leader_version(now_ms))

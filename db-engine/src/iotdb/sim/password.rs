@@ -1,4 +1,5 @@
-//! The password of `root` in a simulated IoTDB cluster. The REST service's login cache is not simulated.
+//! The password of `root` in a simulated IoTDB cluster. The REST service's login cache is not
+//! simulated.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,8 @@ use crate::statement::Answer;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum RootPassword {
-    /// Whichever password the stack declares: the cluster was copied from a real one, or stored by an older tsinfra.
+    /// Whichever password the stack declares: the cluster was copied from a real one, or stored by
+    /// an older tsinfra.
     #[default]
     Declared,
     VendorDefault,

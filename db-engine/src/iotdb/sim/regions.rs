@@ -1,4 +1,5 @@
-//! The region groups of a simulated cluster: their creation by `load`, their placement, and `SHOW REGIONS`.
+//! The region groups of a simulated cluster: their creation by `load`, their placement, and
+//! `SHOW REGIONS`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use crate::process::SimulatedRestoreError;
 /// The number of series slots with data in each region.
 const SERIES_SLOTS: u64 = 6;
 
-/// How many candidate members [`deal`] compares when it places one replica. The limit keeps the running time linear.
+/// How many candidate members [`deal`] compares when it places one replica. The limit keeps the
+/// running time linear.
 const DEAL_CHOICES: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +36,8 @@ pub(super) struct Region {
     partitions: u64,
     /// The IDs of the nodes that hold a replica. The first node that can lead is the leader.
     pub(super) nodes: Vec<i64>,
-    /// Maps each draining node that still holds a replica of this region to the node that has received a copy.
+    /// Maps each draining node that still holds a replica of this region to the node that has
+    /// received a copy.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     copies: BTreeMap<i64, i64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -49,7 +52,8 @@ impl Region {
     }
 }
 
-/// All region groups, in ID order. The list is reference-counted, because each query clones the simulated cluster.
+/// All region groups, in ID order. The list is reference-counted, because each query clones the
+/// simulated cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Regions(pub(super) Arc<Vec<Region>>);
 
@@ -79,7 +83,8 @@ impl Regions {
         matching.flat_map(|region| &region.nodes).copied().filter(|other| *other != node).collect()
     }
 
-    /// True if every replica on `node` has already been copied elsewhere or can move to one of `targets`.
+    /// True if every replica on `node` has already been copied elsewhere or can move to one of
+    /// `targets`.
     pub(super) fn can_drain(&self, node: i64, targets: &[i64]) -> bool {
         let mut matching = self.0.iter().filter(|region| region.nodes.contains(&node));
         matching.all(|region| {
@@ -135,7 +140,8 @@ impl IotdbSim {
         Ok(())
     }
 
-    /// Adds a data region, and the database's schema region if it has none, on the writable DataNodes with the fewest replicas.
+    /// Adds a data region, and the database's schema region if it has none, on the writable
+    /// DataNodes with the fewest replicas.
     pub(crate) fn restore_region(
         &mut self,
         name: &str,
@@ -173,7 +179,8 @@ impl IotdbSim {
         Ok(())
     }
 
-    /// Copies the regions of an observed cluster to the nodes with the same addresses. Replicas at other addresses are dropped.
+    /// Copies the regions of an observed cluster to the nodes with the same addresses. Replicas at
+    /// other addresses are dropped.
     pub fn adopt_replicas(&mut self, observed: &ReplicaMap) {
         let ids: BTreeMap<&str, i64> =
             self.nodes.iter().map(|(id, node)| (node.address.as_str(), *id)).collect();
@@ -204,8 +211,9 @@ impl IotdbSim {
         self.list_databases_first(observed.databases.clone());
     }
 
-    /// Completes a drain: each replica on a `departing` node is replaced by its copy on another node. A replica that no node can
-    /// take is dropped, although IoTDB refuses such a removal before it starts.
+    /// Completes a drain: each replica on a `departing` node is replaced by its copy on another
+    /// node. A replica that no node can take is dropped, although IoTDB refuses such a removal
+    /// before it starts.
     pub(super) fn finish_drain(&mut self, departing: &[i64]) {
         self.copy_replicas(departing);
         let is_affected =
@@ -265,7 +273,8 @@ impl IotdbSim {
             let replicas: Vec<Replica> =
                 members.map(|member| Replica { member, bytes: region.bytes.max(1) }).collect();
             let group = Group { kind: RegionKind::Data, database: region.database, leader: None };
-            // A group without replicas gets a placeholder, so that layout indexes match region indexes.
+            // A group without replicas gets a placeholder, so that layout indexes match region
+            // indexes.
             let placeholder = [Replica { member: 0, bytes: 0 }];
             let replicas = if replicas.is_empty() { &placeholder[..] } else { &replicas };
             if layout.push(group, replicas).is_err() {
@@ -279,7 +288,8 @@ impl IotdbSim {
         }
     }
 
-    /// The name of a database that `load` creates. Every second database uses the table model, if the release supports it.
+    /// The name of a database that `load` creates. Every second database uses the table model, if
+    /// the release supports it.
     fn database_name(&self, index: u32) -> String {
         match index % 2 {
             1 if regions::has_tables(self.version_of(self.nodes.values().last())) => {
@@ -299,14 +309,16 @@ impl IotdbSim {
     }
 }
 
-/// Assigns the replicas of new region groups to members, so that the members' replica counts differ by at most one. Returns each
-/// group's member indexes, leader first, or `None` if the groups do not fit.
+/// Assigns the replicas of new region groups to members, so that the members' replica counts differ
+/// by at most one. Returns each group's member indexes, leader first, or `None` if the groups do
+/// not fit.
 fn deal(members: usize, groups: u32, replicas: u32) -> Option<Vec<Vec<usize>>> {
     let total = groups.checked_mul(replicas)? as usize;
     if groups > 0 && replicas as usize > members {
         return None;
     }
-    // The incomplete deck comes first: at the end, it could hold only members that the last group already has.
+    // The incomplete deck comes first: at the end, it could hold only members that the last group
+    // already has.
     let mut deck: VecDeque<usize> = (0..total % members).collect();
     // Each deck starts with a different member, or some pairs of members would rarely meet.
     let mut cut = 0;
@@ -320,7 +332,8 @@ fn deal(members: usize, groups: u32, replicas: u32) -> Option<Vec<Vec<usize>>> {
                 deck.rotate_left(cut);
                 cut = (cut + 1) % members;
             }
-            // IoTDB scatters replicas, so prefer the member that shares the fewest groups with the members chosen so far.
+            // IoTDB scatters replicas, so prefer the member that shares the fewest groups with the
+            // members chosen so far.
             let overlap = |at: &usize| -> u32 {
                 group.iter().filter_map(|holder| shared[*holder].get(&deck[*at])).sum()
             };
@@ -383,8 +396,8 @@ pub(super) fn rows(
     rows
 }
 
-/// Formats a size as IoTDB does, in binary units with two decimals. The size is `Unknown` before the first flush, and empty for
-/// a schema region.
+/// Formats a size as IoTDB does, in binary units with two decimals. The size is `Unknown` before
+/// the first flush, and empty for a schema region.
 fn size(region: &Region) -> String {
     if region.is_schema {
         return String::new();

@@ -1,6 +1,7 @@
 //! Simulates `REMOVE DATANODE id` and `REMOVE CONFIGNODE id`.
 //!
-//! Unless noted, the error codes, the messages and the order of the checks were recorded from 2.0.7.
+//! Unless noted, the error codes, the messages and the order of the checks were recorded from
+//! 2.0.7.
 
 use super::IotdbSim;
 use super::errors::{
@@ -14,12 +15,13 @@ use crate::statement::Answer;
 /// The time that the ConfigNodes need to elect a new leader when the leader is removed (recorded).
 const NEW_LEADER_MS: u64 = 5_500;
 
-/// How long IoTDB takes to abort a blocked DataNode removal after a target for its regions becomes available (recorded).
+/// How long IoTDB takes to abort a blocked DataNode removal after a target for its regions becomes
+/// available (recorded).
 const ABORT_MS: u64 = 25_000;
 
 impl IotdbSim {
-    /// Runs a `REMOVE` statement. Without a ConfigNode quorum, the statement gets no response and runs when quorum
-    /// returns (recorded: 14 minutes later).
+    /// Runs a `REMOVE` statement. Without a ConfigNode quorum, the statement gets no response and
+    /// runs when quorum returns (recorded: 14 minutes later).
     pub(super) fn remove(&mut self, text: &str, now_ms: u64) -> Option<Answer> {
         let (kind, id) = match parse_removal(text) {
             Ok(parsed) => parsed,
@@ -75,7 +77,8 @@ impl IotdbSim {
         down.map_or(Ok(()), |other| Err(replica_holder_down(other)))
     }
 
-    /// Checks that a ConfigNode can be removed, and returns when the removal starts: now, or for the leader, after an election.
+    /// Checks that a ConfigNode can be removed, and returns when the removal starts: now, or for
+    /// the leader, after an election.
     fn check_config_node_removal(&self, id: i64, now_ms: u64) -> Result<u64, Answer> {
         let running = |(id, node): &(i64, &IotdbNode)| status(*id, node, now_ms) == RUNNING;
         let count = self.nodes.config_nodes().filter(running).count();
@@ -96,7 +99,8 @@ impl IotdbSim {
         }
     }
 
-    /// Returns the ConfigNode leader: the oldest one that is Running. A real cluster can elect any of them.
+    /// Returns the ConfigNode leader: the oldest one that is Running. A real cluster can elect any
+    /// of them.
     pub(super) fn leader(&self, now_ms: u64) -> Option<i64> {
         let leader =
             self.nodes.config_nodes().find(|(id, node)| status(*id, node, now_ms) == RUNNING);
@@ -113,8 +117,9 @@ impl IotdbSim {
         }
     }
 
-    /// Checks whether other DataNodes can take the regions of each node that is being removed. If at any time they cannot, the
-    /// removal fails silently: it hangs until a target is available, and then the member returns to Running (recorded).
+    /// Checks whether other DataNodes can take the regions of each node that is being removed. If
+    /// at any time they cannot, the removal fails silently: it hangs until a target is available,
+    /// and then the member returns to Running (recorded).
     pub(super) fn update_removal_targets(&mut self, now_ms: u64) {
         let departing: Vec<(i64, bool)> = self
             .nodes

@@ -1,4 +1,5 @@
-//! The replication metrics of a simulated cluster, and the statements that read or load its data files.
+//! The replication metrics of a simulated cluster, and the statements that read or load its data
+//! files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -15,7 +16,8 @@ use crate::iotdb::repair::PROGRAM;
 use crate::iotdb::replication::counts;
 use crate::statement::{Answer, Statement};
 
-/// The last written log index (`searchIndex`) that every simulated sender reports. Only its lead over `currentSyncIndex` matters.
+/// The last written log index (`searchIndex`) that every simulated sender reports. Only its lead
+/// over `currentSyncIndex` matters.
 const SEARCH_INDEX: u64 = 100_000;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,7 +47,8 @@ impl IotdbSim {
                     // Writing to a String cannot fail.
                     let _ = writeln!(
                         page,
-                        "iot_consensus{{name=\"{name}\",region=\"DataRegion[{id}]\",type=\"{kind}\",}} {value}.0"
+                        "iot_consensus{{name=\"{name}\",region=\"DataRegion[{id}]\",type=\"{kind}\",}} \
+                         {value}.0"
                     );
                 };
                 gauge("ioTConsensusServerImpl", "searchIndex", SEARCH_INDEX);
@@ -73,7 +76,8 @@ impl IotdbSim {
         self.rows.gaps.get(&index).into_iter().flatten()
     }
 
-    /// Returns the number of acknowledged rows that some replica lacks, including rows that no replica has.
+    /// Returns the number of acknowledged rows that some replica lacks, including rows that no
+    /// replica has.
     pub fn missing_rows(&self) -> u64 {
         self.rows.lost + self.rows.gaps.values().flatten().map(|gap| gap.rows).sum::<u64>()
     }
@@ -88,7 +92,8 @@ impl IotdbSim {
         self.rows.unclean_stops.get(address).copied().unwrap_or(0)
     }
 
-    /// Returns the number of rows that the running DataNode on host `name` has yet to copy to a running peer.
+    /// Returns the number of rows that the running DataNode on host `name` has yet to copy to a
+    /// running peer.
     pub fn uncopied_rows(&self, name: &str) -> UncopiedRows {
         let is_running = |id: &i64| self.nodes.get(id).is_some_and(|node| node.is_running());
         let is_named_node = |id: i64| {
@@ -107,8 +112,9 @@ impl IotdbSim {
         rows
     }
 
-    /// Returns the number of rows whose only copy a `MIGRATE REGION` or `REMOVE DATANODE` statement would delete. Rows
-    /// that a DataNode had not replicated when it went down are excluded, because no step can save them.
+    /// Returns the number of rows whose only copy a `MIGRATE REGION` or `REMOVE DATANODE` statement
+    /// would delete. Rows that a DataNode had not replicated when it went down are excluded,
+    /// because no step can save them.
     pub fn rows_endangered_by(&self, statement: &Statement) -> u64 {
         let words: Vec<&str> = statement.text.split_whitespace().collect();
         let (region, node) = match words[..] {
@@ -154,7 +160,8 @@ impl IotdbSim {
         Answer::ResultTable(counts::COUNTS.table(rows))
     }
 
-    /// Runs a statement on the files of the DataNode at `recipient`. Returns `None` for any other statement.
+    /// Runs a statement on the files of the DataNode at `recipient`. Returns `None` for any other
+    /// statement.
     pub(super) fn run_on_files(&mut self, recipient: &str, words: &[&str]) -> Option<Answer> {
         let (id, _) = self.nodes.find_by_address(recipient)?;
         match words {

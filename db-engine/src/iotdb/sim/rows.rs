@@ -1,7 +1,8 @@
 //! Acknowledged rows of a simulated cluster that some replica does not have: lag, stalls and holes.
 //!
-//! A client is assumed to write to every data region all the time. Rows are not stored one by one. Every row is on every replica,
-//! except for the rows of a [`Gap`]. The behaviour and the figures follow runs of IoTDB 2.0.1-beta in pods.
+//! A client is assumed to write to every data region all the time. Rows are not stored one by one.
+//! Every row is on every replica, except for the rows of a [`Gap`]. The behaviour and the figures
+//! follow runs of IoTDB 2.0.1-beta in pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,13 +12,16 @@ use serde::{Deserialize, Serialize};
 use super::IotdbSim;
 use crate::engine::host;
 
-/// The number of rows per region that a replica misses in one outage or unclean stop. Measured: 249 to 560.
+/// The number of rows per region that a replica misses in one outage or unclean stop. Measured: 249
+/// to 560.
 const GAP_ROWS: u64 = 300;
 
-/// The time that a replica needs to catch up after it starts. Measured: up to 140 s, usually 10 to 30 s.
+/// The time that a replica needs to catch up after it starts. Measured: up to 140 s, usually 10 to
+/// 30 s.
 const CATCH_UP_MS: u64 = 25_000;
 
-/// How long a peer can be down before the sender's queue overflows. Replication then stalls until the open WAL file is closed.
+/// How long a peer can be down before the sender's queue overflows. Replication then stalls until
+/// the open WAL file is closed.
 const STALL_AFTER_MS: u64 = 300_000;
 
 /// The time that a stalled sender needs to catch up after its WAL file is closed. Measured: 3 s.
@@ -25,7 +29,8 @@ const UNSTALL_MS: u64 = 3_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ReplicationState {
-    /// The rows that some replicas of each region lack, keyed by the region's index in the region list.
+    /// The rows that some replicas of each region lack, keyed by the region's index in the region
+    /// list.
     pub(super) gaps: Arc<BTreeMap<usize, Vec<Gap>>>,
     /// Acknowledged rows that no replica has.
     pub(super) lost: u64,
@@ -60,7 +65,8 @@ pub(super) struct Backlog {
 }
 
 impl IotdbSim {
-    /// Records that a stopped DataNode starts to miss rows, because its peers keep accepting writes.
+    /// Records that a stopped DataNode starts to miss rows, because its peers keep accepting
+    /// writes.
     pub(super) fn open_gaps_after_stop(&mut self, id: i64, now_ms: u64) {
         let overflow_ms = now_ms + STALL_AFTER_MS;
         self.open_gaps(id, |sender| {
@@ -73,7 +79,8 @@ impl IotdbSim {
         });
     }
 
-    /// Simulates a kill or power loss of the process at `address`. Call this before [`Self::member_down`].
+    /// Simulates a kill or power loss of the process at `address`. Call this before
+    /// [`Self::member_down`].
     pub fn member_killed(&mut self, address: &str) {
         let Some((id, _)) =
             self.nodes.find_by_address(address).filter(|(_, node)| node.is_running())
@@ -93,14 +100,16 @@ impl IotdbSim {
         self.open_gaps(id, |_| None);
     }
 
-    /// Simulates a batch that the replicas on host `name` did not store, although their senders count it as delivered.
+    /// Simulates a batch that the replicas on host `name` did not store, although their senders
+    /// count it as delivered.
     pub fn lose_batch(&mut self, name: &str) {
         let on_host =
             self.nodes.iter().find(|(_, node)| host(&node.address) == name).map(|(id, _)| *id);
         on_host.into_iter().for_each(|id| self.open_gaps(id, |_| None));
     }
 
-    /// Marks rows as missing on DataNode `id`, in each of its data regions that has another running replica.
+    /// Marks rows as missing on DataNode `id`, in each of its data regions that has another running
+    /// replica.
     fn open_gaps(&mut self, id: i64, backlog: impl Fn(i64) -> Option<Backlog>) {
         let regions = self.regions.0.iter().enumerate();
         for (index, region) in
@@ -148,7 +157,8 @@ impl IotdbSim {
         backlogs.any(|backlog| backlog.due_ms.is_some() && !backlog.is_stalled)
     }
 
-    /// Advances replication to `now_ms`: updates which rows each replica lacks, also after replicas were added or removed.
+    /// Advances replication to `now_ms`: updates which rows each replica lacks, also after replicas
+    /// were added or removed.
     pub(super) fn advance_replication(&mut self, now_ms: u64) {
         if self.rows.gaps.is_empty() {
             return;
@@ -171,7 +181,8 @@ impl IotdbSim {
 }
 
 impl Gap {
-    /// Advances the pending replication of the missing rows to `now_ms`. Returns true if every replica now has the rows.
+    /// Advances the pending replication of the missing rows to `now_ms`. Returns true if every
+    /// replica now has the rows.
     fn advance_backlog(
         &mut self,
         holders: &[i64],
@@ -195,7 +206,8 @@ impl Gap {
         !backlog.is_stalled && backlog.due_ms.is_some_and(|due| now_ms >= due)
     }
 
-    /// Updates which replicas have the rows after a region moved to `holders`. A new replica also lacks what its source lacks.
+    /// Updates which replicas have the rows after a region moved to `holders`. A new replica also
+    /// lacks what its source lacks.
     fn update_holders(&mut self, holders: &[i64]) {
         self.present_on.retain(|node| holders.contains(node));
         self.missing_on.retain(|node| holders.contains(node));

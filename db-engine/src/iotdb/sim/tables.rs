@@ -20,7 +20,8 @@ pub(super) fn is_query(dialect: SqlDialect, upper: &str) -> bool {
         {
             true
         }
-        // The other database queries have different columns in this dialect, and tsinfra does not use them.
+        // The other database queries have different columns in this dialect, and tsinfra does not
+        // use them.
         SqlDialect::TableModel => find(upper).is_some_and(|(show, _)| !lists_databases(&show)),
     }
 }
@@ -195,7 +196,8 @@ fn databases(sim: &IotdbSim, _: u64) -> Vec<IotdbRow> {
     sim.databases.iter().map(row).collect()
 }
 
-/// The rows of `SHOW DATABASES DETAILS`. An empty database has no region groups, and limits of 1 schema and 2 data groups.
+/// The rows of `SHOW DATABASES DETAILS`. An empty database has no region groups, and limits of 1
+/// schema and 2 data groups.
 fn databases_details(sim: &IotdbSim, now_ms: u64) -> Vec<IotdbRow> {
     let mut rows = databases(sim, now_ms);
     for (index, row) in rows.iter_mut().enumerate() {

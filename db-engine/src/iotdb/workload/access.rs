@@ -12,11 +12,12 @@ const MQTT: Port = Port { name: "mqtt", number: 1883 };
 const MQTT_SETTINGS: [(&str, &str); 3] =
     [("enable_mqtt_service", "true"), ("mqtt_host", "0.0.0.0"), ("mqtt_port", "1883")];
 
-/// The MQTT broker writes its sessions to `data` in the working directory (observed with 2.0.1-beta). The vendor's image starts
-/// in `/iotdb/sbin`, which is read-only.
+/// The MQTT broker writes its sessions to `data` in the working directory (observed with
+/// 2.0.1-beta). The vendor's image starts in `/iotdb/sbin`, which is read-only.
 const MQTT_DIR: (&str, &str) = ("mqtt", "/iotdb/sbin/data");
 
-/// The Java trust store for IoTDB's shell. It holds only the public CA certificate, so its password is not a secret.
+/// The Java trust store for IoTDB's shell. It holds only the public CA certificate, so its password
+/// is not a secret.
 const TRUST_STORE: &str = "truststore.p12";
 const TRUST_STORE_PASSWORD: &str = "changeit";
 
@@ -62,15 +63,16 @@ impl ClientAccess for Iotdb {
 
     fn trust_store_command(&self, dir: &str) -> Option<String> {
         Some(format!(
-            "keytool -importcert -noprompt -file {dir}/ca.crt -keystore {dir}/{TRUST_STORE} -storepass {TRUST_STORE_PASSWORD}"
+            "keytool -importcert -noprompt -file {dir}/ca.crt -keystore {dir}/{TRUST_STORE} \
+             -storepass {TRUST_STORE_PASSWORD}"
         ))
     }
 
     fn outside_advice(&self, protocol: ClientProtocol) -> Option<&'static str> {
         (protocol == ClientProtocol::Native).then_some(
-            "Sessions outside Kubernetes cannot reach the DataNodes' own addresses. Switch off redirection and node \
-             discovery: `enable_redirection=False` in Python, `enableRedirection(false)` and `enableAutoFetch(false)` in \
-             Java.",
+            "Sessions outside Kubernetes cannot reach the DataNodes' own addresses. Switch off \
+             redirection and node discovery: `enable_redirection=False` in Python, \
+             `enableRedirection(false)` and `enableAutoFetch(false)` in Java.",
         )
     }
 }

@@ -1,4 +1,5 @@
-//! Reads the configuration of a ConfigNode or DataNode that another tool runs from the vendor's image.
+//! Reads the configuration of a ConfigNode or DataNode that another tool runs from the vendor's
+//! image.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +33,8 @@ const JVM_VARIABLES: [&str; 4] =
 
 const RATIS: &str = "org.apache.iotdb.consensus.ratis.RatisConsensus";
 
-/// The rows of `SHOW VARIABLES` that are fixed at bootstrap, each with its setting and the value in tsinfra's pod template.
+/// The rows of `SHOW VARIABLES` that are fixed at bootstrap, each with its setting and the value in
+/// tsinfra's pod template.
 const EFFECTIVE: [(&str, &str, &str); 11] = [
     ("ClusterName", "cluster_name", ""),
     ("DataReplicationFactor", "data_replication_factor", ""),
@@ -81,7 +83,8 @@ impl Import for Iotdb {
             (true, false) => Role::Control,
             (false, true) => Role::Mixed,
             _ => {
-                let reason = "its pods do not run exactly one ConfigNode or one DataNode, as in a standalone installation";
+                let reason = "its pods do not run exactly one ConfigNode or one DataNode, as in a \
+                              standalone installation";
                 return Some(Err(Unsupported::new(reason, COPY_THE_DATA)));
             }
         };
@@ -153,7 +156,8 @@ fn read_settings(
         value.contains("OBJECT_STORAGE") || check_persistent_dir(name, value).is_err()
     }) {
         let reason = format!(
-            "`{name}` stores data outside /iotdb/data, as with the storage tiers of the enterprise edition"
+            "`{name}` stores data outside /iotdb/data, as with the storage tiers of the \
+             enterprise edition"
         );
         return Err(Unsupported::new(reason, COPY_THE_DATA));
     }
@@ -165,7 +169,8 @@ fn read_settings(
             "switch TLS off and import the cluster. Then switch TLS on with the stack's `tls` key";
         return Err(Unsupported::new("it serves TLS from its own key store", help));
     }
-    // Any other value is the pod's name, which tsinfra also uses if the release then accepts port forwarding.
+    // Any other value is the pod's name, which tsinfra also uses if the release then accepts port
+    // forwarding.
     settings.retain(|name, value| name != RPC_ADDRESS || value == ALL_INTERFACES);
     settings.retain(|name, _| {
         !RESERVED.iter().any(|(reserved, _)| reserved == name)

@@ -1,19 +1,24 @@
 //! Corrects the ID of a ConfigNode that restarted partway through its first join.
 //!
-//! A ConfigNode gets its ID when it registers, but stores the ID only after the leader has added it to the Raft group. If it
-//! restarts in between, it registers again and gets another ID. The leader meanwhile adds the first ID, and the new process
-//! acknowledges that ID's log entries. The cluster then lists the ConfigNode as `Running`, but the ConfigNode rejects every vote
-//! request, because its own ID is not in the group. A cluster of three then cannot elect a leader if another ConfigNode fails.
+//! A ConfigNode gets its ID when it registers, but stores the ID only after the leader has added it
+//! to the Raft group. If it restarts in between, it registers again and gets another ID. The leader
+//! meanwhile adds the first ID, and the new process acknowledges that ID's log entries. The cluster
+//! then lists the ConfigNode as `Running`, but the ConfigNode rejects every vote request, because
+//! its own ID is not in the group. A cluster of three then cannot elect a leader if another
+//! ConfigNode fails.
 //!
-//! The Raft files are a valid replica of the first ID, so a restart with that ID repairs the ConfigNode. Deleting them does not:
-//! IoTDB 2.0.1-beta keeps trying to add the first ID, and admits no other member meanwhile. IoTDB 2.0.12 lists both IDs
-//! for the address, and the lower one is the first.
+//! The Raft files are a valid replica of the first ID, so a restart with that ID repairs the
+//! ConfigNode. Deleting them does not: IoTDB 2.0.1-beta keeps trying to add the first ID, and
+//! admits no other member meanwhile. IoTDB 2.0.12 lists both IDs for the address, and the lower one
+//! is the first.
 
-/// Returns the script that runs before a ConfigNode starts. `home` is IoTDB's installation directory.
+/// Returns the script that runs before a ConfigNode starts. `home` is IoTDB's installation
+/// directory.
 ///
-/// The script stores the ID that the member list has for the ConfigNode's address. If an earlier start created the system directory
-/// but did not join, the list is not known yet. A background loop then restarts the container once the IDs differ. The loop also runs
-/// after a correction, because the list is outdated while a replaced member replays the log.
+/// The script stores the ID that the member list has for the ConfigNode's address. If an earlier
+/// start created the system directory but did not join, the list is not known yet. A background
+/// loop then restarts the container once the IDs differ. The loop also runs after a correction,
+/// because the list is outdated while a replaced member replays the log.
 pub fn script(home: &str) -> String {
     format!(
         r#"(

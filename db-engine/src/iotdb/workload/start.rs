@@ -1,12 +1,16 @@
-//! The container command: it writes the settings into IoTDB's configuration file, then runs the image's entrypoint.
+//! The container command: it writes the settings into IoTDB's configuration file, then runs the
+//! image's entrypoint.
 //!
-//! The entrypoint calls `docker/src/main/DockerCompose/replace-conf-from-env.sh` of apache/iotdb, which copies environment
-//! variables into that file. No released version of the script is safe to rely on:
+//! The entrypoint calls `docker/src/main/DockerCompose/replace-conf-from-env.sh` of apache/iotdb,
+//! which copies environment variables into that file. No released version of the script is safe to
+//! rely on:
 //!
 //! - All versions up to 2.0.11 split a value at its first space (issue 18655).
-//! - They replace a key by deleting its line and inserting at that line number, which drops a key on the last line.
-//!   `conf` survives a container restart, so a restart can drop a key such as `wal_mode`.
-//! - The version in 1.3.3 skips keys that the shipped file lacks, such as `enable_rest_service` (fixed by pull request 14520).
+//! - They replace a key by deleting its line and inserting at that line number, which drops a key
+//!   on the last line. `conf` survives a container restart, so a restart can drop a key such as
+//!   `wal_mode`.
+//! - The version in 1.3.3 skips keys that the shipped file lacks, such as `enable_rest_service`
+//!   (fixed by pull request 14520).
 //!
 //! So tsinfra writes the keys itself and removes the variables from the entrypoint's environment.
 
@@ -17,12 +21,12 @@ use crate::iotdb::{compute, unclean_stop};
 
 const ENTRYPOINT: &str = "/iotdb/sbin/entrypoint.sh";
 
-/// A script that writes each lower-case variable into the configuration file and keeps all other lines. Values reach
-/// the shell only as variables.
+/// A script that writes each lower-case variable into the configuration file and keeps all other
+/// lines. Values reach the shell only as variables.
 ///
-/// Backslashes are doubled, because a properties file treats them as escapes and would join the next line. Spaces are
-/// removed from the list of metric reporters, because IoTDB fails to start with them
-/// (`MetricConfig.setMetricReporterList`).
+/// Backslashes are doubled, because a properties file treats them as escapes and would join the
+/// next line. Spaces are removed from the list of metric reporters, because IoTDB fails to start
+/// with them (`MetricConfig.setMetricReporterList`).
 const WRITE_SETTINGS: &str = r#"set -e
 FILE=/iotdb/conf/iotdb-system.properties
 KEYS=$(compgen -e | grep -xE '[a-z][a-z0-9_]*')
@@ -37,7 +41,8 @@ mv "$FILE.new" "$FILE"
 export -n $KEYS
 set +e"#;
 
-/// Returns a member's container command. `argument` is the entrypoint's argument: `confignode` or `datanode`.
+/// Returns a member's container command. `argument` is the entrypoint's argument: `confignode` or
+/// `datanode`.
 pub(super) fn command(
     release: IotdbRelease,
     role: Role,
@@ -45,7 +50,8 @@ pub(super) fn command(
     records_stops: bool,
     serves_tls: bool,
 ) -> Vec<String> {
-    // Older releases have several configuration files, whose keys the vendor's script finds in place.
+    // Older releases have several configuration files, whose keys the vendor's script finds in
+    // place.
     let settings = release.has_single_config_file.then_some(WRITE_SETTINGS);
     let status = (role == Role::Compute).then_some(compute::SET_STATUS);
     let rejoin = (role == Role::Control).then(|| interrupted_join::script("/iotdb"));

@@ -1,7 +1,8 @@
-//! Defines KWDB's users, roles and privileges. A restore creates them last, so that clients cannot log in earlier.
+//! Defines KWDB's users, roles and privileges. A restore creates them last, so that clients cannot
+//! log in earlier.
 //!
-//! The tables are those that `sql/delegate/show_roles.go` and `sql/export.go` read. The statements are `create_role_stmt` and
-//! `grant_stmt` in `sql/parser/sql.y`.
+//! The tables are those that `sql/delegate/show_roles.go` and `sql/export.go` read. The statements
+//! are `create_role_stmt` and `grant_stmt` in `sql/parser/sql.y`.
 
 use super::catalog::{Database, Object, PUBLIC};
 use super::sql::{literal, qualify, quote};
@@ -13,9 +14,11 @@ const BUILT_IN: [&str; 2] = ["admin", "root"];
 
 pub(super) fn queries() -> [Statement; 3] {
     [
-        "SELECT username, \"isRole\" AS is_role, length(\"hashedPassword\") > 0 AS has_password FROM system.users ORDER BY 1",
+        "SELECT username, \"isRole\" AS is_role, length(\"hashedPassword\") > 0 AS has_password \
+         FROM system.users ORDER BY 1",
         "SELECT username, \"option\", \"value\" FROM system.role_options ORDER BY 1, 2",
-        "SELECT \"role\", \"member\", \"isAdmin\" AS is_admin FROM system.role_members ORDER BY 1, 2",
+        "SELECT \"role\", \"member\", \"isAdmin\" AS is_admin FROM system.role_members ORDER BY \
+         1, 2",
     ]
     .map(Statement::read)
 }
@@ -56,7 +59,8 @@ pub(super) fn users(answers: &Answers) -> QueryResult<Vec<Definition>> {
         let (kind, name) = (if is_true(&is_role) { "ROLE" } else { "USER" }, quote(&name));
         let text = format!("CREATE {kind} {name} WITH {}", words.join(" "));
         let define = |text| Definition::new(format!("user {name}"), RestoreStage::Last, text);
-        // An insecure cluster rejects passwords (`sql/create_role.go`), so a user gets one only to replace one.
+        // An insecure cluster rejects passwords (`sql/create_role.go`), so a user gets one only to
+        // replace one.
         definitions.push(if is_true(&has_password) {
             define(format!("{text} PASSWORD '")).then(DefinitionPart::Password, "'")
         } else {
@@ -73,7 +77,8 @@ pub(super) fn users(answers: &Answers) -> QueryResult<Vec<Definition>> {
     Ok(definitions)
 }
 
-/// The privileges on a database and its `objects`. They are global definitions, because they require the users.
+/// The privileges on a database and its `objects`. They are global definitions, because they
+/// require the users.
 pub(super) fn grants(database: &Database, objects: &[&Object]) -> QueryResult<Vec<Definition>> {
     let name = quote(&database.name);
     let mut definitions = Vec::new();

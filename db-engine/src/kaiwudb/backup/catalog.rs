@@ -1,6 +1,7 @@
 //! Reads the databases and their objects from KWDB's catalog.
 //!
-//! The tables and columns are defined in `sql/kwdb_internal.go`, `sql/information_schema.go` and `sql/vtable`.
+//! The tables and columns are defined in `sql/kwdb_internal.go`, `sql/information_schema.go` and
+//! `sql/vtable`.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,8 @@ pub(super) struct Database {
     pub(super) schemas: Vec<String>,
     /// In the order of their creation.
     pub(super) objects: Vec<Object>,
-    /// The schema, the grantee and the privilege. The privileges of `public` are those of the database.
+    /// The schema, the grantee and the privilege. The privileges of `public` are those of the
+    /// database.
     pub(super) grants: Vec<[String; 3]>,
 }
 
@@ -77,12 +79,13 @@ impl Object {
     }
 }
 
-/// The queries for the schemas and for the retention of each table. The database `""` stands for all databases.
+/// The queries for the schemas and for the retention of each table. The database `""` stands for
+/// all databases.
 pub(super) fn cluster_queries() -> [Statement; 2] {
     let schemas = format!(
-        "SELECT catalog_name, schema_name, engine_type, \"retentions\", partition_interval \
-         FROM \"\".information_schema.schemata \
-         WHERE catalog_name != 'system' AND schema_name NOT IN {VIRTUAL_SCHEMAS} ORDER BY 1, 2"
+        "SELECT catalog_name, schema_name, engine_type, \"retentions\", partition_interval FROM \
+         \"\".information_schema.schemata WHERE catalog_name != 'system' AND schema_name NOT IN \
+         {VIRTUAL_SCHEMAS} ORDER BY 1, 2"
     );
     let retentions = "SELECT table_id, \"lifetime\" FROM kwdb_internal.kwdb_retention";
     [Statement::read(schemas), Statement::read(retentions)]
@@ -92,32 +95,37 @@ fn database_queries(name: &str) -> [Statement; 7] {
     let (internal, standard) =
         (qualify(name, "kwdb_internal"), qualify(name, "information_schema"));
     let objects = format!(
-        "{internal}.create_statements WHERE database_name = {} AND schema_name NOT IN {VIRTUAL_SCHEMAS}",
+        "{internal}.create_statements WHERE database_name = {} AND schema_name NOT IN \
+         {VIRTUAL_SCHEMAS}",
         literal(name)
     );
     let own = format!("WHERE table_schema NOT IN {VIRTUAL_SCHEMAS}");
     [
         format!(
-            "SELECT descriptor_id, schema_name, descriptor_name, descriptor_type, create_nofks FROM {objects} ORDER BY 1"
+            "SELECT descriptor_id, schema_name, descriptor_name, descriptor_type, create_nofks \
+             FROM {objects} ORDER BY 1"
         ),
         format!("SELECT descriptor_id, unnest(alter_statements) AS alteration FROM {objects}"),
         format!(
-            "SELECT table_schema, table_name, column_name, kwdb_sql_type, column_default, is_hidden, is_generated \
-             FROM {standard}.columns {own} ORDER BY ordinal_position"
+            "SELECT table_schema, table_name, column_name, kwdb_sql_type, column_default, \
+             is_hidden, is_generated FROM {standard}.columns {own} ORDER BY ordinal_position"
         ),
         format!(
-            "SELECT descriptor_id, dependson_id, dependson_name FROM {internal}.backward_dependencies"
+            "SELECT descriptor_id, dependson_id, dependson_name FROM \
+             {internal}.backward_dependencies"
         ),
         // No column has the position within the index, but the rows are generated in that order.
         format!(
-            "SELECT descriptor_id, index_name, column_name FROM {internal}.index_columns \
-             WHERE index_id > 1 AND column_type = 'key'"
+            "SELECT descriptor_id, index_name, column_name FROM {internal}.index_columns WHERE \
+             index_id > 1 AND column_type = 'key'"
         ),
         format!(
-            "SELECT table_schema, table_name, grantee, privilege_type FROM {standard}.table_privileges {own} ORDER BY 3, 4"
+            "SELECT table_schema, table_name, grantee, privilege_type FROM \
+             {standard}.table_privileges {own} ORDER BY 3, 4"
         ),
         format!(
-            "SELECT table_schema, grantee, privilege_type FROM {standard}.schema_privileges {own} ORDER BY 1, 2, 3"
+            "SELECT table_schema, grantee, privilege_type FROM {standard}.schema_privileges {own} \
+             ORDER BY 1, 2, 3"
         ),
     ]
     .map(Statement::read)
@@ -215,7 +223,8 @@ fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
         }
     }
     database.grants = schema_grants?.texts(["table_schema", "grantee", "privilege_type"])?;
-    // The queries run at different times, so a table can be created, dropped or renamed between them.
+    // The queries run at different times, so a table can be created, dropped or renamed between
+    // them.
     match all.iter().find(|object| object.kind == "table" && object.columns.is_empty()) {
         Some(table) => Err(Unanswered::Failed(format!(
             "the catalog lists no columns for table {}; if the table was being changed, try again",

@@ -1,7 +1,8 @@
 //! Computes the time bounds and the fingerprints of a KWDB database.
 //!
-//! The functions and casts are from `functions-ts-db.md` and `data-type-ts-db.md`. KWDB's tests apply `sum(length())` and
-//! `sum(crc32c())` to time-series tables in `select_iot_timebucket.sql`, and `stddev` in `vectorize.sql`.
+//! The functions and casts are from `functions-ts-db.md` and `data-type-ts-db.md`. KWDB's tests
+//! apply `sum(length())` and `sum(crc32c())` to time-series tables in `select_iot_timebucket.sql`,
+//! and `stddev` in `vectorize.sql`.
 
 use jiff::Timestamp;
 
@@ -45,7 +46,8 @@ pub(super) fn time_bounds(
     Ok(bounds.map(|(oldest, newest)| TimeRange { start: *oldest, end: newest + 1 }))
 }
 
-/// Parses a timestamp such as `2023-05-31 10:00:00.5+00:00`. A timestamp without an offset is in UTC.
+/// Parses a timestamp such as `2023-05-31 10:00:00.5+00:00`. A timestamp without an offset is in
+/// UTC.
 fn milliseconds(text: &str) -> Option<i64> {
     let time = text.parse::<Timestamp>().or_else(|_| format!("{text}Z").parse());
     time.ok().map(Timestamp::as_millisecond)

@@ -1,4 +1,5 @@
-//! Decides which objects of a database a backup contains, and in which order a restore creates them.
+//! Decides which objects of a database a backup contains, and in which order a restore creates
+//! them.
 
 use super::catalog::{Column, Database, Object, PUBLIC};
 use super::sql::{qualify, quote};
@@ -38,7 +39,8 @@ pub(super) fn define(source: &Database) -> QueryResult<Schema<'_>> {
     Ok(schema)
 }
 
-/// The database and its schemas (`create_ts_database_stmt` and `create_schema_stmt` in `sql/parser/sql.y`).
+/// The database and its schemas (`create_ts_database_stmt` and `create_schema_stmt` in
+/// `sql/parser/sql.y`).
 fn containers(source: &Database) -> Vec<Definition> {
     let (start, options) = if source.is_time_series {
         let days = source.partition_interval / SECONDS_PER_DAY;
@@ -89,7 +91,8 @@ impl<'a> Schema<'a> {
     ) -> Option<()> {
         let (path, definitions) = (table.path(), &mut self.database.definitions);
         let name = qualify(&source.name, &path);
-        // The statement of a time-series table lacks its tag indexes. They precede the comments, which can refer to them.
+        // The statement of a time-series table lacks its tag indexes. They precede the comments,
+        // which can refer to them.
         for (index, columns) in table.indexes.iter().filter(|_| source.is_time_series) {
             let (index, columns) = (quote(index), columns.iter().map(|column| quote(column)));
             let columns = columns.collect::<Vec<_>>().join(", ");
@@ -108,13 +111,15 @@ impl<'a> Schema<'a> {
         let keys: Vec<Definition> = keys.flatten().collect();
         if keys.len() < table.alterations.len() {
             self.omitted.push(format!(
-                "the interleaved indexes of table {name}, and its foreign keys to different databases"
+                "the interleaved indexes of table {name}, and its foreign keys to different \
+                 databases"
             ));
         }
         definitions.extend(keys);
         if source.is_time_series && table.columns.iter().any(is_finer_than_milliseconds) {
             self.omitted.push(format!(
-                "all rows of table {name}, because KWDB cannot import microsecond or nanosecond timestamps"
+                "all rows of table {name}, because KWDB cannot import microsecond or nanosecond \
+                 timestamps"
             ));
             return Some(());
         }
@@ -126,8 +131,8 @@ impl<'a> Schema<'a> {
     }
 }
 
-/// `IMPORT` converts every time-series timestamp to milliseconds, whatever the column's precision (`TSParseAndRequireString`
-/// in `sql/sem/tree/parse_string.go`).
+/// `IMPORT` converts every time-series timestamp to milliseconds, whatever the column's precision
+/// (`TSParseAndRequireString` in `sql/sem/tree/parse_string.go`).
 fn is_finer_than_milliseconds(column: &Column) -> bool {
     let sql_type = &column.sql_type;
     sql_type.starts_with("TIMESTAMP") && (sql_type.ends_with("(6)") || sql_type.ends_with("(9)"))
@@ -135,7 +140,8 @@ fn is_finer_than_milliseconds(column: &Column) -> bool {
 
 /// The shape's name is the table's quoted path. Its columns are the ones that are exported.
 fn shape(source: &Database, table: &Object) -> TableShape {
-    // A table without a primary key has the hidden key `rowid`. Exporting it makes a repeated import overwrite the same rows.
+    // A table without a primary key has the hidden key `rowid`. Exporting it makes a repeated
+    // import overwrite the same rows.
     let has_hidden_key = !source.is_time_series && !statements::has_primary_key(table);
     let stored = table
         .columns

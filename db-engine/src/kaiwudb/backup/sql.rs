@@ -4,7 +4,8 @@ use jiff::Timestamp;
 
 use crate::backup::TimeRange;
 
-/// The oldest and the newest timestamp of a time-series table, in milliseconds (`sql/sem/tree/type_check.go`).
+/// The oldest and the newest timestamp of a time-series table, in milliseconds
+/// (`sql/sem/tree/type_check.go`).
 const OLDEST: i64 = -62_167_219_200_000;
 const NEWEST: i64 = 31_556_995_200_000;
 
@@ -21,7 +22,8 @@ pub(super) fn qualify(database: &str, path: &str) -> String {
     format!("{}.{path}", quote(database))
 }
 
-/// Returns the `WHERE` clause for a range in milliseconds, or `None` if the range cannot contain a row.
+/// Returns the `WHERE` clause for a range in milliseconds, or `None` if the range cannot contain a
+/// row.
 pub(super) fn time_filter(column: &str, range: TimeRange) -> Option<String> {
     if range.start >= range.end || range.start > NEWEST || range.end <= OLDEST {
         return None;
@@ -46,7 +48,8 @@ pub(super) struct Token<'a> {
 }
 
 impl Token<'_> {
-    /// The name that the token stands for. KWDB quotes every name that has an uppercase letter, and prints keywords in uppercase.
+    /// The name that the token stands for. KWDB quotes every name that has an uppercase letter, and
+    /// prints keywords in uppercase.
     pub(super) fn name(&self) -> String {
         match self.text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
             Some(quoted) => quoted.replace("\"\"", "\""),
@@ -55,7 +58,8 @@ impl Token<'_> {
     }
 }
 
-/// Returns `None` for an unterminated quote, a comment or a `$` string. KWDB prints none of them, and each could hide a `;`.
+/// Returns `None` for an unterminated quote, a comment or a `$` string. KWDB prints none of them,
+/// and each could hide a `;`.
 pub(super) fn tokens(mut rest: &str) -> Option<Vec<Token<'_>>> {
     let is_word = |character: char| {
         character.is_ascii_alphanumeric() || "_$".contains(character) || !character.is_ascii()

@@ -1,13 +1,15 @@
 //! Turns the statements of KWDB's catalog into definitions that work in a database of any name.
 //!
-//! The formats are from `sql/show_create.go` and `sql/show_create_clauses.go`. A statement names its own object without a
-//! database or a schema. Each function returns `None` if a statement does not have the expected format.
+//! The formats are from `sql/show_create.go` and `sql/show_create_clauses.go`. A statement names
+//! its own object without a database or a schema. Each function returns `None` if a statement does
+//! not have the expected format.
 
 use super::catalog::{Database, Object};
 use super::sql::{Token, find, join, quote, tokens};
 use crate::backup::{Definition, DefinitionPart, RestoreStage};
 
-/// Starts a definition with the tokens before `at`, and puts the object's full name in place of the token at `at`.
+/// Starts a definition with the tokens before `at`, and puts the object's full name in place of the
+/// token at `at`.
 fn begin(
     key: String,
     stage: RestoreStage,
@@ -29,7 +31,8 @@ fn append(mut definition: Definition, text: &str) -> Definition {
     definition
 }
 
-/// Returns the table's definition, followed by those of its comments. `sequences` are the sequences that its defaults use.
+/// Returns the table's definition, followed by those of its comments. `sequences` are the sequences
+/// that its defaults use.
 pub(super) fn table(
     database: &Database,
     table: &Object,
@@ -56,7 +59,8 @@ pub(super) fn table(
         };
     }
     if database.is_time_series {
-        // Without the clause, the table would inherit the database's retention (`sql/create_table.go`).
+        // Without the clause, the table would inherit the database's retention
+        // (`sql/create_table.go`).
         definition = append(definition, &format!(" RETENTIONS {}s", table.retention));
     }
     let comments = statements.map(|statement| {
@@ -72,7 +76,8 @@ pub(super) fn has_primary_key(table: &Object) -> bool {
     tokens(&repair_defaults(table)).is_some_and(|tokens| find(&tokens, "PRIMARY").is_some())
 }
 
-/// Removes the retention, the interleaving and the partitions, which follow the columns and the tags.
+/// Removes the retention, the interleaving and the partitions, which follow the columns and the
+/// tags.
 fn without_options<'a>(create: &'a [Token<'a>]) -> &'a [Token<'a>] {
     let mut depth = 0;
     let end = create.windows(2).position(|pair| {
@@ -91,8 +96,9 @@ fn named_sequence<'a>(argument: Token<'_>, sequences: &[&'a Object]) -> Option<&
     sequences.iter().find(|sequence| sequence.name == name).copied()
 }
 
-/// Restores the defaults of the form `e'...'`. KWDB prints them in lowercase, without the `e`, and with `\u` escapes decoded
-/// (`ColumnDescriptor.SQLString` in `sql/sqlbase/structured.go`). That changes the value, and can end the string early.
+/// Restores the defaults of the form `e'...'`. KWDB prints them in lowercase, without the `e`, and
+/// with `\u` escapes decoded (`ColumnDescriptor.SQLString` in `sql/sqlbase/structured.go`). That
+/// changes the value, and can end the string early.
 fn repair_defaults(table: &Object) -> String {
     table.columns.iter().fold(table.create.clone(), |create, column| {
         let Some(inner) =
@@ -139,7 +145,8 @@ pub(super) fn sequence(sequence: &Object) -> Option<Definition> {
     Some(append(definition, &options))
 }
 
-/// A view's query names each table with its database and schema. Views are created last, because they can read rows.
+/// A view's query names each table with its database and schema. Views are created last, because
+/// they can read rows.
 pub(super) fn view(database: &Database, view: &Object) -> Option<Definition> {
     let tokens = tokens(&view.create).filter(|tokens| find(tokens, ";").is_none())?;
     let start = find(&tokens, "VIEW")? + 1;
@@ -160,7 +167,8 @@ pub(super) fn view(database: &Database, view: &Object) -> Option<Definition> {
 
 /// Also returns `None` if the alteration is not a foreign key to a table of the same database.
 ///
-/// Tables are exported at different times, so the restored rows may violate the key. `NOT VALID` enforces it only for new writes.
+/// Tables are exported at different times, so the restored rows may violate the key. `NOT VALID`
+/// enforces it only for new writes.
 pub(super) fn foreign_key(database: &Database, table: &Object, text: &str) -> Option<Definition> {
     let tokens = tokens(text).filter(|tokens| find(tokens, ";").is_none())?;
     let references = find(&tokens, "REFERENCES")?;

@@ -1,7 +1,8 @@
 //! Exports and imports the rows of a KWDB database, one table at a time.
 //!
-//! `EXPORT ... FROM DATABASE` is not used, because it turns the failure of a table into a notice and uses table names as paths
-//! (`dispatchExportDB` in `sql/export_details.go`). The statements are tested in `imp_exp_select.sql` and `imp_exp_name.sql`.
+//! `EXPORT ... FROM DATABASE` is not used, because it turns the failure of a table into a notice
+//! and uses table names as paths (`dispatchExportDB` in `sql/export_details.go`). The statements
+//! are tested in `imp_exp_select.sql` and `imp_exp_name.sql`.
 
 use std::collections::BTreeSet;
 
@@ -20,11 +21,12 @@ const STAGING_IN_URL: &str = "tsinfra-backup";
 
 const FINISH_EXPORT: &str = include_str!("finish_export.sh");
 
-/// Limits the rows that each node buffers. By default, a node buffers two chunks of 100,000 rows per CPU of its host
-/// (`sql/importer/exportcsv.go`).
+/// Limits the rows that each node buffers. By default, a node buffers two chunks of 100,000 rows
+/// per CPU of its host (`sql/importer/exportcsv.go`).
 const EXPORT_THREADS: u32 = 2;
 
-/// Derives a directory from an untrusted name, with FNV-1a. Restores of existing backups depend on the result.
+/// Derives a directory from an untrusted name, with FNV-1a. Restores of existing backups depend on
+/// the result.
 fn directory(name: &str) -> String {
     format!("{:016x}", fnv1a(name.bytes()))
 }
@@ -76,8 +78,9 @@ fn run(text: String) -> Instruction {
     Instruction::Sql(Statement::long_running(text))
 }
 
-/// Every node sends its rows to the member, and ignores an error with which the member ends the transfer
-/// (`remoteClient.AppendWrite` in `blobs/client.go`). The script therefore compares the files with the table's row count.
+/// Every node sends its rows to the member, and ignores an error with which the member ends the
+/// transfer (`remoteClient.AppendWrite` in `blobs/client.go`). The script therefore compares the
+/// files with the table's row count.
 pub(super) fn export(
     member_id: i64,
     unit: &ExportUnit,
@@ -88,8 +91,8 @@ pub(super) fn export(
         let export = |part: &str, list: &str| {
             let url = url(member_id, &format!("{path}/{part}"));
             run(format!(
-                "EXPORT INTO CSV {url} FROM SELECT {list} FROM {name} \
-                 WITH nullas = 'NULL', thread_concurrency = '{EXPORT_THREADS}'"
+                "EXPORT INTO CSV {url} FROM SELECT {list} FROM {name} WITH nullas = 'NULL', \
+                 thread_concurrency = '{EXPORT_THREADS}'"
             ))
         };
         let kind = match (&table.time_column, database.retention_seconds) {
@@ -120,13 +123,15 @@ pub(super) fn import(
         let data = |file: &str| {
             format!("CSV DATA ({}) WITH nullif = 'NULL'", url(member_id, &format!("{path}/{file}")))
         };
-        // A time-series import reads a directory, and overwrites rows that have the same primary tags and timestamp. It must
-        // keep the default of one thread, because several threads fail on values with newlines.
+        // A time-series import reads a directory, and overwrites rows that have the same primary
+        // tags and timestamp. It must keep the default of one thread, because several threads fail
+        // on values with newlines.
         if table.time_column.is_some() {
             return vec![format!("IMPORT INTO {name} ({columns}) {}", data("rows"))];
         }
-        // A relational import rejects tables with defaults (`sql/importer/import_table_details.go`) and existing keys
-        // (`import_processor.go`), and takes the table offline. `CREATE TABLE AS` copies only the types (`sql/create_table.go`).
+        // A relational import rejects tables with defaults
+        // (`sql/importer/import_table_details.go`) and existing keys (`import_processor.go`), and
+        // takes the table offline. `CREATE TABLE AS` copies only the types (`sql/create_table.go`).
         let aliases = table.columns.iter().enumerate();
         let aliases: Vec<String> =
             aliases.map(|(at, column)| format!("{} AS c{at}", quote(&column.name))).collect();

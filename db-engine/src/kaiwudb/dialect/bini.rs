@@ -1,8 +1,10 @@
-//! The KaiwuDB 1 dialect. Its source is not public and it has not been run with tsinfra, so little more than its CLI is known.
+//! The KaiwuDB 1 dialect. Its source is not public and it has not been run with tsinfra, so little
+//! more than its CLI is known.
 //!
-//! `bini:release2.0` has `node status` with ZNBase's columns, `node decommission`, `init`, `sql`, `--insecure` and `--host`.
-//! Everything else is assumed to match its contemporary ZNBase (Yangjxxxxx/ZNBase at dcf993b7). The CLI path was tested in real
-//! pods, with KWDB 3.2.1 behind a wrapper that imitates ZNBase's arguments and output.
+//! `bini:release2.0` has `node status` with ZNBase's columns, `node decommission`, `init`, `sql`,
+//! `--insecure` and `--host`. Everything else is assumed to match its contemporary ZNBase
+//! (Yangjxxxxx/ZNBase at dcf993b7). The CLI path was tested in real pods, with KWDB 3.2.1 behind a
+//! wrapper that imitates ZNBase's arguments and output.
 
 use std::sync::LazyLock;
 
@@ -13,7 +15,8 @@ pub static BINI: KaiwudbDialect = KaiwudbDialect {
     variant: KaiwudbVariant::Bini,
     program: ServerBinary {
         container: "bini",
-        // No registry has this image, so the name stays short and resolves to an image loaded onto the node.
+        // No registry has this image, so the name stays short and resolves to an image loaded onto
+        // the node.
         repository: "bini",
         tag_prefix: "release",
         path: "/bini/bini",

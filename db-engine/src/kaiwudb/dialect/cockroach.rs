@@ -1,4 +1,5 @@
-//! The dialect of CockroachDB 20.1 to 21.2. It is based on the source of cockroachdb/cockroach and has not been run with tsinfra.
+//! The dialect of CockroachDB 20.1 to 21.2. It is based on the source of cockroachdb/cockroach and
+//! has not been run with tsinfra.
 
 use std::sync::LazyLock;
 
@@ -21,9 +22,9 @@ pub static COCKROACH: KaiwudbDialect = KaiwudbDialect {
         skip_key_check_variable: "COCKROACH_SKIP_KEY_PERMISSION_CHECK",
         brpc_port: None,
     },
-    // `pkg/server/serverpb/admin.proto` at 000e3782: `DECOMMISSIONING` (20.2 and later) has the same encoding as the older
-    // `decommissioning` flag. tsinfra never sends `DECOMMISSIONED`, which is irreversible. The tables are from
-    // `pkg/sql/crdb_internal.go` at 25cf8e04.
+    // `pkg/server/serverpb/admin.proto` at 000e3782: `DECOMMISSIONING` (20.2 and later) has the
+    // same encoding as the older `decommissioning` flag. tsinfra never sends `DECOMMISSIONED`,
+    // which is irreversible. The tables are from `pkg/sql/crdb_internal.go` at 25cf8e04.
     direct: Some(DirectAccess {
         calls: calls!("cockroach.server.serverpb"),
         tables: tables!(
@@ -45,8 +46,8 @@ pub static COCKROACH: KaiwudbDialect = KaiwudbDialect {
         with_five_replicas: &SYSTEM_ZONES,
         exclude_compute: Some("CONFIGURE ZONE USING constraints = '[-role=compute]'"),
     },
-    // Some of the settings that have the same default in `docs/generated/settings/settings.html` at 0017b1c2 (before 20.1) and at
-    // 02a40378 (after 21.2).
+    // Some of the settings that have the same default in `docs/generated/settings/settings.html` at
+    // 0017b1c2 (before 20.1) and at 02a40378 (after 21.2).
     settings: DefaultSettings { defaults: SETTINGS, names: LazyLock::new(|| names(SETTINGS)) },
     has_time_series: false,
 };

@@ -13,7 +13,8 @@ use crate::statement::QuerySpec;
 
 pub static KWDB: KaiwudbDialect = KaiwudbDialect {
     variant: KaiwudbVariant::Kwdb,
-    // The directories are from `en/deployment/cluster-deployment/docker-deployment.md` of KWDB/docs at 0a39416a.
+    // The directories are from `en/deployment/cluster-deployment/docker-deployment.md` of KWDB/docs
+    // at 0a39416a.
     program: ServerBinary {
         container: "kwbase",
         repository: "docker.io/kwdb/kwdb",
@@ -26,8 +27,8 @@ pub static KWDB: KaiwudbDialect = KaiwudbDialect {
         brpc_port: Some(27257),
     },
     direct: Some(DirectAccess { calls: CALLS, tables: TABLES }),
-    // Observed on 3.2.1. `RANGE timeseries` exists only once it is configured. KWDB rejects the `USING` form of
-    // `exclude_compute`.
+    // Observed on 3.2.1. `RANGE timeseries` exists only once it is configured. KWDB rejects the
+    // `USING` form of `exclude_compute`.
     zones: BuiltInZones {
         names: &[
             "RANGE default",
@@ -49,7 +50,8 @@ pub static KWDB: KaiwudbDialect = KaiwudbDialect {
 
 const SETTINGS: &str = include_str!("kwdb.txt");
 
-/// KWDB's gRPC method paths. The messages are defined in `kwbase/pkg/server/serverpb/admin.proto` of KWDB/KWDB at 2cdb3881.
+/// KWDB's gRPC method paths. The messages are defined in `kwbase/pkg/server/serverpb/admin.proto`
+/// of KWDB/KWDB at 2cdb3881.
 pub const CALLS: GrpcPaths = calls!("kwbase.server.serverpb");
 
 /// The SQL queries that read a KWDB cluster's status, as observed on 3.2.1.
@@ -63,7 +65,8 @@ pub const TABLES: StatusQueries = StatusQueries {
         cleared_by: "kwbase start --upgrade-complete",
     }),
     databases: QuerySpec {
-        text: "SELECT object_name, statement FROM kwdb_internal.kwdb_object_create_statement ORDER BY object_name",
+        text: "SELECT object_name, statement FROM kwdb_internal.kwdb_object_create_statement \
+               ORDER BY object_name",
         columns: &["object_name", "statement"],
     },
     ..tables!("kwdb_internal", "")

@@ -1,4 +1,5 @@
-//! Simulated CLI output, for dialects that tsinfra reaches through their own binary. Every value is a string.
+//! Simulated CLI output, for dialects that tsinfra reaches through their own binary. Every value is
+//! a string.
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;

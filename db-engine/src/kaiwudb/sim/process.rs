@@ -1,4 +1,5 @@
-//! The `Simulation` implementation for KaiwuDB, which receives process starts, stops and statements.
+//! The `Simulation` implementation for KaiwuDB, which receives process starts, stops and
+//! statements.
 
 use super::statements::trimmed_text;
 use super::{JOIN_MS, KaiwudbSim};

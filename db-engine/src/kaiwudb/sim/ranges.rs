@@ -1,4 +1,5 @@
-//! Simulated replica movement, one replica at a time: off decommissioning nodes and onto the emptiest nodes.
+//! Simulated replica movement, one replica at a time: off decommissioning nodes and onto the
+//! emptiest nodes.
 
 use std::cmp::Reverse;
 
@@ -10,16 +11,19 @@ use crate::placement::random::SplitMix;
 use crate::statement::ResultTable;
 use crate::topology::GroupSizes;
 
-/// The time to move one replica. Observed: 114 replicas in about 45 s after bootstrap, and 58 off a node within 90 s.
+/// The time to move one replica. Observed: 114 replicas in about 45 s after bootstrap, and 58 off a
+/// node within 90 s.
 const MOVE_MS: u64 = 400;
 
 /// The number of system ranges that default to five replicas.
 const FIVE_REPLICA_RANGES: u64 = 39;
 
-/// The tolerated difference in replica count between two nodes. The real database balances at least this well.
+/// The tolerated difference in replica count between two nodes. The real database balances at least
+/// this well.
 const MAX_IMBALANCE: u64 = 3;
 
-/// The maximum number of ranges that splits create. Test data can have any size, and the simulator moves replicas one at a time.
+/// The maximum number of ranges that splits create. Test data can have any size, and the simulator
+/// moves replicas one at a time.
 const RANGES_MAX: u64 = 4096;
 
 impl KaiwudbSim {
@@ -39,7 +43,8 @@ impl KaiwudbSim {
     }
 
     pub(super) fn max_range_size(&self) -> u64 {
-        // From `pkg/config/zone.go` of ZNBase, and `SHOW ZONE CONFIGURATIONS` of the other dialects.
+        // From `pkg/config/zone.go` of ZNBase, and `SHOW ZONE CONFIGURATIONS` of the other
+        // dialects.
         let first = if matches!(self.variant, KaiwudbVariant::Znbase | KaiwudbVariant::Bini) {
             64
         } else {
@@ -103,7 +108,8 @@ impl KaiwudbSim {
         (self.ranges * self.effective_replicas()).saturating_sub(present).min(self.ranges)
     }
 
-    /// True if system ranges need five replicas but the fifth node is compute-only. As observed, they then stay under-replicated.
+    /// True if system ranges need five replicas but the fifth node is compute-only. As observed,
+    /// they then stay under-replicated.
     fn lacks_fifth_replica(&self) -> bool {
         let present = self.nodes.values().filter(|node| !node.is_decommissioning).count() as u64;
         present >= self.system_replicas
@@ -122,14 +128,16 @@ impl KaiwudbSim {
         self.compute_nodes.contains(&node.address) && self.excludes_compute_nodes()
     }
 
-    /// The actual replicas per range: the configured count, capped at the number of storage nodes rounded down to an odd number.
+    /// The actual replicas per range: the configured count, capped at the number of storage nodes
+    /// rounded down to an odd number.
     pub(super) fn effective_replicas(&self) -> u64 {
         let targets = self.storage_node_count();
         let odd = if targets.is_multiple_of(2) { targets.saturating_sub(1) } else { targets };
         self.replicas.min(odd.max(1))
     }
 
-    /// The allocator's result for a range on a decommissioning node. The error is empty while replicas are moving.
+    /// The allocator's result for a range on a decommissioning node. The error is empty while
+    /// replicas are moving.
     pub(super) fn allocator_result(&self) -> ResultTable {
         let accepts =
             |node: &&SimulatedNode| node.accepts_replicas() && !self.is_compute_only(node);
@@ -138,15 +146,16 @@ impl KaiwudbSim {
             String::new()
         } else {
             format!(
-                "0 of {live} live stores are able to take a new replica for the range ({live} already have a \
-                 replica); likely not enough nodes in cluster"
+                "0 of {live} live stores are able to take a new replica for the range ({live} \
+                 already have a replica); likely not enough nodes in cluster"
             )
         };
         ResultTable { columns: vec!["error".to_owned()], rows: vec![vec![json!(error)]] }
     }
 
-    /// Rows of range IDs and store IDs that agree with the nodes' replica counts. Each range goes to the nodes with the most
-    /// replicas left to assign. Ties are broken at random, so that any two nodes share ranges, as [`Self::has_quorum`] assumes.
+    /// Rows of range IDs and store IDs that agree with the nodes' replica counts. Each range goes
+    /// to the nodes with the most replicas left to assign. Ties are broken at random, so that any
+    /// two nodes share ranges, as [`Self::has_quorum`] assumes.
     pub(super) fn range_holders(&self) -> Vec<Vec<Value>> {
         let mut left: Vec<(i64, u64)> =
             self.nodes.iter().map(|(id, node)| (*id, node.replicas)).collect();
@@ -196,7 +205,8 @@ impl KaiwudbSim {
         let draining_node =
             self.nodes.iter().find(|(_, node)| is_draining(node)).map(|(id, _)| *id);
         if let Some(draining_node) = draining_node {
-            // Observed: if fewer nodes would remain than a range has replicas, the decommission stalls silently.
+            // Observed: if fewer nodes would remain than a range has replicas, the decommission
+            // stalls silently.
             if remaining < self.effective_replicas() || remaining < self.replicas {
                 return false;
             }

@@ -25,7 +25,8 @@ impl KaiwudbSim {
         }
         let mut words = text.split_whitespace();
         match (words.next(), words.next(), words.next()) {
-            // Observed: "cluster has already been initialized" or "already connected to cluster". Both count as success.
+            // Observed: "cluster has already been initialized" or "already connected to cluster".
+            // Both count as success.
             (Some("init"), None, _) => Some(Answer::Accepted),
             (Some("debug"), ..) => Some(Answer::Accepted),
             _ if !self.has_quorum() => None,
@@ -73,7 +74,8 @@ impl KaiwudbSim {
         }
     }
 
-    /// The prefix of the commands that use gRPC, and therefore get an immediate response before bootstrap.
+    /// The prefix of the commands that use gRPC, and therefore get an immediate response before
+    /// bootstrap.
     fn grpc_command_prefix(&self) -> &'static str {
         if self.dialect().direct.is_some() { "node " } else { LIVENESS_PROBE.text }
     }
@@ -94,7 +96,8 @@ impl KaiwudbSim {
         Answer::Accepted
     }
 
-    /// Simulates `ALTER ... CONFIGURE ZONE` for the replica count, the range size or the compute-node constraint.
+    /// Simulates `ALTER ... CONFIGURE ZONE` for the replica count, the range size or the
+    /// compute-node constraint.
     fn configure(&mut self, text: &str) -> Answer {
         let index = text.find(" CONFIGURE ZONE ").unwrap_or(text.len());
         let (zone, clause) = text.split_at(index);

@@ -1,4 +1,5 @@
-//! Query results of the simulated cluster. SQL values are strings, as on the wire; `node status` has numbers and booleans.
+//! Query results of the simulated cluster. SQL values are strings, as on the wire; `node status`
+//! has numbers and booleans.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -55,7 +56,8 @@ pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultT
     Some(show.table(rows))
 }
 
-/// Simulates the query for a range on a given node. Returns one row, or none if the node has no replicas.
+/// Simulates the query for a range on a given node. Returns one row, or none if the node has no
+/// replicas.
 pub(super) fn range_on_node(sim: &KaiwudbSim, text: &str) -> ResultTable {
     let direct = sim.dialect().direct.as_ref();
     let id = direct.and_then(|direct| text.strip_prefix(direct.tables.ranges_on_node));
@@ -114,7 +116,8 @@ pub(super) fn zones(sim: &KaiwudbSim) -> Vec<Vec<Value>> {
 }
 
 impl KaiwudbSim {
-    /// Formats a zone configuration as a result row: a target with YAML, or an `ALTER` statement, depending on the dialect.
+    /// Formats a zone configuration as a result row: a target with YAML, or an `ALTER` statement,
+    /// depending on the dialect.
     pub(super) fn zone(&self, target: &str, replicas: u64, constraints: &str) -> Vec<Value> {
         let direct = self.dialect().direct.as_ref();
         if let Some([_, _]) = direct.map(|direct| direct.tables.zones.columns) {
@@ -125,8 +128,8 @@ impl KaiwudbSim {
             return vec![json!(target), json!(config)];
         }
         vec![json!(format!(
-            "ALTER {target} CONFIGURE ZONE USING\n\trange_max_bytes = {},\n\tnum_replicas = {replicas},\n\t\
-             constraints = '{constraints}',\n\tlease_preferences = '[]'",
+            "ALTER {target} CONFIGURE ZONE USING\n\trange_max_bytes = {},\n\tnum_replicas = \
+             {replicas},\n\tconstraints = '{constraints}',\n\tlease_preferences = '[]'",
             self.max_range_size()
         ))]
     }

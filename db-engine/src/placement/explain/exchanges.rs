@@ -1,19 +1,24 @@
-//! Pairs moves that compensate each other: swaps between two members, and members that both send and receive.
+//! Pairs moves that compensate each other: swaps between two members, and members that both send
+//! and receive.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::super::ReplicaMove;
 
-/// Links each replica move to the moves that offset it, such as the other half of a swap. Links index the sorted `moves`.
+/// Links each replica move to the moves that offset it, such as the other half of a swap. Links
+/// index the sorted `moves`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Exchanges {
     moves: Vec<ReplicaMove>,
-    /// For each move, a move in the opposite direction between the same two members, if any. The pairing is one-to-one.
+    /// For each move, a move in the opposite direction between the same two members, if any. The
+    /// pairing is one-to-one.
     opposite: Vec<Option<usize>>,
-    /// For each move, another move that brings a replica to its source member. `None` if that member loses data overall.
+    /// For each move, another move that brings a replica to its source member. `None` if that
+    /// member loses data overall.
     to_source: Vec<Option<usize>>,
-    /// For each move, another move that takes a replica from its target member. `None` if that member gains data overall.
+    /// For each move, another move that takes a replica from its target member. `None` if that
+    /// member gains data overall.
     from_target: Vec<Option<usize>>,
 }
 
@@ -25,7 +30,8 @@ struct MemberMoves {
 }
 
 impl Exchanges {
-    /// Pairs the moves that offset each other, largest first, per member pair and per member. Time: one sort of the moves.
+    /// Pairs the moves that offset each other, largest first, per member pair and per member. Time:
+    /// one sort of the moves.
     pub(super) fn new(moves: &[ReplicaMove]) -> Self {
         let mut moves = moves.to_vec();
         moves.sort_unstable();
@@ -65,7 +71,8 @@ impl Exchanges {
         Self { moves, opposite, to_source, from_target }
     }
 
-    /// Returns the moves that offset `one`: a move in the opposite direction, a move to its source, and a move from its target.
+    /// Returns the moves that offset `one`: a move in the opposite direction, a move to its source,
+    /// and a move from its target.
     pub(super) fn for_move(&self, one: ReplicaMove) -> [Option<ReplicaMove>; 3] {
         let Ok(index) = self.moves.binary_search(&one) else { return [None; 3] };
         [&self.opposite, &self.to_source, &self.from_target]
@@ -84,7 +91,8 @@ impl Exchanges {
     }
 }
 
-/// Pairs each of `moves` with one of `others`, round-robin. A move is never paired with the other half of its own swap.
+/// Pairs each of `moves` with one of `others`, round-robin. A move is never paired with the other
+/// half of its own swap.
 fn pair(
     moves: &[usize],
     others: &[usize],

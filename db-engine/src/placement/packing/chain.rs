@@ -1,8 +1,9 @@
 //! Augmenting paths: the shortest chain of moves that makes room for one more replica.
 //!
-//! The sets of members that a group's replicas may move to form a matroid: they are the sets that a flow from the replicas
-//! through zones and hosts can reach (a gammoid; Perfect 1968). The sets with enough room form another. A full placement is
-//! independent in both, and a shortest chain enlarges or balances such a set (matroid intersection; Edmonds 1970, Lawler 1975).
+//! The sets of members that a group's replicas may move to form a matroid: they are the sets that a
+//! flow from the replicas through zones and hosts can reach (a gammoid; Perfect 1968). The sets
+//! with enough room form another. A full placement is independent in both, and a shortest chain
+//! enlarges or balances such a set (matroid intersection; Edmonds 1970, Lawler 1975).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,14 +12,16 @@ use crate::placement::packing::draft::PlacementDraft;
 use crate::placement::separation::{SeparationRule, TargetConflict};
 use crate::placement::shares::Shares;
 
-/// The largest product of members and placed replicas for which chains of moves are searched to improve the balance. Above it,
-/// placing the largest replica first is even enough, and the search would dominate the run time.
+/// The largest product of members and placed replicas for which chains of moves are searched to
+/// improve the balance. Above it, placing the largest replica first is even enough, and the search
+/// would dominate the run time.
 const MAX_EDGES: usize = 200_000;
 
 /// A replica, its previous target and its new target.
 type Reassignment = (usize, u32, u32);
 
-/// Searches for chains of moves in which each replica displaces the next, among the replicas that leave draining members.
+/// Searches for chains of moves in which each replica displaces the next, among the replicas that
+/// leave draining members.
 pub(crate) struct ChainSearch<'a> {
     rule: &'a SeparationRule,
     shares: &'a Shares,
@@ -38,7 +41,8 @@ impl<'a> ChainSearch<'a> {
         self.assigned.entry(to).or_default().push(replica);
     }
 
-    /// Places a replica that has no direct target, by displacing other replicas until the last one fits.
+    /// Places a replica that has no direct target, by displacing other replicas until the last one
+    /// fits.
     pub(crate) fn place_by_displacing(
         &self,
         draft: &mut PlacementDraft<'_>,
@@ -59,8 +63,9 @@ impl<'a> ChainSearch<'a> {
         None
     }
 
-    /// The members that could receive a replica if capacity were unlimited and the other moving replicas of its region group were
-    /// rearranged. An empty result proves that the group's replicas cannot all be placed.
+    /// The members that could receive a replica if capacity were unlimited and the other moving
+    /// replicas of its region group were rearranged. An empty result proves that the group's
+    /// replicas cannot all be placed.
     pub(crate) fn possible_targets(
         &self,
         draft: &mut PlacementDraft<'_>,
@@ -73,7 +78,8 @@ impl<'a> ChainSearch<'a> {
         draft.held[to as usize].saturating_add(bytes) <= self.shares.hi[to as usize]
     }
 
-    /// Whether a replica may move to a member, if the moving replicas of its group may swap targets.
+    /// Whether a replica may move to a member, if the moving replicas of its group may swap
+    /// targets.
     fn can_move(&self, draft: &mut PlacementDraft<'_>, replica: usize, to: u32) -> bool {
         match draft.conflict(self.rule, replica, to) {
             None => true,
@@ -84,10 +90,12 @@ impl<'a> ChainSearch<'a> {
         }
     }
 
-    /// Assigns the moving replicas of a group to their targets, after applying the changes in `requested`.
+    /// Assigns the moving replicas of a group to their targets, after applying the changes in
+    /// `requested`.
     ///
-    /// Tries the requested assignment first, then gives each replica its nearest target. A replica that stays on its host or in
-    /// its zone uses the least of that domain's limit, so the nearest assignment is valid if any is.
+    /// Tries the requested assignment first, then gives each replica its nearest target. A replica
+    /// that stays on its host or in its zone uses the least of that domain's limit, so the nearest
+    /// assignment is valid if any is.
     fn assign_targets(
         &self,
         draft: &mut PlacementDraft<'_>,
@@ -124,7 +132,8 @@ impl<'a> ChainSearch<'a> {
         )
     }
 
-    /// Adjusts a chain of moves so that it obeys the separation rule, by swapping targets among replicas of one region group.
+    /// Adjusts a chain of moves so that it obeys the separation rule, by swapping targets among
+    /// replicas of one region group.
     fn assign_chain(
         &self,
         draft: &mut PlacementDraft<'_>,
@@ -141,7 +150,8 @@ impl<'a> ChainSearch<'a> {
         Some(all)
     }
 
-    /// Applies chains of replica moves until no chain reduces the weighted sum of the members' squared loads.
+    /// Applies chains of replica moves until no chain reduces the weighted sum of the members'
+    /// squared loads.
     pub(crate) fn rebalance(&mut self, draft: &mut PlacementDraft<'_>) {
         let count: usize = self.assigned.values().map(Vec::len).sum();
         if count * draft.held.len() > MAX_EDGES {
@@ -164,8 +174,8 @@ impl<'a> ChainSearch<'a> {
         }
     }
 
-    /// Finds a chain of moves that takes one replica off `source` and improves the balance. All replicas in the chain have the
-    /// same size, so the members in between keep their load.
+    /// Finds a chain of moves that takes one replica off `source` and improves the balance. All
+    /// replicas in the chain have the same size, so the members in between keep their load.
     fn improving_chain(
         &self,
         draft: &mut PlacementDraft<'_>,
@@ -189,8 +199,9 @@ impl<'a> ChainSearch<'a> {
         sent.iter().all(|(replica, ..)| draft.bytes(*replica) == bytes).then_some(sent)
     }
 
-    /// Breadth-first search for the shortest chain from one of the replicas in `first` to a member that satisfies `is_goal`.
-    /// Returns each replica with its target. `can_displace` decides whether that many bytes may replace a replica on a member.
+    /// Breadth-first search for the shortest chain from one of the replicas in `first` to a member
+    /// that satisfies `is_goal`. Returns each replica with its target. `can_displace` decides
+    /// whether that many bytes may replace a replica on a member.
     fn shortest(
         &self,
         draft: &mut PlacementDraft<'_>,
@@ -239,8 +250,8 @@ fn trace(
     chain
 }
 
-/// Reorders the targets so that as many replicas as possible stay on their host, and as many of the rest as possible stay in
-/// their zone.
+/// Reorders the targets so that as many replicas as possible stay on their host, and as many of the
+/// rest as possible stay in their zone.
 fn nearest(draft: &PlacementDraft<'_>, all: &[usize], mut targets: Vec<u32>) -> Vec<u32> {
     let distance = |replica: usize, to: u32| {
         let (home, to) = (draft.layout.member(draft.origin(replica)), draft.layout.member(to));
@@ -260,8 +271,9 @@ fn nearest(draft: &PlacementDraft<'_>, all: &[usize], mut targets: Vec<u32>) -> 
     targets
 }
 
-/// True if moving `bytes` between two members reduces the weighted sum of squared loads. Moving data from a member with zero
-/// weight to a member with positive weight always counts as a reduction.
+/// True if moving `bytes` between two members reduces the weighted sum of squared loads. Moving
+/// data from a member with zero weight to a member with positive weight always counts as a
+/// reduction.
 fn improves_balance(draft: &PlacementDraft<'_>, bytes: u64, from: u32, to: u32) -> bool {
     let ((high, high_weight), (low, low_weight)) = (load(draft, from), load(draft, to));
     let bytes = u128::from(bytes);

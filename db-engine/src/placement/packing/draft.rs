@@ -40,7 +40,8 @@ impl<'a> PlacementDraft<'a> {
         self.planned[replica] != self.origin(replica)
     }
 
-    /// True if a replica may be assigned to member `to`. Its original member is always allowed, unless that member is draining.
+    /// True if a replica may be assigned to member `to`. Its original member is always allowed,
+    /// unless that member is draining.
     pub(crate) fn can_move(&self, rule: &SeparationRule, replica: usize, to: u32) -> bool {
         if self.origin(replica) == to {
             return self.layout.member(to).move_role != MoveRole::Draining;
@@ -62,13 +63,15 @@ impl<'a> PlacementDraft<'a> {
         self.held[member as usize].saturating_add(bytes) <= self.layout.member(member).capacity
     }
 
-    /// True if every planned move of a region group obeys the rule that keeps replicas on separate members, hosts or zones.
+    /// True if every planned move of a region group obeys the rule that keeps replicas on separate
+    /// members, hosts or zones.
     pub(crate) fn is_valid(&self, rule: &SeparationRule, group: u32) -> bool {
         let mut moved = self.layout.replicas(group).filter(|index| self.is_moved(*index));
         moved.all(|index| self.conflict(rule, index, self.planned[index]).is_none())
     }
 
-    /// Changes the member that a replica is planned for. Assigning the replica's original member cancels its move.
+    /// Changes the member that a replica is planned for. Assigning the replica's original member
+    /// cancels its move.
     pub(crate) fn assign(&mut self, replica: usize, to: u32) {
         let (bytes, from) = (self.bytes(replica), self.planned[replica]);
         if self.is_moved(replica) {

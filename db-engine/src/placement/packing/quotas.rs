@@ -1,4 +1,5 @@
-//! Computes how many bytes each member sends and receives, so that rebalancing moves as little as possible.
+//! Computes how many bytes each member sends and receives, so that rebalancing moves as little as
+//! possible.
 
 use crate::placement::shares::Shares;
 
@@ -7,22 +8,25 @@ use crate::placement::shares::Shares;
 pub(crate) struct TransferQuotas {
     pub(crate) send: Vec<u64>,
     pub(crate) receive: Vec<u64>,
-    /// The bytes that each member would hold if it were filled to the common fill level of the receiving members.
+    /// The bytes that each member would hold if it were filled to the common fill level of the
+    /// receiving members.
     pub(crate) level: Vec<u64>,
-    /// A lower bound on the bytes to move: the total excess or the total deficit, whichever is larger. Each member's amount is
-    /// rounded up to a multiple of the common divisor of all sizes. Isolated zones are summed separately.
+    /// A lower bound on the bytes to move: the total excess or the total deficit, whichever is
+    /// larger. Each member's amount is rounded up to a multiple of the common divisor of all sizes.
+    /// Isolated zones are summed separately.
     pub(crate) bound: u64,
 }
 
-/// The fixed-point scale of a fill level: this value means that a member holds exactly its fair share.
+/// The fixed-point scale of a fill level: this value means that a member holds exactly its fair
+/// share.
 const SCALE: u128 = 1 << 32;
 
 impl TransferQuotas {
     /// Computes the quotas for the bytes in `held`. Replica sizes are multiples of `size_gcd`.
     ///
-    /// If the excess dominates, members send exactly their excess, and the relatively emptiest members are filled to a common
-    /// level. Otherwise members receive exactly their deficit, and the relatively fullest are lowered to a common level.
-    /// Bisection finds both levels.
+    /// If the excess dominates, members send exactly their excess, and the relatively emptiest
+    /// members are filled to a common level. Otherwise members receive exactly their deficit, and
+    /// the relatively fullest are lowered to a common level. Bisection finds both levels.
     pub(crate) fn new(held: &[u64], shares: &Shares, size_gcd: u64) -> Self {
         let (mut send, mut receive) = (vec![0; held.len()], vec![0; held.len()]);
         let mut at_level = vec![0; held.len()];

@@ -1,4 +1,5 @@
-//! Moves single replicas to or from the members that still hold too much or too little data after the greedy placement.
+//! Moves single replicas to or from the members that still hold too much or too little data after
+//! the greedy placement.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,10 +11,12 @@ use crate::placement::separation::SeparationRule;
 use crate::placement::shares::Shares;
 use crate::placement::to_u32;
 
-/// The maximum number of members examined as the other end of a move, most spare bytes first. Examining more rarely helps.
+/// The maximum number of members examined as the other end of a move, most spare bytes first.
+/// Examining more rarely helps.
 const MAX_MEMBERS_EXAMINED: usize = 96;
 
-/// The maximum number of replicas tried per source member. If none of them can move, the rest probably cannot either.
+/// The maximum number of replicas tried per source member. If none of them can move, the rest
+/// probably cannot either.
 const MAX_REPLICAS_TRIED: usize = 24;
 
 pub(crate) struct PackingRepair<'a> {
@@ -25,12 +28,14 @@ pub(crate) struct PackingRepair<'a> {
 /// Members ordered by the bytes that they can give away, most first.
 type DonorQueue = BTreeSet<(Reverse<u64>, u32)>;
 
-/// A candidate move, ordered by: extra bytes moved, then the gap between replica size and target deficit, then replica index.
+/// A candidate move, ordered by: extra bytes moved, then the gap between replica size and target
+/// deficit, then replica index.
 type RepairCandidate = (i128, u128, usize);
 
 impl PackingRepair<'_> {
-    /// Brings members within their limits, as far as single moves can. A member with a deficit pulls the cheapest replica that
-    /// covers it, or else the largest. A member with an excess pushes a replica to a member with space.
+    /// Brings members within their limits, as far as single moves can. A member with a deficit
+    /// pulls the cheapest replica that covers it, or else the largest. A member with an excess
+    /// pushes a replica to a member with space.
     pub(crate) fn run(&self, draft: &mut PlacementDraft<'_>, arrived: &mut [Vec<u32>]) {
         let mut spare: BTreeMap<u32, DonorQueue> = BTreeMap::new();
         for (index, member) in draft.layout.members().iter().enumerate() {
@@ -127,8 +132,8 @@ impl PackingRepair<'_> {
         true
     }
 
-    /// Selects the smallest of a donor's replicas that covers `deficit`, or else the largest. `replicas` is sorted by size, and
-    /// `spare` is the most that the donor can send.
+    /// Selects the smallest of a donor's replicas that covers `deficit`, or else the largest.
+    /// `replicas` is sorted by size, and `spare` is the most that the donor can send.
     fn best_candidate(
         &self,
         draft: &PlacementDraft<'_>,

@@ -2,10 +2,12 @@
 
 use crate::placement::packing::draft::PlacementDraft;
 
-/// Selects replicas that total about `quota` bytes, as indexes into `replicas`, which is sorted largest first.
+/// Selects replicas that total about `quota` bytes, as indexes into `replicas`, which is sorted
+/// largest first.
 ///
-/// Repeatedly takes the largest replica that fits. If the total is below `minimum`, adds a
-/// replica or substitutes a larger one, whichever overshoots least. Only replicas that satisfy `can_move` are selected.
+/// Repeatedly takes the largest replica that fits. If the total is below `minimum`, adds a replica
+/// or substitutes a larger one, whichever overshoots least. Only replicas that satisfy `can_move`
+/// are selected.
 pub(crate) fn shed(
     draft: &PlacementDraft<'_>,
     replicas: &[u32],
@@ -22,7 +24,8 @@ pub(crate) fn shed(
     chosen
 }
 
-/// Selects replicas to send, by repeatedly taking the largest one that fits in the rest of the byte quota.
+/// Selects replicas to send, by repeatedly taking the largest one that fits in the rest of the byte
+/// quota.
 fn largest(
     draft: &PlacementDraft<'_>,
     replicas: &[u32],
@@ -45,7 +48,8 @@ fn largest(
     chosen
 }
 
-/// Grows a selection of replicas by at least `shortfall` bytes, by adding a replica or swapping one for a larger one.
+/// Grows a selection of replicas by at least `shortfall` bytes, by adding a replica or swapping one
+/// for a larger one.
 fn overshoot(
     draft: &PlacementDraft<'_>,
     replicas: &[u32],

@@ -9,20 +9,22 @@ use crate::placement::packing::quotas::TransferQuotas;
 use crate::placement::separation::SeparationRule;
 use crate::placement::to_u32;
 
-/// With at most this many zones, each zone gets its own queue of target members, so a forbidden zone is skipped in one step.
+/// With at most this many zones, each zone gets its own queue of target members, so a forbidden
+/// zone is skipped in one step.
 const MAX_ZONES: usize = 16;
 
-/// With at most this many receiving members, a replica is selected for a move only if one of them may take it. With more
-/// receiving members, nearly every replica has a valid target.
+/// With at most this many receiving members, a replica is selected for a move only if one of them
+/// may take it. With more receiving members, nearly every replica has a valid target.
 const FEW_TARGETS: usize = 8;
 
-/// Tracks whether replicas still have a valid target when targets are few. Several sources may send the same group, but each
-/// target accepts it only once.
+/// Tracks whether replicas still have a valid target when targets are few. Several sources may send
+/// the same group, but each target accepts it only once.
 pub(crate) struct TargetAvailability<'a> {
     rule: &'a SeparationRule,
     /// The members that receive replicas. Empty if there are more than [`FEW_TARGETS`] of them.
     targets: Vec<u32>,
-    /// The number of replicas of each region group that are selected to move. Empty if `targets` is empty.
+    /// The number of replicas of each region group that are selected to move. Empty if `targets` is
+    /// empty.
     selected: Vec<u8>,
 }
 
@@ -41,7 +43,8 @@ impl<'a> TargetAvailability<'a> {
         Self { rule, targets, selected: vec![0; groups] }
     }
 
-    /// True if some member can still take a replica after the other selected replicas of its region group are placed.
+    /// True if some member can still take a replica after the other selected replicas of its region
+    /// group are placed.
     pub(crate) fn has_target(&self, draft: &PlacementDraft<'_>, replica: u32) -> bool {
         let group = draft.layout.group_of(replica as usize);
         let is_open = |to: &&u32| {
@@ -53,7 +56,8 @@ impl<'a> TargetAvailability<'a> {
         self.targets.is_empty() || self.targets.iter().filter(is_open).count() > taken
     }
 
-    /// Records that a replica was selected to move, which uses up one target member for its region group.
+    /// Records that a replica was selected to move, which uses up one target member for its region
+    /// group.
     pub(crate) fn select(&mut self, draft: &PlacementDraft<'_>, replica: u32) {
         let group = draft.layout.group_of(replica as usize) as usize;
         if let Some(selected) = self.selected.get_mut(group) {
@@ -70,12 +74,14 @@ pub(crate) struct TargetQueue<'a> {
     queue: Vec<u32>,
     queues: Vec<BTreeSet<(Reverse<i128>, u32)>>,
     deficit: Vec<i128>,
-    /// The largest gap, over all target members, between a member's free bytes and the bytes that it should still receive.
+    /// The largest gap, over all target members, between a member's free bytes and the bytes that
+    /// it should still receive.
     slack: i128,
 }
 
 impl<'a> TargetQueue<'a> {
-    /// Queues the members that can receive replicas. `deficit` has the bytes that each should receive, or `None` to omit it.
+    /// Queues the members that can receive replicas. `deficit` has the bytes that each should
+    /// receive, or `None` to omit it.
     pub(crate) fn new(
         draft: &PlacementDraft<'_>,
         rule: &'a SeparationRule,
@@ -104,7 +110,8 @@ impl<'a> TargetQueue<'a> {
         Self { rule, hi, queue, queues: sets, deficit, slack }
     }
 
-    /// The valid target with the largest deficit and enough space, other than the replica's current target.
+    /// The valid target with the largest deficit and enough space, other than the replica's current
+    /// target.
     pub(crate) fn best_target(&self, draft: &PlacementDraft<'_>, replica: usize) -> Option<u32> {
         let (group, bytes) = (draft.layout.group_of(replica), draft.bytes(replica));
         let accepts = |member: u32| {

@@ -1,7 +1,9 @@
-//! The definitions of the child tables that a dump would not reproduce. All other child tables come with the rows.
+//! The definitions of the child tables that a dump would not reproduce. All other child tables come
+//! with the rows.
 //!
-//! taosdump drops the TTL and the comment of a child table. It also reads tags as text from `ins_tags`, which rounds numbers, and
-//! writes them into SQL without escaping (`appendValues` in `taosdump.c`). It leaves an existing child table unchanged.
+//! taosdump drops the TTL and the comment of a child table. It also reads tags as text from
+//! `ins_tags`, which rounds numbers, and writes them into SQL without escaping (`appendValues` in
+//! `taosdump.c`). It leaves an existing child table unchanged.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +13,8 @@ use super::schema::{TaosColumn, TaosTable, TaosType};
 use super::sql::{self, NAME_BYTES, PagedList};
 use crate::backup::{Answers, Definition, DefinitionPart, QueryResult, RestoreStage};
 
-/// The most names in the filter of a query. With more names, all child tables are read, so that the query stays below 1 MiB.
+/// The most names in the filter of a query. With more names, all child tables are read, so that the
+/// query stays below 1 MiB.
 const MAX_NAMES: usize = 1000;
 
 /// The `TTL` and `COMMENT` options of the child tables that have any, by name.
@@ -54,7 +57,8 @@ pub(super) fn read(
     Ok(definitions)
 }
 
-/// Returns a condition that holds for at least the child tables that need a definition, or `None` if no table can need one.
+/// Returns a condition that holds for at least the child tables that need a definition, or `None`
+/// if no table can need one.
 fn filter(table: &TaosTable, options: &ChildOptions) -> Option<String> {
     if options.len() > MAX_NAMES || table.tags.iter().any(|tag| tag.kind == TaosType::Json) {
         return Some("tbname IS NOT NULL".to_owned());

@@ -14,8 +14,9 @@ use crate::tdengine::options::{self, KEEP_DAYS_NS_MAX, NEW_DURATION_MS_MAX, OPTI
 
 const DATABASES: &str = "SELECT * FROM information_schema.ins_databases";
 
-/// The `KEEP` of a database while it is restored, in days. TDengine rejects a whole batch of rows if one of them has expired, so
-/// the real `KEEP` is set last. The unusual value shows that this step is still due.
+/// The `KEEP` of a database while it is restored, in days. TDengine rejects a whole batch of rows
+/// if one of them has expired, so the real `KEEP` is set last. The unusual value shows that this
+/// step is still due.
 const RESTORE_KEEP_DAYS: u64 = KEEP_DAYS_NS_MAX as u64 - 1;
 
 /// The columns of `ins_databases` that hold a number, and that [`OPTIONS`] does not list.
@@ -46,7 +47,8 @@ pub(super) fn read(
     Ok(all.into_iter().map(|(database, _)| database).collect())
 }
 
-/// Defines a database without its tables. The database gets one replica, because the target cluster may have only one dnode.
+/// Defines a database without its tables. The database gets one replica, because the target cluster
+/// may have only one dnode.
 fn define(row: &Row<'_>, response: AnswerTable<'_>) -> QueryResult<DatabaseDefinition> {
     let cell = |name: &str| row.get(name).ok_or_else(|| response.invalid(name));
     let period = |name: &str, text: &str| minutes(text).ok_or_else(|| response.invalid(name));
@@ -87,7 +89,8 @@ fn define(row: &Row<'_>, response: AnswerTable<'_>) -> QueryResult<DatabaseDefin
     let create = "CREATE DATABASE IF NOT EXISTS ";
     let mut definitions =
         vec![statement("database", RestoreStage::BeforeRows, create, clauses.join(" "))];
-    // Every other database has this key, so a restore never changes the `KEEP` of a database that it has not created.
+    // Every other database has this key, so a restore never changes the `KEEP` of a database that
+    // it has not created.
     if keep != restore_keep {
         let tiers: Vec<String> = tiers.iter().map(|minutes| format!("{minutes}m")).collect();
         let clause = format!("KEEP {}", tiers.join(","));
@@ -114,7 +117,10 @@ fn omitted_options(database: &str, row: &Row<'_>) -> Vec<String> {
     let database = sql::identifier(database);
     let differs = |name: &str, usual: &str| row.get(name).filter(|actual| *actual != usual);
     let replicas = differs("replica", "1").map(|count| {
-        format!("`REPLICA {count}` of database {database} (a restore creates 1 replica, unless the stack sets `replica`)")
+        format!(
+            "`REPLICA {count}` of database {database} (a restore creates 1 replica, unless the \
+             stack sets `replica`)"
+        )
     });
     let others = [("encrypt_algorithm", "none"), ("retentions", ""), ("compact_interval", "0d")];
     let others = others.into_iter().filter(|(name, usual)| differs(name, usual).is_some());

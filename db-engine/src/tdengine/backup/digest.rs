@@ -1,9 +1,11 @@
 //! The queries that find the time range of a database's rows, and that fingerprint the rows.
 //!
-//! Each column gets a checksum: a sum of integers, which is exact in any order of the rows. One changed value among millions
-//! therefore changes the fingerprint. `STDDEV` is not used, because its rounding error is unbounded for a constant column.
+//! Each column gets a checksum: a sum of integers, which is exact in any order of the rows. One
+//! changed value among millions therefore changes the fingerprint. `STDDEV` is not used, because
+//! its rounding error is unbounded for a constant column.
 //!
-//! **Warning:** backups store these results. If an expression changes, every existing backup fails its next restore.
+//! **Warning:** backups store these results. If an expression changes, every existing backup fails
+//! its next restore.
 
 use serde_json::Value;
 
@@ -18,10 +20,12 @@ use crate::statement::Statement;
 /// The most columns in one query. A table can have 4,096 columns, but so can a result.
 const COLUMNS_PER_QUERY: usize = 200;
 
-/// Checksums are reduced modulo this prime. Below 500,000, a difference of 1 exceeds the tolerance of a comparison.
+/// Checksums are reduced modulo this prime. Below 500,000, a difference of 1 exceeds the tolerance
+/// of a comparison.
 const MODULUS: i64 = 499_979;
 
-/// Magnitudes above this value are stored on a logarithmic scale. A larger aggregate would widen the tolerance for the checksum.
+/// Magnitudes above this value are stored on a logarithmic scale. A larger aggregate would widen
+/// the tolerance for the checksum.
 const MAX_LINEAR: f64 = 1e9;
 
 /// The longest VARCHAR, in bytes.
@@ -34,7 +38,8 @@ enum DigestSum {
     Magnitude(String),
 }
 
-/// `FIRST` and `LAST` would be faster, but together they fail with code 1842 on a table with a composite key.
+/// `FIRST` and `LAST` would be faster, but together they fail with code 1842 on a table with a
+/// composite key.
 pub(super) fn time_bounds(
     database: &DatabaseDefinition,
     answers: &Answers,
@@ -42,7 +47,8 @@ pub(super) fn time_bounds(
     let bounds = |table: &TaosTable| {
         let (time, from) = (sql::identifier(&table.time), sql::path(&database.name, &table.name));
         let response = answers.table(&Statement::read(format!(
-            "SELECT MIN(CAST({time} AS BIGINT)) AS oldest, MAX(CAST({time} AS BIGINT)) AS newest FROM {from}"
+            "SELECT MIN(CAST({time} AS BIGINT)) AS oldest, MAX(CAST({time} AS BIGINT)) AS newest \
+             FROM {from}"
         )))?;
         let times = response.values(["oldest", "newest"])?.concat();
         let times = times.into_iter().filter(|time| !time.is_null());
@@ -143,7 +149,8 @@ fn sums(column: &TaosColumn, table: &TaosTable) -> Vec<DigestSum> {
     }
 }
 
-/// Sums three digits of each value's MD5 hash. `CRC32` would be simpler, but needs a later release than `ASCII` and `MD5`.
+/// Sums three digits of each value's MD5 hash. `CRC32` would be simpler, but needs a later release
+/// than `ASCII` and `MD5`.
 fn hash(text: &str) -> DigestSum {
     let digit = |at: u32| format!("ASCII(SUBSTR(MD5({text}), {at}, 1))");
     DigestSum::Exact(format!(

@@ -1,4 +1,5 @@
-//! Reads the objects that belong to no database: users, privileges and topics. Streams and functions are only listed as omitted.
+//! Reads the objects that belong to no database: users, privileges and topics. Streams and
+//! functions are only listed as omitted.
 
 use std::collections::BTreeSet;
 
@@ -61,7 +62,8 @@ pub(super) fn read(answers: &Answers, omitted: &mut Vec<String>) -> QueryResult<
         }
     }
 
-    // A stream's state cannot be exported, and a new stream could compute the restored rows a second time.
+    // A stream's state cannot be exported, and a new stream could compute the restored rows a
+    // second time.
     let streams = sorted(streams?.texts(["stream_name", "sql"])?);
     omitted
         .extend(streams.iter().map(|[name, text]| format!("stream {} ({text})", identifier(name))));
@@ -93,8 +95,8 @@ fn names_its_database(lowercase: &str) -> bool {
     words.windows(2).all(|pair| !["from", "stable"].contains(&pair[0]) || pair[1].contains('.'))
 }
 
-/// Returns `None` if the privilege cannot be granted again. TDengine reports a tag condition in an internal form, and a
-/// privilege without its condition would give access to more tables.
+/// Returns `None` if the privilege cannot be granted again. TDengine reports a tag condition in an
+/// internal form, and a privilege without its condition would give access to more tables.
 fn grant(row: &[String; 5], topics: &BTreeSet<String>) -> Option<Definition> {
     let [user, privilege, object, table, condition] = row;
     let level = match privilege.as_str() {

@@ -1,6 +1,7 @@
 //! The columns and tags of a table, parsed from the statement that creates it.
 //!
-//! A backup stores that statement anyway, and its types are more exact than a [`ValueKind`](crate::backup::ValueKind).
+//! A backup stores that statement anyway, and its types are more exact than a
+//! [`ValueKind`](crate::backup::ValueKind).
 
 use super::sql;
 use crate::backup::{DatabaseDefinition, Definition, DefinitionPart, RestoreStage, TimeRange};
@@ -10,7 +11,8 @@ const KEY_PREFIX: &str = "table/";
 /// NCHAR lengths count characters, each of which takes up to this many bytes.
 const NCHAR_BYTES: usize = 4;
 
-/// An upper bound for the length of a number as text, in bytes. The longest is a DECIMAL with 38 digits.
+/// An upper bound for the length of a number as text, in bytes. The longest is a DECIMAL with 38
+/// digits.
 const NUMBER_BYTES: usize = 48;
 
 /// The size limit of a JSON tag, in bytes (`TSDB_MAX_JSON_TAG_LEN`).
@@ -87,7 +89,8 @@ impl TaosColumn {
 }
 
 impl TaosTable {
-    /// Parses `NAME (COLUMNS) [TAGS (TAGS)] OPTIONS`, as `SHOW CREATE TABLE` writes it. Also returns the options.
+    /// Parses `NAME (COLUMNS) [TAGS (TAGS)] OPTIONS`, as `SHOW CREATE TABLE` writes it. Also
+    /// returns the options.
     pub(super) fn parse(text: &str) -> Option<(Self, &str)> {
         let (name, rest) = split_identifier(text)?;
         let (mut columns, rest) = split_columns(rest.strip_prefix(" (")?)?;

@@ -1,9 +1,11 @@
-//! Quotes names and values from the database, and reads lists that can exceed the size limit of a response.
+//! Quotes names and values from the database, and reads lists that can exceed the size limit of a
+//! response.
 
 use crate::backup::{AnswerTable, Answers, QueryResult, Unanswered};
 use crate::statement::Statement;
 
-/// The size limit of a page. Half of the client's limit of 16 MiB leaves room for the response's header.
+/// The size limit of a page. Half of the client's limit of 16 MiB leaves room for the response's
+/// header.
 const PAGE_BYTES: usize = 8 << 20;
 
 /// The most bytes that JSON needs for one byte of text: `\u0001`.
@@ -26,7 +28,8 @@ pub(super) fn literal(text: &str) -> String {
 
 /// Returns the `COMMENT` option of a table after a space, or nothing for an empty comment.
 ///
-/// TDengine stores a comment as it was written, with its escape sequences. Escaping the comment again would change it.
+/// TDengine stores a comment as it was written, with its escape sequences. Escaping the comment
+/// again would change it.
 pub(super) fn comment_option(comment: &str) -> String {
     let fits = |quote: &char| {
         let mut chars = comment.chars();
@@ -51,7 +54,8 @@ pub(super) struct PagedList<'a> {
     /// The query up to its `WHERE`.
     pub select: &'a str,
     pub filter: &'a str,
-    /// The unique text column by which the rows are ordered. Unlike an offset, it skips no row if a client drops a table.
+    /// The unique text column by which the rows are ordered. Unlike an offset, it skips no row if a
+    /// client drops a table.
     pub key: &'a str,
     /// The most bytes that the values of one row can have.
     pub row_bytes: usize,
@@ -69,7 +73,8 @@ impl PagedList<'_> {
         Statement::read(format!("{select} WHERE ({filter}){after} ORDER BY {key} LIMIT {limit}"))
     }
 
-    /// Returns all pages. The loop ends because each page needs a response of its own, and no key may repeat.
+    /// Returns all pages. The loop ends because each page needs a response of its own, and no key
+    /// may repeat.
     pub(super) fn pages<'a>(&self, answers: &'a Answers) -> QueryResult<Vec<AnswerTable<'a>>> {
         let (mut pages, mut keys) = (Vec::new(), Vec::<&str>::new());
         loop {
@@ -95,7 +100,8 @@ impl PagedList<'_> {
     }
 }
 
-/// Collects the results of independent reads. Unlike `collect`, it requests the missing queries of all reads in one round.
+/// Collects the results of independent reads. Unlike `collect`, it requests the missing queries of
+/// all reads in one round.
 pub(super) fn gather<T>(reads: impl IntoIterator<Item = QueryResult<T>>) -> QueryResult<Vec<T>> {
     let (mut results, mut missing) = (Vec::new(), Vec::new());
     for read in reads {

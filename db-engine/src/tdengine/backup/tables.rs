@@ -10,7 +10,8 @@ use crate::backup::{
 };
 use crate::statement::Statement;
 
-/// The most bytes in a row of a table list: two names, a comment of 1,024 bytes, the type and the TTL.
+/// The most bytes in a row of a table list: two names, a comment of 1,024 bytes, the type and the
+/// TTL.
 const ROW_BYTES: usize = 2 * NAME_BYTES + 1024 + 32;
 
 #[derive(Default)]
@@ -24,7 +25,8 @@ struct TableListing {
 
 /// Adds the tables to `database`, and returns what a backup omits of them.
 ///
-/// The shapes have no columns, because the definitions contain them. The shape of a virtual table has no time column.
+/// The shapes have no columns, because the definitions contain them. The shape of a virtual table
+/// has no time column.
 pub(super) fn read(
     database: &mut DatabaseDefinition,
     answers: &Answers,
@@ -60,7 +62,8 @@ fn list(database: &str, answers: &Answers) -> QueryResult<TableListing> {
     let select = "SELECT * FROM information_schema.ins_stables";
     let supertables = PagedList { select, filter: &own, key: "stable_name", row_bytes: ROW_BYTES };
     let tables = PagedList {
-        select: "SELECT table_name, stable_name, `ttl`, table_comment, type FROM information_schema.ins_tables",
+        select: "SELECT table_name, stable_name, `ttl`, table_comment, type FROM \
+                 information_schema.ins_tables",
         filter: &format!(
             "{own} AND (stable_name IS NULL OR `ttl` > 0 OR LENGTH(table_comment) > 0)"
         ),
@@ -123,7 +126,8 @@ fn describe(
     parse().ok_or_else(|| response.invalid("Create Table"))
 }
 
-/// Describes the values that a backup rounds, because TDengine's tools print them with too few digits.
+/// Describes the values that a backup rounds, because TDengine's tools print them with too few
+/// digits.
 fn rounded_values(database: &str, table: &TaosTable) -> Vec<String> {
     let path = sql::path(database, &table.name);
     let mut rounded = Vec::new();
@@ -138,7 +142,8 @@ fn rounded_values(database: &str, table: &TaosTable) -> Vec<String> {
     rounded
 }
 
-/// Returns the tag indexes, except for the index on the first tag, which TDengine creates automatically.
+/// Returns the tag indexes, except for the index on the first tag, which TDengine creates
+/// automatically.
 fn indexes(
     database: &str,
     tables: &[TaosTable],

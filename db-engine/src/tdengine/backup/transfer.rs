@@ -1,7 +1,8 @@
 //! The arguments of the export and import scripts.
 //!
-//! taosdump moves most rows. CSV files from the `taos` client cover two defects of taosdump: it fails on a table with a DECIMAL
-//! column, and it imports empty NCHAR and VARBINARY values and the smallest INT as NULL.
+//! taosdump moves most rows. CSV files from the `taos` client cover two defects of taosdump: it
+//! fails on a table with a DECIMAL column, and it imports empty NCHAR and VARBINARY values and the
+//! smallest INT as NULL.
 
 use super::schema::{self, TaosColumn, TaosTable, TaosType};
 use super::sql;
@@ -21,11 +22,13 @@ pub(super) fn check(database: &DatabaseDefinition) -> Result<(), Unexportable> {
         let has = |kind| table.fields().any(|field| field.kind == kind);
         let problem = if !is_safe(&table.name) || !table.fields().all(|field| is_safe(&field.name))
         {
-            "has a backtick, a backslash, `>>` or a control character in its name or in a column name"
+            "has a backtick, a backslash, `>>` or a control character in its name or in a column \
+             name"
         } else if has(TaosType::Unknown) {
             "has a column whose type tsinfra cannot back up"
         } else if table.needs_csv() && (has(TaosType::Geometry) || has(TaosType::Json)) {
-            "combines DECIMAL with GEOMETRY or JSON, which neither taosdump nor a CSV export supports"
+            "combines DECIMAL with GEOMETRY or JSON, which neither taosdump nor a CSV export \
+             supports"
         } else if lists_tables && !table.needs_csv() && table.name.starts_with('-') {
             "has a name that taosdump would read as an option"
         } else {
@@ -36,7 +39,8 @@ pub(super) fn check(database: &DatabaseDefinition) -> Result<(), Unexportable> {
     Ok(())
 }
 
-/// False if `taos` or taosdump would split a statement inside the name, and run the rest of the name as SQL.
+/// False if `taos` or taosdump would split a statement inside the name, and run the rest of the
+/// name as SQL.
 fn is_safe(name: &str) -> bool {
     !name.contains(['`', '\\']) && !name.contains(">>") && !name.contains(char::is_control)
 }
@@ -62,11 +66,13 @@ pub(super) fn import(unit: &ExportUnit, target: &str) -> Instruction {
 fn listed_tables(database: &DatabaseDefinition, tables: &[TaosTable]) -> Option<Vec<String>> {
     let names: Vec<String> =
         tables.iter().filter(|table| !table.needs_csv()).map(|table| table.name.clone()).collect();
-    // The shapes also include the virtual tables, which taosdump would export as copies of their rows.
+    // The shapes also include the virtual tables, which taosdump would export as copies of their
+    // rows.
     (names.len() < database.tables.len()).then_some(names)
 }
 
-/// Returns the arguments for each CSV file of a table: its kind, the table, the column names, the expressions and the filter.
+/// Returns the arguments for each CSV file of a table: its kind, the table, the column names, the
+/// expressions and the filter.
 fn csv_files(table: &TaosTable) -> Vec<[String; 5]> {
     let file = |kind: &str, columns: Vec<&TaosColumn>, filter: String| {
         let list = |item: fn(&TaosColumn) -> String, child: String| {
@@ -82,7 +88,8 @@ fn csv_files(table: &TaosTable) -> Vec<[String; 5]> {
         [kind.to_owned(), sql::identifier(&table.name), names, values, filter]
     };
     if table.needs_csv() {
-        // The tags are exported after the rows, so that they include every child table that has rows.
+        // The tags are exported after the rows, so that they include every child table that has
+        // rows.
         let rows = file("rows", table.columns.iter().collect(), String::new());
         let tags = (!table.tags.is_empty())
             .then(|| file("tags", table.tags.iter().collect(), String::new()));
@@ -100,7 +107,8 @@ fn csv_files(table: &TaosTable) -> Vec<[String; 5]> {
     vec![file("rows", columns, format!("WHERE {}", tests.join(" OR ")))]
 }
 
-/// Returns the condition for the value that taosdump imports as NULL (`dumpInAvroDataNChar`, `dumpInAvroDataInt`).
+/// Returns the condition for the value that taosdump imports as NULL (`dumpInAvroDataNChar`,
+/// `dumpInAvroDataInt`).
 fn lost_value(column: &TaosColumn) -> Option<String> {
     match column.kind {
         TaosType::Nchar | TaosType::Varbinary => Some(format!("LENGTH({}) = 0", column.quoted())),
@@ -109,7 +117,8 @@ fn lost_value(column: &TaosColumn) -> Option<String> {
     }
 }
 
-/// Selects a column so that `taos` prints it in a form that `INSERT ... FILE` reads back (`shellDumpFieldToFile`).
+/// Selects a column so that `taos` prints it in a form that `INSERT ... FILE` reads back
+/// (`shellDumpFieldToFile`).
 fn exported(column: &TaosColumn) -> String {
     let name = column.quoted();
     match column.kind {
@@ -121,7 +130,8 @@ fn exported(column: &TaosColumn) -> String {
     }
 }
 
-/// `taos` escapes only double quotes, but the import reads one line per row and interprets backslashes.
+/// `taos` escapes only double quotes, but the import reads one line per row and interprets
+/// backslashes.
 fn escaped(text: &str) -> String {
     format!(r"REPLACE(REPLACE({text}, '\\', '\\\\'), '\n', '\\n')")
 }

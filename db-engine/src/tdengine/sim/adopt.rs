@@ -15,7 +15,8 @@ use super::{TdengineSim, endpoint};
 use crate::cluster::Durability;
 use crate::engine::{Login, MemberState, ObservedDatabase, Topology, TopologyMember};
 
-/// The assumed duration of an observed transaction whose details are unknown. Most recorded transactions took this long.
+/// The assumed duration of an observed transaction whose details are unknown. Most recorded
+/// transactions took this long.
 const BUSY_MS: u64 = 20_000;
 
 const PREVIOUS_PASSWORD: &str = "the previous one";
@@ -24,11 +25,11 @@ const PREVIOUS_PASSWORD: &str = "the previous one";
 const NO_DNODE: i64 = 0;
 
 impl TdengineSim {
-    /// Adopts the state of an observed, long-running cluster: its ID, its member and mnode IDs, and each member's vnode
-    /// count. Removals that were in progress restart at `now_ms`.
+    /// Adopts the state of an observed, long-running cluster: its ID, its member and mnode IDs, and
+    /// each member's vnode count. Removals that were in progress restart at `now_ms`.
     ///
-    /// The topology has only the location of stable vgroups and the number of moving ones, so other details are
-    /// invented.
+    /// The topology has only the location of stable vgroups and the number of moving ones, so other
+    /// details are invented.
     pub fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {
         if let Ok(id) = observed.cluster_id.parse() {
             self.bootstrap.cluster_id = id;
@@ -81,7 +82,8 @@ impl TdengineSim {
     }
 }
 
-/// Returns whether a process with a different dnode ID is sending heartbeats from a member's endpoint.
+/// Returns whether a process with a different dnode ID is sending heartbeats from a member's
+/// endpoint.
 fn has_id_mismatch(member: &TopologyMember) -> bool {
     member.status.contains("dnodeId not match")
 }
@@ -100,9 +102,9 @@ fn dnode(address: &str, member: &TopologyMember, is_up: bool, now_ms: u64) -> Dn
     dnode
 }
 
-/// Gives each dnode its observed number of vnodes. Observed vgroups keep their dnodes, and are assigned to a database
-/// with the same replica count. The other vgroups go to the dnodes with the most unassigned vnodes, highest replica
-/// count first.
+/// Gives each dnode its observed number of vnodes. Observed vgroups keep their dnodes, and are
+/// assigned to a database with the same replica count. The other vgroups go to the dnodes with the
+/// most unassigned vnodes, highest replica count first.
 fn place_vgroups(cluster: &mut TdengineCluster, observed: &Topology) {
     let id_of = |address: &String| observed.members.get(address).map(|member| member.id);
     let ids = |(id, members): (&i64, &BTreeSet<String>)| {
@@ -169,7 +171,8 @@ fn restart_operations(cluster: &mut TdengineCluster, observed: &Topology, now_ms
     let leaving = observed.members.values().filter(|member| member.state == MemberState::Leaving);
     for TopologyMember { id, .. } in leaving {
         if cluster.change(TdengineChange::DropDnode(*id, DropMode::Drain), now_ms).is_err() {
-            // The real cluster accepted the removal, so force it even if the invented state refuses.
+            // The real cluster accepted the removal, so force it even if the invented state
+            // refuses.
             let mut draft = TransactionDraft::global("drop-dnode");
             for &vgroup in cluster.vgroups.keys() {
                 let removal = VnodeMove { vgroup, from: *id, to: NO_DNODE };

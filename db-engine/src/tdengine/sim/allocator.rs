@@ -1,4 +1,5 @@
-//! Vnode placement in a simulated cluster: each vnode goes to the dnode with the lowest load relative to its capacity.
+//! Vnode placement in a simulated cluster: each vnode goes to the dnode with the lowest load
+//! relative to its capacity.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +10,8 @@ use super::errors::TdengineError;
 const OTHER_WEIGHT: u64 = 9;
 const VNODE_WEIGHT: u64 = 10;
 
-/// The dnodes that can receive vnodes, ordered by load and then by ID. The load is `(vnodes + 0.9 * others) /
-/// supportVnodes`, as in `mndGetDnodeScore`. An allocation costs O(log n).
+/// The dnodes that can receive vnodes, ordered by load and then by ID. The load is `(vnodes + 0.9 *
+/// others) / supportVnodes`, as in `mndGetDnodeScore`. An allocation costs O(log n).
 pub(super) struct VnodeAllocator {
     order: BTreeSet<(u64, i64)>,
     loads: BTreeMap<i64, DnodeLoad>,
@@ -89,8 +90,8 @@ impl VnodeAllocator {
         }
     }
 
-    /// Returns the most and the least loaded dnode, if the former would still be more loaded with one vnode less. This
-    /// matches two recordings of `BALANCE VGROUP`.
+    /// Returns the most and the least loaded dnode, if the former would still be more loaded with
+    /// one vnode less. This matches two recordings of `BALANCE VGROUP`.
     pub(super) fn imbalanced_pair(&self) -> Option<(i64, i64)> {
         let (from, to) = (self.order.last()?.1, self.order.first()?.1);
         let (full, empty) = (self.loads[&from], self.loads[&to]);

@@ -1,4 +1,5 @@
-//! Executes changes on a simulated cluster: the mnodes' checks in their real order, and then a transaction.
+//! Executes changes on a simulated cluster: the mnodes' checks in their real order, and then a
+//! transaction.
 
 use std::sync::Arc;
 
@@ -14,13 +15,15 @@ use super::vgroups::{SimulatedVnode, Vgroup, VnodeMove, VnodeStage};
 use crate::statement::HIDDEN;
 use crate::tdengine::globals;
 
-/// The minimum password length (`docs/en/08-operation/14-user.md` of taosdata/TDengine at 0721223c).
+/// The minimum password length (`docs/en/08-operation/14-user.md` of taosdata/TDengine at
+/// 0721223c).
 const PASSWORD_MIN: usize = 8;
 
 type ChangeResult = Result<(), TdengineError>;
 
 impl TdengineCluster {
-    /// Starts a change, or refuses it. For `CREATE DNODE`, [`super::TdengineSim`] must also notify the host.
+    /// Starts a change, or refuses it. For `CREATE DNODE`, [`super::TdengineSim`] must also notify
+    /// the host.
     pub(super) fn change(&mut self, change: TdengineChange, now_ms: u64) -> ChangeResult {
         match change {
             TdengineChange::CreateDnode(endpoint) => self.create_dnode(endpoint, now_ms),
@@ -99,7 +102,8 @@ impl TdengineCluster {
         }
     }
 
-    /// Sets the password of `root`, the only user. The placeholder for a redacted password counts as valid.
+    /// Sets the password of `root`, the only user. The placeholder for a redacted password counts
+    /// as valid.
     fn set_password(&mut self, user: &str, password: String) -> ChangeResult {
         if user != "root" {
             return Err(TdengineError::NoUser);
@@ -129,7 +133,8 @@ impl TdengineCluster {
         dnode.is_online(self.elected_ms, now_ms)
     }
 
-    /// Returns the dnode ID and data directory generation of each of a vgroup's vnodes, except the one on `except`.
+    /// Returns the dnode ID and data directory generation of each of a vgroup's vnodes, except the
+    /// one on `except`.
     fn required_dnodes(&self, vgroup: &Vgroup, except: i64) -> Vec<(i64, u32)> {
         let others = vgroup.vnodes.iter().filter(|vnode| vnode.dnode != except);
         others.map(|vnode| (vnode.dnode, vnode.generation)).collect()
@@ -288,8 +293,9 @@ impl TdengineCluster {
         Ok(())
     }
 
-    /// Splits a vgroup. A single replica is first copied to another dnode, and each half stays on one of the two. With
-    /// three replicas, both halves stay on the same dnodes (`mndSplitVgroup` of taosdata/TDengine at 006953fe).
+    /// Splits a vgroup. A single replica is first copied to another dnode, and each half stays on
+    /// one of the two. With three replicas, both halves stay on the same dnodes (`mndSplitVgroup`
+    /// of taosdata/TDengine at 006953fe).
     fn split(&mut self, id: i64, now_ms: u64) -> ChangeResult {
         let vgroup = self.vgroups.get(&id).ok_or(TdengineError::NoVgroup)?;
         let mut draft = TransactionDraft::for_database("split-vgroup", &vgroup.database);

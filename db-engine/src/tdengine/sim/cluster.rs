@@ -28,8 +28,9 @@ pub(super) struct TdengineCluster {
     pub(super) leader: Option<i64>,
     #[serde(rename = "led_ms")]
     pub(super) elected_ms: u64,
-    /// Whether the leader was elected while another mnode's name did not resolve. Such a leader hangs, and the cluster
-    /// does not respond until its process exits. Observed on 3.3.6.6 to 3.3.7.5, in 3 of 11 restarts.
+    /// Whether the leader was elected while another mnode's name did not resolve. Such a leader
+    /// hangs, and the cluster does not respond until its process exits. Observed on 3.3.6.6 to
+    /// 3.3.7.5, in 3 of 11 restarts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_stuck: bool,
     #[serde(rename = "led_before", default, skip_serializing_if = "Option::is_none")]
@@ -40,12 +41,14 @@ pub(super) struct TdengineCluster {
     /// The options that differ from the defaults or were set explicitly, by database.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) options: BTreeMap<String, BTreeMap<String, String>>,
-    /// The vgroups, keyed by ID. The `Arc` avoids copying them each time that a query clones the cluster.
+    /// The vgroups, keyed by ID. The `Arc` avoids copying them each time that a query clones the
+    /// cluster.
     pub(super) vgroups: Arc<BTreeMap<i64, Vgroup>>,
     pub(super) last_vgroup: i64,
     pub(super) transactions: BTreeMap<i64, Transaction>,
     pub(super) last_transaction: i64,
-    /// The statements that got no response for lack of an mnode quorum. They run when quorum returns.
+    /// The statements that got no response for lack of an mnode quorum. They run when quorum
+    /// returns.
     #[serde(rename = "held")]
     pub(super) queued_statements: Vec<String>,
     /// The password of `root`, or `None` for the vendor's default.
@@ -54,8 +57,9 @@ pub(super) struct TdengineCluster {
     /// The global settings that the bootstrap or a statement has set.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) settings: BTreeMap<String, String>,
-    /// The dnodes whose mnode has not restarted since another mnode was added while it was a follower. If elected, such an mnode
-    /// sends no heartbeats to the added mnode (`syncReconfig` in `syncMain.c` at 80e229ce), which then calls an election.
+    /// The dnodes whose mnode has not restarted since another mnode was added while it was a
+    /// follower. If elected, such an mnode sends no heartbeats to the added mnode (`syncReconfig`
+    /// in `syncMain.c` at 80e229ce), which then calls an election.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) without_heartbeats: BTreeSet<i64>,
     /// The scheduled events, ordered by time.
@@ -186,7 +190,8 @@ impl TdengineCluster {
         }
     }
 
-    /// Processes the next scheduled event. Returns whether it was an mnode event, which may unblock waiting work.
+    /// Processes the next scheduled event. Returns whether it was an mnode event, which may unblock
+    /// waiting work.
     pub(super) fn process_next_event(&mut self) -> bool {
         let Some((at, event)) = self.events.pop_first() else { return false };
         match event {

@@ -11,8 +11,8 @@ const FIRST_HEARTBEAT_MS: u64 = 1_100;
 /// The delay until a new mnode leader receives heartbeats from the running dnodes (recorded).
 const NEW_LEADER_HEARTBEAT_MS: u64 = 600;
 
-/// The time for which a stopped dnode still counts as online: `statusTimeoutMs` minus the age of its last heartbeat.
-/// Recorded: 4.1 to 4.9 s.
+/// The time for which a stopped dnode still counts as online: `statusTimeoutMs` minus the age of
+/// its last heartbeat. Recorded: 4.1 to 4.9 s.
 const TIMEOUT_MS: u64 = 4_500;
 
 /// A row of `ins_dnodes`.
@@ -22,7 +22,8 @@ pub(super) struct Dnode {
     pub(super) created_ms: u64,
     pub(super) dropping: bool,
     pub(super) support_vnodes: u32,
-    /// The number of data directories that the dnode has had. Data written to an earlier directory is lost.
+    /// The number of data directories that the dnode has had. Data written to an earlier directory
+    /// is lost.
     #[serde(rename = "life")]
     pub(super) generation: u32,
     pub(super) up: bool,
@@ -86,7 +87,8 @@ impl Dnode {
         self.last_heartbeat(elected_ms, now_ms).is_some_and(|at| now_ms < at + TIMEOUT_MS)
     }
 
-    /// Returns `support_vnodes` as the mnode leader reports it, which is 0 before the first heartbeat.
+    /// Returns `support_vnodes` as the mnode leader reports it, which is 0 before the first
+    /// heartbeat.
     pub(super) fn reported_support_vnodes(&self, elected_ms: u64, now_ms: u64) -> u32 {
         self.last_heartbeat(elected_ms, now_ms).map_or(0, |_| self.support_vnodes)
     }

@@ -33,7 +33,8 @@ pub(super) enum TdengineError {
     DnodeOffline = 1032,
     OnlyWhenOffline = 1046,
     DataLost = 1333,
-    /// A vnode is offline. The error's code and message come from TDengine's source code, not from a recorded response.
+    /// A vnode is offline. The error's code and message come from TDengine's source code, not from
+    /// a recorded response.
     VnodeOffline = 1345,
     PasswordTooShort = 9745,
     InvalidPort = 9746,
@@ -70,8 +71,8 @@ impl TdengineError {
             Self::DnodeOffline => "Dnode is offline",
             Self::OnlyWhenOffline => "Please use this command when the dnode is offline",
             Self::DataLost => {
-                "Single replica vnode data will lost permanently after this operation, \
-                 if you make sure this, please use drop dnode <id> unsafe to execute"
+                "Single replica vnode data will lost permanently after this operation, if you make \
+                 sure this, please use drop dnode <id> unsafe to execute"
             }
             Self::VnodeOffline => "Vnode is offline",
             Self::PasswordTooShort => "Password too short or empty",

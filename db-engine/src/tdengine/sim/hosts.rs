@@ -1,4 +1,5 @@
-//! The hosts of a simulated cluster: the processes on each, and the dnode identity in its data directory.
+//! The hosts of a simulated cluster: the processes on each, and the dnode identity in its data
+//! directory.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +10,8 @@ use super::Entrypoint;
 /// The delay from the start of `taosd` until it responds to `taos --check`.
 pub(super) const CHECK_MS: u64 = 1_000;
 
-/// The delay from a pod's creation until its name resolves, because DNS caches earlier failed lookups for a few seconds
-/// (Kubernetes documentation, StatefulSets, "Stable Network ID").
+/// The delay from a pod's creation until its name resolves, because DNS caches earlier failed
+/// lookups for a few seconds (Kubernetes documentation, StatefulSets, "Stable Network ID").
 const DNS_DELAY_MS: u64 = 5_000;
 
 /// The host of a pod, identified by its stable DNS name.
@@ -25,12 +26,14 @@ pub(super) struct Host {
     #[serde(default, skip_serializing_if = "Entrypoint::is_vendor")]
     pub(super) entrypoint: Entrypoint,
     pub(super) up: bool,
-    /// The time from which the host's DNS name resolves: `None` if it always has, and `u64::MAX` while no pod has the name.
+    /// The time from which the host's DNS name resolves: `None` if it always has, and `u64::MAX`
+    /// while no pod has the name.
     #[serde(rename = "named_ms", default, skip_serializing_if = "Option::is_none")]
     pub(super) resolves_ms: Option<u64>,
     /// The start time of `taosd`. On a new member, the entrypoint waits before it starts `taosd`.
     pub(super) taosd_ms: Option<u64>,
-    /// The start time of taosAdapter. The vendor's entrypoint waits for the seed node before it starts taosAdapter.
+    /// The start time of taosAdapter. The vendor's entrypoint waits for the seed node before it
+    /// starts taosAdapter.
     pub(super) adapter_ms: Option<u64>,
     /// The dnode identity of each data directory that this host has used.
     #[serde(rename = "homes")]
@@ -42,7 +45,8 @@ pub(super) struct Host {
 pub(super) struct DnodeIdentity {
     pub(super) cluster: usize,
     pub(super) dnode: i64,
-    /// The directory's generation: the number of directories that the dnode has had, including this one.
+    /// The directory's generation: the number of directories that the dnode has had, including this
+    /// one.
     #[serde(rename = "life")]
     pub(super) generation: u32,
 }
@@ -57,7 +61,8 @@ impl Host {
         self.resolves_ms = Some(u64::MAX);
     }
 
-    /// Records that the pod exists again. If its name did not resolve, returns the time from which it will.
+    /// Records that the pod exists again. If its name did not resolve, returns the time from which
+    /// it will.
     pub(super) fn add_dns_name(&mut self, now_ms: u64) -> Option<u64> {
         let resolves_ms = self.resolves_ms.as_mut().filter(|at| **at == u64::MAX)?;
         *resolves_ms = now_ms + DNS_DELAY_MS;

@@ -13,8 +13,8 @@ use crate::process::SimulatedRestoreError;
 const LATER_MS: u64 = u64::MAX / 2;
 
 impl TdengineSim {
-    /// Adds the databases and vgroups of `load` to the existing ones, placed as the mnodes would place them. The
-    /// databases get three replicas if capacity allows, and otherwise one.
+    /// Adds the databases and vgroups of `load` to the existing ones, placed as the mnodes would
+    /// place them. The databases get three replicas if capacity allows, and otherwise one.
     ///
     /// # Errors
     /// [`LoadError`] if the cluster is not bootstrapped, is already loaded or lacks capacity.

@@ -7,10 +7,12 @@ use crate::engine::StopDelay;
 
 pub(super) const MNODES_MAX: usize = 3;
 
-/// The duration of an election after the leader exits. Recorded: 5.4 s after a graceful stop, and 14 s after a kill.
+/// The duration of an election after the leader exits. Recorded: 5.4 s after a graceful stop, and
+/// 14 s after a kill.
 pub(super) const ELECT_MS: u64 = 5_400;
 
-/// The time until a new election replaces an mnode leader that sends no heartbeats. Observed on 3.3.6.6: 4.8 s.
+/// The time until a new election replaces an mnode leader that sends no heartbeats. Observed on
+/// 3.3.6.6: 4.8 s.
 const REELECT_MS: u64 = 4_800;
 
 /// The time that a restarted mnode needs to rejoin. Recorded: 1.1 to 1.7 s.
@@ -45,7 +47,8 @@ impl TdengineCluster {
         self.leader.is_some() && !self.is_stuck
     }
 
-    /// True if the pod of stopped dnode `id` keeps running, under the given stop delay, because an mnode election is pending.
+    /// True if the pod of stopped dnode `id` keeps running, under the given stop delay, because an
+    /// mnode election is pending.
     pub(super) fn needs_dns_name(&self, id: i64, delay: StopDelay) -> bool {
         let is_due = match delay {
             StopDelay::None => false,
@@ -83,9 +86,10 @@ impl TdengineCluster {
 
     /// Elects a leader if the mnodes have none and have a quorum.
     ///
-    /// The newest running mnode wins, as in one recording; a real cluster can elect any. The previous leader returns as
-    /// a follower. That was recorded with three mnodes and is assumed with two, where no election can happen in
-    /// between. An mnode that lacks heartbeat timers wins first, which is the worst case (2 of 5 real runs).
+    /// The newest running mnode wins, as in one recording; a real cluster can elect any. The
+    /// previous leader returns as a follower. That was recorded with three mnodes and is assumed
+    /// with two, where no election can happen in between. An mnode that lacks heartbeat timers wins
+    /// first, which is the worst case (2 of 5 real runs).
     pub(super) fn choose_leader(&mut self, now_ms: u64) {
         if self.leader.is_none() && self.has_quorum() {
             let is_not_previous = |id: &i64| self.previous_leader != Some(*id);
@@ -116,7 +120,8 @@ impl TdengineCluster {
         }
     }
 
-    /// Removes an mnode, and schedules an election if that mnode became the leader after its removal was accepted.
+    /// Removes an mnode, and schedules an election if that mnode became the leader after its
+    /// removal was accepted.
     pub(super) fn remove_mnode(&mut self, id: i64, now_ms: u64) {
         self.mnodes.remove(&id);
         self.without_heartbeats.remove(&id);

@@ -1,4 +1,5 @@
-//! The `Simulation` implementation for TDengine, which maps container processes to simulated dnodes.
+//! The `Simulation` implementation for TDengine, which maps container processes to simulated
+//! dnodes.
 
 use super::{DnodeProcess as Dnode, Entrypoint, TdengineBootstrap, TdengineSim};
 use crate::backup::fingerprint::fnv1a;
@@ -11,8 +12,8 @@ use crate::tdengine::settings::env_name;
 use crate::tdengine::workload::CLUSTER_ID;
 use crate::topology::strip_port;
 
-/// The default `supportVnodes` on a small host: twice the number of cores, plus five (`tsNumOfSupportVnodes` in the
-/// server's `tglobal.c`).
+/// The default `supportVnodes` on a small host: twice the number of cores, plus five
+/// (`tsNumOfSupportVnodes` in the server's `tglobal.c`).
 const SUPPORT_VNODES: u32 = 13;
 
 /// Hashes a cluster ID string to the numeric ID that TDengine needs (62 bits of FNV-1a).
@@ -92,7 +93,8 @@ impl Simulation for TdengineSim {
         Self::lists_host(self, host, now_ms)
     }
 
-    // The default `removal_reaction` and `departing_hosts` apply: a dropped dnode keeps running, so no process exits.
+    // The default `removal_reaction` and `departing_hosts` apply: a dropped dnode keeps running, so
+    // no process exits.
 
     fn has_pending_work(&self) -> bool {
         Self::has_pending_work(self)

@@ -24,7 +24,8 @@ impl Entrypoint {
 }
 
 impl TdengineSim {
-    /// Simulates the container's start script until it has to wait. The script starts taosAdapter once the local taosd responds.
+    /// Simulates the container's start script until it has to wait. The script starts taosAdapter
+    /// once the local taosd responds.
     pub(super) fn run_start_script(&mut self, address: &str, now_ms: u64) {
         let Some(host) = self.hosts.get(address) else { return };
         if host.taosd_ms.is_none() {
@@ -45,8 +46,9 @@ impl TdengineSim {
         }
     }
 
-    /// True if the member at `address`, which has no data, bootstraps a new cluster. The seed node always does so if no simulated
-    /// cluster exists, even with a recorded cluster ID, as when the simulation copies a stopped cluster.
+    /// True if the member at `address`, which has no data, bootstraps a new cluster. The seed node
+    /// always does so if no simulated cluster exists, even with a recorded cluster ID, as when the
+    /// simulation copies a stopped cluster.
     fn bootstraps(&self, address: &str) -> bool {
         let entrypoint = self.hosts.get(address).map(|host| host.entrypoint);
         let is_recorded = entrypoint == Some(Entrypoint::Tsinfra { has_cluster_id: true });
@@ -54,7 +56,8 @@ impl TdengineSim {
             && (self.clusters.is_empty() || !is_recorded && self.running_seed().is_none())
     }
 
-    /// Checks ordinals 0 to 2 of the seed node's pool, and returns the cluster index of the first member that is running.
+    /// Checks ordinals 0 to 2 of the seed node's pool, and returns the cluster index of the first
+    /// member that is running.
     fn running_seed(&self) -> Option<usize> {
         let seed = &self.bootstrap.seed;
         (0..3).find_map(|ordinal| {
@@ -74,7 +77,8 @@ impl TdengineSim {
         }
         let own_endpoint = endpoint(address);
         if cluster.by_endpoint(&own_endpoint).is_none() {
-            // A conflicting transaction can refuse this. The member is woken when that transaction ends.
+            // A conflicting transaction can refuse this. The member is woken when that transaction
+            // ends.
             let _ = cluster.change(TdengineChange::CreateDnode(own_endpoint.clone()), now_ms);
         }
         let is_unused = cluster.by_endpoint(&own_endpoint).is_some_and(|id| {

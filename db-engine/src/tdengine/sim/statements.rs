@@ -60,7 +60,8 @@ pub(super) enum DropMode {
     Drain,
     /// The dnode's data is restored from the replicas on other dnodes.
     Force,
-    /// The dnode's data is restored from other replicas. A vgroup that has no other replica loses its data.
+    /// The dnode's data is restored from other replicas. A vgroup that has no other replica loses
+    /// its data.
     Unsafe,
 }
 
@@ -304,7 +305,8 @@ impl<'a> Tokens<'a> {
         days.ok_or_else(|| syntax_error(here))
     }
 
-    /// Parses a database option and its value, if one is next. The grammar of `ALTER DATABASE` has only the alterable options.
+    /// Parses a database option and its value, if one is next. The grammar of `ALTER DATABASE` has
+    /// only the alterable options.
     fn option(&mut self, is_alter: bool) -> Result<Option<(String, String)>, Answer> {
         let mut allowed = OPTIONS.iter().filter(|option| option.is_alterable || !is_alter);
         let Some(option) = allowed.find(|option| self.accept(option.name)) else { return Ok(None) };

@@ -113,7 +113,8 @@ fn qnodes(_: &TdengineBootstrap, cluster: &TdengineCluster, _: u64) -> Vec<Tdeng
     cluster.qnodes.iter().map(row).collect()
 }
 
-/// Returns the rows of `ins_databases`, system databases first as recorded. Unsimulated options have the vendor's defaults.
+/// Returns the rows of `ins_databases`, system databases first as recorded. Unsimulated options
+/// have the vendor's defaults.
 fn databases(_: &TdengineBootstrap, cluster: &TdengineCluster, _: u64) -> Vec<TdengineRow> {
     let system = [("information_schema", 42), ("performance_schema", 5)].map(|(name, tables)| {
         let mut row = vec![Value::Null; shows::DATABASES.columns.len()];
@@ -240,10 +241,12 @@ fn vgroups(_: &TdengineBootstrap, cluster: &TdengineCluster, now_ms: u64) -> Vec
     cluster.vgroups.iter().map(row).collect()
 }
 
-/// The time for which a restarted dnode's vnodes still show their old status. Observed, but not timed.
+/// The time for which a restarted dnode's vnodes still show their old status. Observed, but not
+/// timed.
 const STALE_MS: u64 = 1_000;
 
-/// The delay from the start of a dnode's process until its vnodes run. Recorded: less than a second.
+/// The delay from the start of a dnode's process until its vnodes run. Recorded: less than a
+/// second.
 const OPEN_MS: u64 = 300;
 
 fn vnodes(_: &TdengineBootstrap, cluster: &TdengineCluster, now_ms: u64) -> Vec<TdengineRow> {
@@ -292,10 +295,12 @@ fn variables(_: &TdengineBootstrap, cluster: &TdengineCluster, _: u64) -> Vec<Td
     all.iter().map(row).collect()
 }
 
-/// The start of simulated time, 2026-01-01, in Unix milliseconds. Not 1970, which TDengine uses to mean "never".
+/// The start of simulated time, 2026-01-01, in Unix milliseconds. Not 1970, which TDengine uses to
+/// mean "never".
 const EPOCH_MS: i64 = 1_767_225_600_000;
 
-/// Formats a simulated time as a `TIMESTAMP` of TDengine's REST API, for example `2026-01-01T00:00:00.000Z`.
+/// Formats a simulated time as a `TIMESTAMP` of TDengine's REST API, for example
+/// `2026-01-01T00:00:00.000Z`.
 fn format_timestamp(ms: u64) -> String {
     let since_1970 = i64::try_from(ms).ok().and_then(|ms| ms.checked_add(EPOCH_MS));
     let timestamp = since_1970.and_then(|ms| Timestamp::from_millisecond(ms).ok());

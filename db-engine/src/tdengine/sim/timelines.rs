@@ -1,6 +1,8 @@
-//! Timelines of vgroup changes on a real server, in milliseconds after the statement. Most cite a recording and a time in it.
+//! Timelines of vgroup changes on a real server, in milliseconds after the statement. Most cite a
+//! recording and a time in it.
 //!
-//! The server was an unoptimized build with almost no data, so the order of states is real but the times are lower bounds.
+//! The server was an unoptimized build with almost no data, so the order of states is real but the
+//! times are lower bounds.
 
 use super::vgroups::VgroupEvent;
 
@@ -11,7 +13,8 @@ pub(super) struct VgroupTimeline {
     pub(super) ends_ms: u64,
 }
 
-/// `REDISTRIBUTE VGROUP` with a single replica. The vgroup has no leader for 10 s (03-scale-out, 46.83 s).
+/// `REDISTRIBUTE VGROUP` with a single replica. The vgroup has no leader for 10 s (03-scale-out,
+/// 46.83 s).
 pub(super) const MOVE_SINGLE: VgroupTimeline = VgroupTimeline {
     events: &[
         (0, VgroupEvent::Add),
@@ -75,7 +78,8 @@ pub(super) const DROP_ONE_OF_THREE: VgroupTimeline = VgroupTimeline {
     ends_ms: 20_500,
 };
 
-/// `DROP DNODE n UNSAFE` of a dnode with the only replica, which is re-created empty (16-balance-unsafe, 81.62 s).
+/// `DROP DNODE n UNSAFE` of a dnode with the only replica, which is re-created empty
+/// (16-balance-unsafe, 81.62 s).
 pub(super) const FORCE_DROP_SINGLE: VgroupTimeline = VgroupTimeline {
     events: &[
         (400, VgroupEvent::Add),
@@ -88,7 +92,8 @@ pub(super) const FORCE_DROP_SINGLE: VgroupTimeline = VgroupTimeline {
     ends_ms: 10_600,
 };
 
-/// `DROP DNODE n FORCE` or `UNSAFE` of a dnode with one of three replicas (16-balance-unsafe, 81.62 s).
+/// `DROP DNODE n FORCE` or `UNSAFE` of a dnode with one of three replicas (16-balance-unsafe, 81.62
+/// s).
 pub(super) const FORCE_DROP_ONE_OF_THREE: VgroupTimeline = VgroupTimeline {
     events: &[
         (400, VgroupEvent::Add),
@@ -139,14 +144,15 @@ pub(super) const SHRINK_TO_ONE: VgroupTimeline = VgroupTimeline {
     ends_ms: 17_600,
 };
 
-/// `SPLIT VGROUP` with a single replica: adding a copy for the second half. The order follows `mndSplitVgroup`
-/// (taosdata/TDengine at 006953fe), and the times were measured on that function.
+/// `SPLIT VGROUP` with a single replica: adding a copy for the second half. The order follows
+/// `mndSplitVgroup` (taosdata/TDengine at 006953fe), and the times were measured on that function.
 pub(super) const COPY_SINGLE: VgroupTimeline = VgroupTimeline {
     events: &[(0, VgroupEvent::Add), (800, VgroupEvent::Learn), (6_400, VgroupEvent::Vote)],
     ends_ms: 6_400,
 };
 
-/// The milliseconds until `SPLIT VGROUP` replaces a vgroup with its halves, and until it ends. Measured on `mndSplitVgroup`.
+/// The milliseconds until `SPLIT VGROUP` replaces a vgroup with its halves, and until it ends.
+/// Measured on `mndSplitVgroup`.
 pub(super) const SPLIT_MS: u64 = 12_000;
 pub(super) const SPLIT_ENDS_MS: u64 = 15_800;
 

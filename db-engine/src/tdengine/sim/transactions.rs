@@ -10,14 +10,16 @@ use super::mnodes::{Mnode, MnodeStage};
 use super::timelines::VgroupTimeline;
 use super::vgroups::{VgroupEvent, VnodeMove};
 
-/// A simulated mnode transaction: its row in TDengine's `perf_trans` table, and its remaining steps.
+/// A simulated mnode transaction: its row in TDengine's `perf_trans` table, and its remaining
+/// steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Transaction {
     /// The TDengine server's name for the transaction's operation.
     pub(super) oper: String,
     /// The affected database, or empty if there is none.
     pub(super) database: String,
-    /// True if the transaction conflicts with every other transaction; false if only with transactions on its database.
+    /// True if the transaction conflicts with every other transaction; false if only with
+    /// transactions on its database.
     pub(super) is_global: bool,
     #[serde(rename = "begun_ms")]
     pub(super) started_ms: u64,
@@ -26,10 +28,12 @@ pub(super) struct Transaction {
     /// The remaining steps, each with its due time in milliseconds after `base_ms`.
     steps: VecDeque<(u64, TransactionStep)>,
     base_ms: u64,
-    /// The dnodes that must be running for the transaction to proceed, each with the generation of its data directory.
+    /// The dnodes that must be running for the transaction to proceed, each with the generation of
+    /// its data directory.
     #[serde(rename = "needs")]
     required_dnodes: Vec<(i64, u32)>,
-    /// The time since which the transaction has been waiting for a required dnode or for the mnodes.
+    /// The time since which the transaction has been waiting for a required dnode or for the
+    /// mnodes.
     pub(super) stalled_ms: Option<u64>,
 }
 
@@ -50,7 +54,8 @@ pub(super) enum TransactionStep {
 }
 
 impl TransactionStep {
-    /// True if the step can run while a required dnode is down. `End` can, because the dnode may have been dropped by then.
+    /// True if the step can run while a required dnode is down. `End` can, because the dnode may
+    /// have been dropped by then.
     fn needs_only_mnodes(&self) -> bool {
         matches!(self, Self::Vgroup(_, VgroupEvent::Add) | Self::MnodeCreating(_) | Self::End)
     }
@@ -91,7 +96,8 @@ impl TransactionDraft {
         self.ends_ms = self.ends_ms.max(ms);
     }
 
-    /// Adds a vnode move's timed events as steps. The move begins `from_ms` milliseconds after the transaction starts.
+    /// Adds a vnode move's timed events as steps. The move begins `from_ms` milliseconds after the
+    /// transaction starts.
     pub(super) fn add_timeline(
         &mut self,
         from_ms: u64,
@@ -106,7 +112,8 @@ impl TransactionDraft {
         self.extend_to(from_ms + timeline.ends_ms);
     }
 
-    /// Adds dnodes that must be running for the transaction to proceed, each with its data directory generation.
+    /// Adds dnodes that must be running for the transaction to proceed, each with its data
+    /// directory generation.
     pub(super) fn require_dnodes(&mut self, dnodes: impl IntoIterator<Item = (i64, u32)>) {
         self.required_dnodes.extend(dnodes);
     }

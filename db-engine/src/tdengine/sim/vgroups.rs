@@ -23,7 +23,8 @@ pub(super) struct Vgroup {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SimulatedVnode {
     pub(super) dnode: i64,
-    /// The generation of the dnode's data directory when the vnode was created. A new, empty directory is a new generation.
+    /// The generation of the dnode's data directory when the vnode was created. A new, empty
+    /// directory is a new generation.
     #[serde(rename = "life")]
     pub(super) generation: u32,
     pub(super) stage: VnodeStage,
@@ -40,7 +41,8 @@ pub(super) enum VnodeStage {
     Candidate,
 }
 
-/// The move of a vnode between dnodes. `from` is 0 if a vnode is only added, and `to` is 0 if one is only removed.
+/// The move of a vnode between dnodes. `from` is 0 if a vnode is only added, and `to` is 0 if one
+/// is only removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct VnodeMove {
     pub(super) vgroup: i64,
@@ -65,7 +67,8 @@ pub(super) enum VgroupEvent {
     LeadTo,
     /// Any eligible vnode becomes the vgroup's leader and starts restoring its log.
     LeadAny,
-    /// The vgroup's leader finishes restoring its log. If the vgroup has no leader, one is elected first.
+    /// The vgroup's leader finishes restoring its log. If the vgroup has no leader, one is elected
+    /// first.
     Restore,
     /// The vnode on the move's source dnode is removed.
     Remove,
@@ -100,7 +103,8 @@ impl TdengineCluster {
         self.is_up(vnode.dnode, vnode.generation)
     }
 
-    /// Returns the dnode of a vgroup's next leader: the first live voter, preferably not on `avoid`. `None` without a quorum.
+    /// Returns the dnode of a vgroup's next leader: the first live voter, preferably not on
+    /// `avoid`. `None` without a quorum.
     fn candidate(&self, vgroup: &Vgroup, avoid: i64) -> Option<i64> {
         let voters = vgroup.vnodes.iter().filter(|vnode| vnode.is_voter());
         let live: Vec<i64> =

@@ -59,7 +59,8 @@ pub(crate) fn run(options: &HistoryOptions, env: &CommandEnv) -> Result<Exit, Co
         None if options.json => {
             screen.json_pretty(&json!({ "format_version": FORMAT_VERSION, "runs": Vec::from_iter(all.runs.iter().map(history::json)) }))
         }
-        None if all.runs.is_empty() => screen.line(&format!("Stack `{stack}` in namespace `{namespace}` has no recorded runs.")),
+        None if all.runs.is_empty() => screen.line(&format!("Stack `{stack}` in namespace \
+             `{namespace}` has no recorded runs.")),
         None => screen.print(&history::table(&all)),
     }
     Ok(Exit::Success)

@@ -1,4 +1,5 @@
-//! Identifies a stack by its file or by `--name`, for the commands that need nothing else of the stack.
+//! Identifies a stack by its file or by `--name`, for the commands that need nothing else of the
+//! stack.
 
 use clap::Args;
 

@@ -108,7 +108,10 @@ fn switch(
         ),
     };
     if !options.auto_approve {
-        screen.line(&format!("Plan to {command} the unattended runs of stack `{stack}` in namespace `{namespace}`.\n{effect}"));
+        screen.line(&format!(
+            "Plan to {command} the unattended runs of stack `{stack}` in namespace \
+             `{namespace}`.\n{effect}"
+        ));
         confirm::prompt(
             &format!("{} the runs?", crate::wording::capitalized(command)),
             "yes",

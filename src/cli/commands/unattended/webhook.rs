@@ -1,4 +1,5 @@
-//! Posts the messages of unattended runs to the stack's webhook. The URL is a secret, so no error contains it.
+//! Posts the messages of unattended runs to the stack's webhook. The URL is a secret, so no error
+//! contains it.
 
 use std::time::Duration;
 

@@ -11,7 +11,8 @@ use crate::wording::strip_url_credentials;
 /// The allowed git transports. Excludes `ext::`, which lets a source URL run an arbitrary program.
 const PROTOCOLS: &str = "https:http:ssh:git:file";
 
-/// The environment variables that git subprocesses still inherit, although git lists them as repository-local.
+/// The environment variables that git subprocesses still inherit, although git lists them as
+/// repository-local.
 const KEPT_VARIABLES: [&str; 2] = ["GIT_CONFIG_PARAMETERS", "GIT_CONFIG_COUNT"];
 
 /// Checks out the `pinned` commit, or else `reference`, into a directory. Returns the commit ID.
@@ -22,10 +23,12 @@ pub(super) async fn fetch(
     directory: &Path,
 ) -> Result<String, FetchError> {
     let repository = tempfile::tempdir().map_err(FetchError::Setup)?;
-    // In a hook, git exports variables such as GIT_INDEX_FILE, which point into the user's repository.
+    // In a hook, git exports variables such as GIT_INDEX_FILE, which point into the user's
+    // repository.
     let inherited =
         run_command(Command::new("git").args(["rev-parse", "--local-env-vars"])).await?;
-    // Credentials and proxies can come from GIT_CONFIG_COUNT or `git -c`; `git submodule` also keeps both.
+    // Credentials and proxies can come from GIT_CONFIG_COUNT or `git -c`; `git submodule` also
+    // keeps both.
     let inherited: Vec<&str> =
         inherited.lines().filter(|name| !KEPT_VARIABLES.contains(name)).collect();
     let run =
@@ -43,7 +46,8 @@ pub(super) async fn fetch(
     .await;
     let revision = match (shallow, pinned) {
         (Ok(_), _) => "FETCH_HEAD",
-        // Protocol version 0 serves only the tips of refs. The locked commit can be anywhere in the history of the ref.
+        // Protocol version 0 serves only the tips of refs. The locked commit can be anywhere in the
+        // history of the ref.
         (Err(_), Some(locked)) => {
             run(&["fetch", "--quiet", "--no-tags", "--", url, reference]).await?;
             let is_fetched = run(&["cat-file", "-e", locked]).await.is_ok();

@@ -1,4 +1,5 @@
-//! Checks whether container images exist in their registries, with the client and the logins that modules use.
+//! Checks whether container images exist in their registries, with the client and the logins that
+//! modules use.
 
 use std::io;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use oci_client::{Client, Reference};
 use super::{login, registry};
 use crate::wording::with_causes;
 
-/// The timeout for one image. A firewall at an air-gapped site may drop packets instead of rejecting them.
+/// The timeout for one image. A firewall at an air-gapped site may drop packets instead of
+/// rejecting them.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The number of images that are checked at once.

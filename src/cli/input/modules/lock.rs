@@ -1,4 +1,5 @@
-//! `tsinfra.lock`, which pins the digest of each remote module so that all users of a stack get the same content.
+//! `tsinfra.lock`, which pins the digest of each remote module so that all users of a stack get the
+//! same content.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,8 +13,8 @@ use crate::wording::strip_url_credentials;
 
 pub(super) const FILE: &str = "tsinfra.lock";
 
-const HEADER: &str = "# Pins the digests of the remote modules that these stacks use. Commit this file with the stacks.\n\
-     # To update a module, remove its line.\n";
+const HEADER: &str = "# Pins the digests of the remote modules that these stacks use. Commit this \
+                      file with the stacks.\n# To update a module, remove its line.\n";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LockFileError {
@@ -77,7 +78,8 @@ impl ModuleLockFile {
         let text = HEADER.to_owned() + &lines.collect::<String>();
         let write = || {
             if !self.path.exists() {
-                // Create the file with default permissions, so that it is as readable as the stacks.
+                // Create the file with default permissions, so that it is as readable as the
+                // stacks.
                 fs::write(&self.path, "")?;
             }
             let permissions = fs::metadata(&self.path)?.permissions();
@@ -87,7 +89,8 @@ impl ModuleLockFile {
     }
 }
 
-/// Removes the credentials from a source, because the lock file is committed. An SSH user name without a password is kept.
+/// Removes the credentials from a source, because the lock file is committed. An SSH user name
+/// without a password is kept.
 fn without_password(name: &str) -> String {
     let authority = name.split_once("://").and_then(|(_, rest)| rest.split('/').next());
     let has_password = authority

@@ -12,8 +12,8 @@ use serde_json::Value;
 /// The key under which Docker stores the login for Docker Hub.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 
-/// The message that a Docker credential helper prints if it has no credentials (`credentials/error.go` of
-/// docker/docker-credential-helpers).
+/// The message that a Docker credential helper prints if it has no credentials
+/// (`credentials/error.go` of docker/docker-credential-helpers).
 const NOT_FOUND: &str = "credentials not found";
 
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +44,8 @@ impl From<reqwest::Error> for TokenExchangeError {
     }
 }
 
-/// Returns the credentials for pulling an artifact. Without stored credentials, the pull is anonymous.
+/// Returns the credentials for pulling an artifact. Without stored credentials, the pull is
+/// anonymous.
 pub(super) async fn registry_auth(
     reference: &Reference,
     protocol: ClientProtocol,
@@ -76,7 +77,8 @@ pub(super) async fn registry_auth(
                 })
             }
         }
-        // `HelperCommunicationError` means that the helper is not installed. A public module needs no login.
+        // `HelperCommunicationError` means that the helper is not installed. A public module needs
+        // no login.
         Err(
             CredentialRetrievalError::NoCredentialConfigured
             | CredentialRetrievalError::ConfigNotFound
@@ -87,7 +89,8 @@ pub(super) async fn registry_auth(
     }
 }
 
-/// Exchanges an identity token (an OAuth 2 refresh token) for an access token, at the registry's token endpoint.
+/// Exchanges an identity token (an OAuth 2 refresh token) for an access token, at the registry's
+/// token endpoint.
 async fn access_token(
     reference: &Reference,
     protocol: ClientProtocol,

@@ -72,7 +72,8 @@ fn pull_error(reference: &Reference, error: OciDistributionError) -> FetchError 
     FetchError::Registry { reference: reference.to_string(), error: Box::new(error) }
 }
 
-/// Returns the file name of an OCI layer, or `None` if the name is missing or would escape the module's directory.
+/// Returns the file name of an OCI layer, or `None` if the name is missing or would escape the
+/// module's directory.
 fn layer_file_name(layer: &OciDescriptor) -> Option<&str> {
     let name = layer.annotations.as_ref()?.get(TITLE_ANNOTATION)?;
     let mut parts = Path::new(name).components();

@@ -40,7 +40,8 @@ pub(super) fn run_plugin(plugin: &ExecConfig) -> Result<PluginOutput, AuthError>
     Ok(PluginOutput { token, certificate, valid_for })
 }
 
-/// Runs a kubeconfig's credential plugin, and returns the `status` of the `ExecCredential` that the plugin prints.
+/// Runs a kubeconfig's credential plugin, and returns the `status` of the `ExecCredential` that the
+/// plugin prints.
 fn status(plugin: &ExecConfig) -> Result<Value, AuthError> {
     let name = plugin.command.as_ref().ok_or(AuthError::MissingCommand)?;
     let is_interactive = plugin.interactive_mode != Some(ExecInteractiveMode::Never);
@@ -58,7 +59,8 @@ fn status(plugin: &ExecConfig) -> Result<Value, AuthError> {
             command.env(name, value);
         }
     }
-    // An interactive plugin needs the terminal. Otherwise capture stderr, which may contain a token.
+    // An interactive plugin needs the terminal. Otherwise capture stderr, which may contain a
+    // token.
     let (stderr, stdin) = if is_interactive {
         (Stdio::inherit(), Stdio::inherit())
     } else {
@@ -71,7 +73,8 @@ fn status(plugin: &ExecConfig) -> Result<Value, AuthError> {
     }
     let status = match serde_json::from_slice::<Value>(&out.stdout) {
         Ok(output) => output.get("status").cloned(),
-        // Some plugins print YAML. The kubeconfig parser accepts the same header and keeps unknown fields.
+        // Some plugins print YAML. The kubeconfig parser accepts the same header and keeps unknown
+        // fields.
         Err(error) => {
             let read = Kubeconfig::from_yaml(&String::from_utf8_lossy(&out.stdout));
             read.map_err(|_| AuthError::AuthExecSerialize(error))?.other.get("status").cloned()

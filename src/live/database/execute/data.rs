@@ -1,4 +1,5 @@
-//! Serves the requests of backups and restores: long queries, statements for one member, and scripts in pods.
+//! Serves the requests of backups and restores: long queries, statements for one member, and
+//! scripts in pods.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -33,14 +34,16 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The timeout of one export or import statement.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// How often a statement is sent while the database reports that it is busy, and the pause in between.
+/// How often a statement is sent while the database reports that it is busy, and the pause in
+/// between.
 const ATTEMPTS_MAX: u32 = 10;
 const BUSY_PAUSE: Duration = Duration::from_secs(3);
 
 /// Shorter than a third of the lock's duration, because the lock is renewed between heartbeats.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reads a script and its arguments from the input, because an exec request carries its arguments in a URL of limited length.
+/// Reads a script and its arguments from the input, because an exec request carries its arguments
+/// in a URL of limited length.
 const LAUNCHER: &str = r#"mapfile -t -d '' words; set -- "${words[@]:1}"; eval "${words[0]}""#;
 
 /// The reason why a request of a backup or a restore failed.
@@ -113,7 +116,8 @@ fn engine(scope: &DatabaseScope) -> Result<&'static dyn Backups, DataAccessError
     driver(scope.engine).info().backups.ok_or(DataAccessError::UnsupportedEngine(scope.engine))
 }
 
-/// Runs a statement that is a command in a pod. It needs no login, and does not use the stack's `connect.url`.
+/// Runs a statement that is a command in a pod. It needs no login, and does not use the stack's
+/// `connect.url`.
 async fn run_command(
     api: &ApiClient,
     scope: &DatabaseScope,

@@ -1,4 +1,5 @@
-//! Parses a Secret in cert-manager's layout, and checks that members can serve its certificate and that tsinfra can verify it.
+//! Parses a Secret in cert-manager's layout, and checks that members can serve its certificate and
+//! that tsinfra can verify it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,12 +29,14 @@ pub(super) struct ServerSecret {
     /// The server certificate, and then its intermediate CAs. Never empty.
     chain: Vec<CertificateDer<'static>>,
     verifier: KubeconfigVerifier,
-    /// The name that a member's certificate must be valid for. A port-forward has no host name of its own.
+    /// The name that a member's certificate must be valid for. A port-forward has no host name of
+    /// its own.
     pub(super) name: ServerName<'static>,
 }
 
 impl ServerSecret {
-    /// Parses a Secret. Without `ca.crt`, which ACME issuers omit, the system's CA certificates are trusted.
+    /// Parses a Secret. Without `ca.crt`, which ACME issuers omit, the system's CA certificates are
+    /// trusted.
     pub(super) fn parse(secret: &Value) -> Result<Self, SecretDefect> {
         let [file, _] = SERVER_FILES;
         let chain = certificates(secret, file)?;
@@ -126,14 +129,16 @@ pub(super) fn system_verifier() -> Option<KubeconfigVerifier> {
     verifier(rustls_native_certs::load_native_certs().certs)
 }
 
-/// Returns a host name that a certificate is valid for. `localhost` is the last choice, because a CA may sign it for anything.
+/// Returns a host name that a certificate is valid for. `localhost` is the last choice, because a
+/// CA may sign it for anything.
 pub(super) fn dns_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
     let name = certificate.valid_dns_names().min_by_key(|name| *name == "localhost")?;
     Some(name.replacen('*', "member", 1))
 }
 
-/// Returns the start and end of a certificate's validity period. webpki reveals both only in its errors.
+/// Returns the start and end of a certificate's validity period. webpki reveals both only in its
+/// errors.
 pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<(UnixTime, UnixTime)> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
     let at = |seconds: u64| UnixTime::since_unix_epoch(Duration::from_secs(seconds));

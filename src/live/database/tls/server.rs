@@ -1,11 +1,12 @@
 //! TLS to members that serve a certificate but request none.
 //!
-//! A rolling restart needs the database's state, also when the restart is meant to replace a certificate. So besides a valid
-//! certificate from the Secret's CA, tsinfra accepts two others:
+//! A rolling restart needs the database's state, also when the restart is meant to replace a
+//! certificate. So besides a valid certificate from the Secret's CA, tsinfra accepts two others:
 //!
 //! - An expired certificate, if tsinfra issued it or if it is the one in the Secret.
-//! - The certificate whose fingerprint is in a pod's annotations, once the Secret has a different one. tsinfra verified that
-//!   certificate before it wrote the annotation, and the renewal may have replaced the CA.
+//! - The certificate whose fingerprint is in a pod's annotations, once the Secret has a different
+//!   one. tsinfra verified that certificate before it wrote the annotation, and the renewal may
+//!   have replaced the CA.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -69,7 +70,8 @@ impl MemberVerifier {
                     secrets.push((secret, is_generated));
                 }
                 Err(why) if is_generated => return Err(why),
-                // The fingerprint still identifies the members. If the stack uses the Secret, the plan refuses it.
+                // The fingerprint still identifies the members. If the stack uses the Secret, the
+                // plan refuses it.
                 Err(_) => {}
             }
         }
@@ -78,8 +80,9 @@ impl MemberVerifier {
         Ok(Arc::new(Self { secrets, fingerprints, gateway, algorithms }))
     }
 
-    /// Performs the handshake. Also returns a replacement for the `Host` header if the certificate is not valid for `host`, because
-    /// recent versions of IoTDB's HTTP server (Jetty) reject such a header.
+    /// Performs the handshake. Also returns a replacement for the `Host` header if the certificate
+    /// is not valid for `host`, because recent versions of IoTDB's HTTP server (Jetty) reject such
+    /// a header.
     pub(in crate::live::database) async fn handshake(
         self: &Arc<Self>,
         stream: Box<dyn ByteStream>,

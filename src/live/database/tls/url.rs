@@ -1,4 +1,5 @@
-//! Connections to `connect.url` for members that serve TLS. While TLS is switched on or off, the URL reaches both kinds of members.
+//! Connections to `connect.url` for members that serve TLS. While TLS is switched on or off, the
+//! URL reaches both kinds of members.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,9 +18,11 @@ use crate::live::database::transport::Transport;
 use crate::observed::DatabaseScope;
 use crate::observed::certificates::served::ServedCertificate;
 
-/// How many connections are opened to find a member with TLS. With one such member of three, all fail in 0.2% of the queries.
+/// How many connections are opened to find a member with TLS. With one such member of three, all
+/// fail in 0.2% of the queries.
 const MIXED_ATTEMPTS: usize = 16;
-/// The timeout for one of those attempts, because a member without TLS may wait for the end of an HTTP request line.
+/// The timeout for one of those attempts, because a member without TLS may wait for the end of an
+/// HTTP request line.
 const MIXED_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,8 +33,9 @@ pub(in crate::live::database) struct TlsUrl {
     is_mixed: bool,
 }
 
-/// Returns the routes for a stack's URL, given the pods that can be queried. TLS is used whenever a member serves it. Nothing is
-/// sent unencrypted to an `https://` URL, so members without TLS are then reached through port-forwards.
+/// Returns the routes for a stack's URL, given the pods that can be queried. TLS is used whenever a
+/// member serves it. Nothing is sent unencrypted to an `https://` URL, so members without TLS are
+/// then reached through port-forwards.
 pub(in crate::live::database) fn routes(
     scope: &DatabaseScope,
     url: &str,

@@ -20,8 +20,8 @@ use crate::live::write::requests::{WriteMode, create, create_by_apply, is_unknow
 use crate::observed::LiveObject;
 use crate::world::WriteError;
 
-/// Creates an object. If the response is lost, the object is read: a match with the manifest means success, and a missing object
-/// causes a retry. At most one of the requests can succeed.
+/// Creates an object. If the response is lost, the object is read: a match with the manifest means
+/// success, and a missing object causes a retry. At most one of the requests can succeed.
 pub(super) async fn create_object(
     api: &ApiClient,
     object: &ObjectKey,
@@ -63,8 +63,9 @@ pub(super) async fn create_object(
     Err(retries_exhausted(&operation, last_error, &attributes))
 }
 
-/// Sends the request that creates an object, as a server-side apply if possible. A rejected apply falls back to a POST, which
-/// needs no `patch` permission and distinguishes an existing object from other conflicts.
+/// Sends the request that creates an object, as a server-side apply if possible. A rejected apply
+/// falls back to a POST, which needs no `patch` permission and distinguishes an existing object
+/// from other conflicts.
 async fn send(api: &ApiClient, object: &ObjectKey, manifest: &Value) -> Result<Value, ApiError> {
     if may_own_all(object, manifest) {
         match api.send(&create_by_apply(object, manifest)).await {
@@ -76,16 +77,17 @@ async fn send(api: &ApiClient, object: &ObjectKey, manifest: &Value) -> Result<V
     api.send(&create(object, manifest, WriteMode::Real)).await
 }
 
-/// True if an object can be created by server-side apply, which makes tsinfra own every field sent. False for Secrets and for
-/// templates with kubectl's restart annotation: later manifests lack the keys or annotation, so the next apply would remove them.
-/// Also false for Namespaces, because permission to create one does not include patching.
+/// True if an object can be created by server-side apply, which makes tsinfra own every field sent.
+/// False for Secrets and for templates with kubectl's restart annotation: later manifests lack the
+/// keys or annotation, so the next apply would remove them. Also false for Namespaces, because
+/// permission to create one does not include patching.
 fn may_own_all(object: &ObjectKey, manifest: &Value) -> bool {
     !matches!(object.kind, Kind::Namespace | Kind::Secret)
         && annotation(&manifest["spec"]["template"], ANNOTATION_RESTARTED).is_none()
 }
 
-/// Converts tsinfra's `managedFields` entry on a new object from `Update` to `Apply`. Errors are ignored, because the object
-/// exists and the next update repeats the conversion.
+/// Converts tsinfra's `managedFields` entry on a new object from `Update` to `Apply`. Errors are
+/// ignored, because the object exists and the next update repeats the conversion.
 async fn take_ownership(
     api: &ApiClient,
     object: &ObjectKey,
@@ -96,7 +98,8 @@ async fn take_ownership(
     Ok(())
 }
 
-/// Reads an object after its create request got no definite response. Returns the object if it exists and matches the request.
+/// Reads an object after its create request got no definite response. Returns the object if it
+/// exists and matches the request.
 async fn find_created(
     api: &ApiClient,
     object: &ObjectKey,
@@ -122,8 +125,8 @@ async fn find_created(
     }
 }
 
-/// True if a live object appears to have been created from `manifest`: tsinfra is a field manager, and the stack label and all
-/// fields match the manifest.
+/// True if a live object appears to have been created from `manifest`: tsinfra is a field manager,
+/// and the stack label and all fields match the manifest.
 fn is_ours(object: &ObjectKey, manifest: &Value, found: &Value) -> bool {
     let (_, live) = live_object(object.kind, found.clone());
     let stack = |value: &Value| value["metadata"]["labels"][LABEL_STACK].clone();
@@ -132,8 +135,8 @@ fn is_ours(object: &ObjectKey, manifest: &Value, found: &Value) -> bool {
         && matches_manifest(manifest, &live)
 }
 
-/// True if the live object matches every field of the manifest. Additional fields that tsinfra owns are ignored, because a POST
-/// also makes tsinfra the owner of the server's defaults.
+/// True if the live object matches every field of the manifest. Additional fields that tsinfra owns
+/// are ignored, because a POST also makes tsinfra the owner of the server's defaults.
 fn matches_manifest(manifest: &Value, live: &LiveObject) -> bool {
     changed_fields(manifest, &live.value, &std::collections::BTreeSet::new()).is_empty()
 }

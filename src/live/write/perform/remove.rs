@@ -1,4 +1,5 @@
-//! Deletes an object with a UID precondition, so that a different object with the same name is never deleted.
+//! Deletes an object with a UID precondition, so that a different object with the same name is
+//! never deleted.
 
 use serde_json::Value;
 
@@ -61,15 +62,16 @@ pub(super) async fn stop_foreign_pod(
 ) -> Result<(), WriteError> {
     remove(api, pod, uid, GracePeriod::Seconds(shutdown.grace_seconds)).await?;
     if let Some(container) = &shutdown.container {
-        // The command fails if the container has already stopped, or stops with it. The pod's deletion is the result in any case.
+        // The command fails if the container has already stopped, or stops with it. The pod's
+        // deletion is the result in any case.
         let command = ["/bin/sh", "-c", "kill -TERM -1"].map(str::to_owned);
         let _ = exec(api, pod, uid, container, &command).await;
     }
     Ok(())
 }
 
-/// Deletes a Job that tsinfra ran, after checking that the Job has finished. Succeeds if the Job does not exist. A UID
-/// precondition makes retries safe.
+/// Deletes a Job that tsinfra ran, after checking that the Job has finished. Succeeds if the Job
+/// does not exist. A UID precondition makes retries safe.
 pub(super) async fn delete_finished_job(
     api: &ApiClient,
     job: &ObjectKey,

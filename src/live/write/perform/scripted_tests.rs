@@ -51,7 +51,8 @@ fn error_response(code: u16, message: &str) -> ScriptedResponse {
     Respond(code, json!({ "kind": "Status", "message": message }))
 }
 
-/// Performs an action against a fake API server that replies with `script`. Returns the outcome's name and the requests sent.
+/// Performs an action against a fake API server that replies with `script`. Returns the outcome's
+/// name and the requests sent.
 async fn run_action(action: Action, script: Vec<ScriptedResponse>) -> (&'static str, Vec<String>) {
     let run = async {
         let (api, log) = server(script).await;
@@ -100,7 +101,8 @@ async fn create_checks_before_retry() {
         (vec![conflict(), exists()], "stale", &posted),
         (vec![Respond(201, live("1"))], "done", &vec!["PATCH"]),
         (vec![error_response(422, "invalid")], "denied", &vec!["PATCH"]),
-        // No `patch` permission; a server that does not create with a `resourceVersion`; an unknown field.
+        // No `patch` permission; a server that does not create with a `resourceVersion`; an unknown
+        // field.
         (vec![error_response(403, "no"), Respond(201, live("1"))], "done", &posted),
         (vec![not_found(), Respond(201, live("1"))], "done", &posted),
         (
@@ -211,8 +213,8 @@ async fn update_checks_before_retry() {
     }
 }
 
-/// An object that changed since planning is not written, not even to migrate its `managedFields`. The check for changes is
-/// repeated after the migration.
+/// An object that changed since planning is not written, not even to migrate its `managedFields`.
+/// The check for changes is repeated after the migration.
 #[tokio::test]
 async fn stale_object_is_not_migrated() {
     let fresh = |value: &str| {
@@ -234,8 +236,8 @@ async fn stale_object_is_not_migrated() {
     }
 }
 
-/// Conflicts with status updates must cause retries, not a failure, because a StatefulSet's status changes constantly during a
-/// rolling restart.
+/// Conflicts with status updates must cause retries, not a failure, because a StatefulSet's status
+/// changes constantly during a rolling restart.
 #[tokio::test]
 async fn update_survives_status_writes() {
     const CHANGES: usize = 4;

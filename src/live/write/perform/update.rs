@@ -24,8 +24,9 @@ pub(super) struct Update<'a> {
 }
 
 impl Update<'_> {
-    /// Reads the object, checks it against the plan, and updates it with a `resourceVersion` precondition. Even if tsinfra is
-    /// suspended after the read, no newer change is overwritten. A concurrent status update only causes a retry.
+    /// Reads the object, checks it against the plan, and updates it with a `resourceVersion`
+    /// precondition. Even if tsinfra is suspended after the read, no newer change is overwritten. A
+    /// concurrent status update only causes a retry.
     pub(super) async fn run(&self) -> Result<(), WriteError> {
         let (api, key) = (self.api, self.change.object);
         let write = ReadCheckWrite { api, key, operation: &self.operation() };

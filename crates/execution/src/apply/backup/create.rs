@@ -1,7 +1,7 @@
 //! The tasks of a backup around its cut: the fingerprints, the upload and the manifest.
 //!
-//! Clients keep writing, so each database is fingerprinted before and after the cut. Only what is equal both times is certain to be
-//! in the files, and only that is compared after a restore.
+//! Clients keep writing, so each database is fingerprinted before and after the cut. Only what is
+//! equal both times is certain to be in the files, and only that is compared after a restore.
 
 use std::collections::BTreeMap;
 
@@ -132,7 +132,8 @@ async fn compare_with_before(
     Ok(all)
 }
 
-/// Takes the statement of each definition from after the cut. A sequence must not continue below the values in the exported rows.
+/// Takes the statement of each definition from after the cut. A sequence must not continue below
+/// the values in the exported rows.
 fn update_statements(definitions: &mut Definitions, later: &Definitions) {
     for database in &mut definitions.databases {
         let later =

@@ -1,4 +1,5 @@
-//! The cut of a backup: the members export their data to their staging directories, while the stack lock keeps applies out.
+//! The cut of a backup: the members export their data to their staging directories, while the stack
+//! lock keeps applies out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,7 +77,8 @@ async fn export(
     }
 }
 
-/// Divides the data among the members. Fails if a member has restarted since its Job started, or if its files may be incomplete.
+/// Divides the data among the members. Fails if a member has restarted since its Job started, or if
+/// its files may be incomplete.
 async fn read_units(
     run: TaskRun<'_>,
     definitions: &Definitions,
@@ -99,7 +101,8 @@ async fn read_units(
     Ok((topology, units))
 }
 
-/// Waits until every replica has the rows that were acknowledged before now, so that any one of them can be exported.
+/// Waits until every replica has the rows that were acknowledged before now, so that any one of
+/// them can be exported.
 async fn await_replicas(run: TaskRun<'_>) -> Result<(), StepOutcome> {
     let all =
         GroupSelection { cluster: &run.action.database.cluster, selector: GroupSelector::All };

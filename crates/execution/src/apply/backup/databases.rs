@@ -8,7 +8,8 @@ use tsinfra_model::observed::{DatabaseView, Observed, ReadScope};
 use super::task_run::{TaskRun, Worker, failed, out_of_order};
 use crate::apply::outcome::StepOutcome;
 
-/// Reads the database's topology, and the pods of the members that have a Job. Fails if a different database responds.
+/// Reads the database's topology, and the pods of the members that have a Job. Fails if a different
+/// database responds.
 pub(super) async fn observe(run: TaskRun<'_>) -> Result<(Topology, Observed), StepOutcome> {
     run.watch("checking the members", read_members(run)).await
 }

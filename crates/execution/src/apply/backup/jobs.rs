@@ -137,7 +137,8 @@ async fn check_claims(run: TaskRun<'_>, members: &[&str], nodes: usize) -> Resul
     if let Some(name) = members.iter().find(|name| has_mode(name, "ReadWriteOncePod") == Some(true))
     {
         return Err(failed(format!(
-            "PVC {name} has the access mode ReadWriteOncePod, so no Job can mount it beside its member"
+            "PVC {name} has the access mode ReadWriteOncePod, so no Job can mount it beside its \
+             member"
         )));
     }
     match repository.map(|name| (name, has_mode(name, "ReadWriteMany"))) {
@@ -145,7 +146,8 @@ async fn check_claims(run: TaskRun<'_>, members: &[&str], nodes: usize) -> Resul
             "the repository's PVC {name} does not exist. Create it in the stack's namespace"
         ))),
         Some((name, Some(false))) if nodes > 1 => Err(failed(format!(
-            "the members run on {nodes} nodes, so the repository's PVC {name} needs the access mode ReadWriteMany"
+            "the members run on {nodes} nodes, so the repository's PVC {name} needs the access \
+             mode ReadWriteMany"
         ))),
         _ => Ok(()),
     }
@@ -234,7 +236,8 @@ pub(super) async fn stop(run: TaskRun<'_>) -> Result<(), StepOutcome> {
         let is_running = observed
             .pods_of(job)
             .any(|(_, pod)| pod.as_pod().started_at().is_some() && !pod.is_terminating());
-        // A killed Job has not removed its hard links, which keep compacted files on the disk. Another run's Job has.
+        // A killed Job has not removed its hard links, which keep compacted files on the disk.
+        // Another run's Job has.
         if !is_running && let Some(MemberProcess { pod, container, .. }) = member.clone() {
             let member = MemberHandle { pod, container, id: 0, version: String::new() };
             let clean = DataRequest::Operate(&run.action.database, &member, DataOperation::Clean);
@@ -298,7 +301,8 @@ pub(super) async fn stdout(
     Err(failed(cause.unwrap_or_else(|| command.explain(&output, &run.action.repository))))
 }
 
-/// Puts the loss of a member or a Job before an error, because the loss also makes queries and other commands fail.
+/// Puts the loss of a member or a Job before an error, because the loss also makes queries and
+/// other commands fail.
 pub(super) async fn with_cause(run: TaskRun<'_>, error: String) -> String {
     for worker in run.workers {
         match why_ended(run, worker).await {

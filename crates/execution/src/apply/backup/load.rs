@@ -1,6 +1,8 @@
-//! The first part of a restore: selects the backup, creates its definitions, and loads its files through one member.
+//! The first part of a restore: selects the backup, creates its definitions, and loads its files
+//! through one member.
 //!
-//! A mark on that member's volume records each loaded unit, so an interrupted restore continues with the same backup.
+//! A mark on that member's volume records each loaded unit, so an interrupted restore continues
+//! with the same backup.
 
 use std::collections::BTreeSet;
 
@@ -62,14 +64,16 @@ pub(super) async fn select(
     let backup = catalog.select(&RestoreSource { id, ..source.clone() }).map_err(failed)?;
     if let Some(started) = started.filter(|id| *id != backup.id) {
         return Err(failed(format!(
-            "an interrupted restore has loaded a part of backup {started}. Restore that backup, or delete what was loaded first"
+            "an interrupted restore has loaded a part of backup {started}. Restore that backup, \
+             or delete what was loaded first"
         )));
     }
     let snapshot = catalog.manifest(&backup.id).ok_or_else(out_of_order)?.to_owned();
     let read = WorkerCommand::Read { snapshot };
     let text = repository::read(run, "reading the manifest", &backup, read).await?;
     let manifest = BackupManifest::decode(&text).map_err(failed)?;
-    // Without a mark, a database of this name is not the work of an interrupted restore. A new cluster has no other databases.
+    // Without a mark, a database of this name is not the work of an interrupted restore. A new
+    // cluster has no other databases.
     let target = if target == RestoreTarget::Resumed && started.is_none() && part.is_some() {
         RestoreTarget::New
     } else {
@@ -100,7 +104,8 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
     let series = |version: &str| Vec::from_iter(version_numbers(version).into_iter().take(2));
     if !topology.version.is_empty() && series(&topology.version) < series(&manifest.version) {
         return Err(failed(format!(
-            "backup {id} is from version {}, which version {} may be unable to read. Restore it into the same version or a newer one",
+            "backup {id} is from version {}, which version {} may be unable to read. Restore it \
+             into the same version or a newer one",
             manifest.version, topology.version
         )));
     }
@@ -127,7 +132,8 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
 }
 
 impl RestoreProgress {
-    /// Returns the databases to restore: each one's name in the backup, and its definition under the target's name.
+    /// Returns the databases to restore: each one's name in the backup, and its definition under
+    /// the target's name.
     pub(super) fn databases(&self) -> Vec<(&str, DatabaseDefinition)> {
         let restored = self.manifest.definitions.databases.iter().filter_map(|source| {
             let name = match &self.part {
@@ -163,7 +169,8 @@ pub(super) async fn run(
         ticks(database).is_some_and(|found| found != database.ticks_per_second)
     }) {
         return Err(failed(format!(
-            "`{name}` has a different timestamp precision in the backup. Restore it with the precision of its source"
+            "`{name}` has a different timestamp precision in the backup. Restore it with the \
+             precision of its source"
         )));
     }
     let units = restore
@@ -203,7 +210,8 @@ pub(super) async fn run(
     Ok(restore)
 }
 
-/// Creates the definitions of one stage that `live` lacks, and checks that they exist. Returns the definitions afterwards.
+/// Creates the definitions of one stage that `live` lacks, and checks that they exist. Returns the
+/// definitions afterwards.
 pub(super) async fn define(
     run: TaskRun<'_>,
     member: &MemberHandle,
@@ -211,7 +219,8 @@ pub(super) async fn define(
     stage: RestoreStage,
     live: Definitions,
 ) -> Result<Definitions, StepOutcome> {
-    // An existing database keeps its TTL, which could otherwise delete rows that the backup does not have.
+    // An existing database keeps its TTL, which could otherwise delete rows that the backup does
+    // not have.
     if stage == RestoreStage::Last && restore.target == RestoreTarget::Existing {
         return Ok(live);
     }

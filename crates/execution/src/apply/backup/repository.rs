@@ -1,4 +1,5 @@
-//! The tasks that concern a repository as a whole: opening it, retention, checks, and the record of a drill.
+//! The tasks that concern a repository as a whole: opening it, retention, checks, and the record of
+//! a drill.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +40,8 @@ pub(super) async fn open(run: TaskRun<'_>, create: bool) -> Result<Catalog, Step
     let commands = run.workers.iter().map(|worker| jobs::try_command(run, worker, &open));
     let outputs = run.watch("opening the repository", try_join_all(commands)).await?;
     match outputs.iter().find(|output| output.exit_code != 0) {
-        // Concurrent `restic init` commands all succeed, and leave a repository that cannot be opened.
+        // Concurrent `restic init` commands all succeed, and leave a repository that cannot be
+        // opened.
         Some(output) if output.exit_code == NO_REPOSITORY && create => {
             let init = async |run: TaskRun<'_>| {
                 command(run, "creating the repository", WorkerCommand::Open { create }).await
@@ -68,7 +70,8 @@ pub(super) async fn write(
     Ok(ResticSnapshot { id: restic::snapshot_id(&output).map_err(failed)?, tags })
 }
 
-/// Deletes the `approved` backups that are still expired. A drill may have verified one of them since the plan was made.
+/// Deletes the `approved` backups that are still expired. A drill may have verified one of them
+/// since the plan was made.
 pub(super) async fn expire(
     run: TaskRun<'_>,
     catalog: &mut Catalog,
@@ -129,7 +132,8 @@ pub(super) async fn record(
     Ok(BackupResult::Verified { backup })
 }
 
-/// Cancels the verification of a backup that a restore has found damaged. The store may be read-only, so a failure is ignored.
+/// Cancels the verification of a backup that a restore has found damaged. The store may be
+/// read-only, so a failure is ignored.
 pub(super) async fn record_damage(run: TaskRun<'_>, backup: &BackupSummary) {
     if backup.verified.is_some() {
         let tags = [

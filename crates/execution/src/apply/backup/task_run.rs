@@ -84,7 +84,8 @@ impl<'a> TaskRun<'a> {
         wait_loop::watch(self.context, activity, Duration::MAX, work).await?
     }
 
-    /// Runs `work` with the stack lock. The lock is taken only for that time, unless the apply holds it anyway.
+    /// Runs `work` with the stack lock. The lock is taken only for that time, unless the apply
+    /// holds it anyway.
     pub(super) async fn locked<T>(
         self,
         work: impl AsyncFnOnce(TaskRun<'_>) -> Result<T, StepOutcome>,
@@ -112,7 +113,8 @@ impl<'a> TaskRun<'a> {
 fn not_locked(error: LockError) -> StepOutcome {
     match error {
         LockError::Taken(lock) => failed(format!(
-            "the stack is locked by {} (`{}`). To wait longer for the lock, increase --lock-timeout",
+            "the stack is locked by {} (`{}`). To wait longer for the lock, increase \
+             --lock-timeout",
             lock.holder, lock.purpose
         )),
         LockError::Failed(why) => failed(why),

@@ -1,4 +1,5 @@
-//! The second part of a restore: compares the restored rows with the manifest, and only then sets TTLs and trims a time range.
+//! The second part of a restore: compares the restored rows with the manifest, and only then sets
+//! TTLs and trims a time range.
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ use crate::apply::outcome::StepOutcome;
 /// The most mismatches that an error lists.
 const MISMATCHES_SHOWN: usize = 5;
 
-/// A mismatch is read again after this time, because a query may reach a replica that is still loading.
+/// A mismatch is read again after this time, because a query may reach a replica that is still
+/// loading.
 const RECHECK_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(
@@ -120,8 +122,8 @@ async fn compare(
     Ok(all)
 }
 
-/// Deletes the restored rows outside the requested time range, and checks that they are gone. Returns the number of values
-/// that remain.
+/// Deletes the restored rows outside the requested time range, and checks that they are gone.
+/// Returns the number of values that remain.
 async fn trim(
     run: TaskRun<'_>,
     member: &MemberHandle,

@@ -1,6 +1,8 @@
-//! Compares the replicas of a region group before a step copies one of them and deletes another (safety rule 16).
+//! Compares the replicas of a region group before a step copies one of them and deletes another
+//! (safety rule 16).
 //!
-//! A replica can lack rows although its sender reports no lag. The database may choose that replica as the source of the copy.
+//! A replica can lack rows although its sender reports no lag. The database may choose that replica
+//! as the source of the copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,8 +25,9 @@ use crate::apply::outcome::StepOutcome;
 use crate::apply::step_context::StepContext;
 use crate::apply::wait_loop;
 
-/// How often a round may fail before the step continues with a warning. A role of an earlier release lacks `pods/exec`, and a
-/// later database release may have a different file format. Neither may make a scale-in impossible.
+/// How often a round may fail before the step continues with a warning. A role of an earlier
+/// release lacks `pods/exec`, and a later database release may have a different file format.
+/// Neither may make a scale-in impossible.
 const FAILURES_MAX: u32 = 3;
 
 /// The timeout of one round. A round reads about 10 MB of file indexes per second.
@@ -48,8 +51,9 @@ pub(in crate::apply) struct Comparisons {
 impl Comparisons {
     /// Returns the groups that `step` would copy without a comparison.
     ///
-    /// A group with a holder that is down is omitted, because the step then deletes no readable replica. So is a group that the
-    /// plan already reports as incomplete, because the user has confirmed that risk.
+    /// A group with a holder that is down is omitted, because the step then deletes no readable
+    /// replica. So is a group that the plan already reports as incomplete, because the user has
+    /// confirmed that risk.
     pub(in crate::apply) fn pending(
         &self,
         plan: &Plan,
@@ -70,7 +74,8 @@ impl Comparisons {
         let groups = ids.map(|id| (id, topology.data_groups[&id].clone()));
         let mut groups: BTreeMap<_, _> =
             groups.filter(|(_, group)| group.holders.iter().all(is_comparable)).collect();
-        // A read-only member rejects replicated writes. The senders keep those writes, and send them to a new replica too.
+        // A read-only member rejects replicated writes. The senders keep those writes, and send
+        // them to a new replica too.
         let is_read_only = |address: &String| {
             topology
                 .members
@@ -126,7 +131,8 @@ impl Comparisons {
                     }
                     self.finished.insert(id);
                     let why = format!(
-                        "the replicas of region {id} were not compared, so an incomplete replica may be copied: {why}"
+                        "the replicas of region {id} were not compared, so an incomplete replica \
+                         may be copied: {why}"
                     );
                     context.report(StepEventKind::Warning { why });
                 }
@@ -140,8 +146,8 @@ fn gap_outcome(cluster: String, id: i64, gap: &ReplicaGap) -> StepOutcome {
     let (member, peer) = (host(&gap.address), host(&gap.peer));
     let values = count(usize::try_from(gap.values).unwrap_or(usize::MAX), "value");
     let why = format!(
-        "the replica of region {id} on {member} lacks at least {values} that {peer} has. Moving the region could cause data \
-         loss. Run `tsinfra repair` first"
+        "the replica of region {id} on {member} lacks at least {values} that {peer} has. Moving \
+         the region could cause data loss. Run `tsinfra repair` first"
     );
     StepOutcome::ReplicaGap { cluster, member: member.to_owned(), why }
 }

@@ -1,4 +1,5 @@
-//! Progress of a volume expansion, with the reasons that the CSI driver and the kubelet report for a delay.
+//! Progress of a volume expansion, with the reasons that the CSI driver and the kubelet report for
+//! a delay.
 
 use serde_json::Value;
 use tsinfra_model::k8s::object::ObjectKey;
@@ -19,7 +20,8 @@ const CONDITIONS: [(&str, &str); 4] = [
 /// PVC events that explain a failed expansion (from external-resizer and the kubelet).
 const EVENTS: [&str; 3] = ["VolumeResizeFailed", "FileSystemResizeFailed", "ProvisioningFailed"];
 
-/// An expansion is complete when the volume and its file system have the requested size and no resize is pending.
+/// An expansion is complete when the volume and its file system have the requested size and no
+/// resize is pending.
 pub(super) fn progress(claim: &ObjectKey, size: &str, observed: &Observed) -> StepProgress {
     let Some(live) = observed.objects.get(claim) else {
         return StepProgress::Failed(format!("{claim} no longer exists"));

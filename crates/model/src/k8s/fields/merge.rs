@@ -10,8 +10,8 @@ use super::path::{
 use super::walk::walk;
 use super::{ManifestPaths, leaves, satisfies, value_at};
 
-/// Returns the result of applying `manifest` to `live`. Sets the manifest's fields, removes the `owned` fields that the
-/// manifest no longer sets, and keeps everything else.
+/// Returns the result of applying `manifest` to `live`. Sets the manifest's fields, removes the
+/// `owned` fields that the manifest no longer sets, and keeps everything else.
 pub fn apply(live: &Value, manifest: &Value, owned: &BTreeSet<String>) -> Value {
     let mut result = live.clone();
     if !owned.is_empty() {
@@ -41,7 +41,8 @@ fn remove_dropped(result: &mut Value, live: &Value, is_dropped: impl Fn(&str) ->
     }
 }
 
-/// Returns the outermost list element on `path` that can be removed whole, because all its fields are in `dropped`.
+/// Returns the outermost list element on `path` that can be removed whole, because all its fields
+/// are in `dropped`.
 fn fully_dropped_element(
     path: &FieldPath,
     live_paths: &BTreeSet<FieldPath>,

@@ -16,7 +16,8 @@ pub enum PathElement {
     Keyed(Vec<(String, String)>),
     /// A JSON-encoded element of a list that is a set.
     SetValue(String),
-    /// A list element, identified by its index. tsinfra's own `managedFields` entries never use indexes.
+    /// A list element, identified by its index. tsinfra's own `managedFields` entries never use
+    /// indexes.
     Index(usize),
 }
 
@@ -31,8 +32,9 @@ pub enum MergeStrategy {
     Keyed(&'static [&'static str]),
 }
 
-/// Returns the merge strategy of the list or map at `path`. Follows the `x-kubernetes-list-type`, `-list-map-keys` and
-/// `-map-type` markers in the OpenAPI schema (v1.36) of the kinds that tsinfra writes.
+/// Returns the merge strategy of the list or map at `path`. Follows the `x-kubernetes-list-type`,
+/// `-list-map-keys` and `-map-type` markers in the OpenAPI schema (v1.36) of the kinds that tsinfra
+/// writes.
 pub fn shape_of(path: &FieldPath) -> MergeStrategy {
     let Some(PathElement::Field(name)) = path.0.last() else { return MergeStrategy::Granular };
     let is_containers = |element: &PathElement| matches!(element, PathElement::Field(name) if is_container_list(name));
@@ -48,7 +50,8 @@ pub fn variable_of(path: &str) -> Option<&str> {
     path.rsplit_once(".env[name=")?.1.strip_suffix("].value").map(|name| name.trim_matches('"'))
 }
 
-/// Returns the merge strategy of a list or map, given its field name and whether it is nested in a container.
+/// Returns the merge strategy of a list or map, given its field name and whether it is nested in a
+/// container.
 pub(super) fn shape(name: &str, in_containers: impl FnOnce() -> bool) -> MergeStrategy {
     match name {
         "containers" | "initContainers" | "env" | "volumes" | "imagePullSecrets" => {
@@ -73,7 +76,8 @@ pub fn covers(outer: &str, inner: &str) -> bool {
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('.') || rest.starts_with('['))
 }
 
-/// True if `fields` contains `path`, an ancestor of it or a descendant of it. Does not scan the whole set.
+/// True if `fields` contains `path`, an ancestor of it or a descendant of it. Does not scan the
+/// whole set.
 pub fn touches(fields: &BTreeSet<String>, path: &str) -> bool {
     covered_by(fields, path).next().is_some() || is_covered(fields, path)
 }
@@ -84,7 +88,8 @@ pub fn is_covered(fields: &BTreeSet<String>, path: &str) -> bool {
     ends.filter_map(|end| path.get(..end)).any(|outer| fields.contains(outer))
 }
 
-/// Returns the entries of `fields` that are `path` or a descendant of it. Does not scan the whole set.
+/// Returns the entries of `fields` that are `path` or a descendant of it. Does not scan the whole
+/// set.
 pub fn covered_by<'a>(
     fields: &'a BTreeSet<String>,
     path: &'a str,

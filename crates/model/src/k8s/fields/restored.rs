@@ -1,7 +1,8 @@
 //! Field ownership of objects that were restored from a backup without their `managedFields`.
 //!
-//! The tool that re-created such an object owns all its fields, or no manager does. Server-side apply would then keep every field
-//! that the stack removes, and report every changed field as a conflict. tsinfra therefore treats those fields as its own.
+//! The tool that re-created such an object owns all its fields, or no manager does. Server-side
+//! apply would then keep every field that the stack removes, and report every changed field as a
+//! conflict. tsinfra therefore treats those fields as its own.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,8 @@ use crate::k8s::views::ObjectView;
 
 type FieldOwners = BTreeMap<String, BTreeSet<String>>;
 
-/// The manager that the API server invents at the first server-side apply to an object without `managedFields`.
+/// The manager that the API server invents at the first server-side apply to an object without
+/// `managedFields`.
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 
 /// The name prefixes of managers that only re-create objects, and never reconcile them.
@@ -38,7 +40,8 @@ const SERVER_CHOSEN: [&str; 8] = [
     "targetPort",
 ];
 
-/// The API server's defaults, as JSON (`pkg/apis/core/v1/defaults.go` and `pkg/apis/apps/v1/defaults.go`).
+/// The API server's defaults, as JSON (`pkg/apis/core/v1/defaults.go` and
+/// `pkg/apis/apps/v1/defaults.go`).
 const SERVER_DEFAULTS: [(&str, &str); 23] = [
     ("allocateLoadBalancerNodePorts", "true"),
     ("defaultMode", "420"),
@@ -65,7 +68,8 @@ const SERVER_DEFAULTS: [(&str, &str); 23] = [
     ("type", "\"\""),
 ];
 
-/// Returns the managers that hold tsinfra's fields because of a restore, or `None` if the object was not restored.
+/// Returns the managers that hold tsinfra's fields because of a restore, or `None` if the object
+/// was not restored.
 pub fn restorers<'a>(live: &Value, managers: &'a FieldOwners) -> Option<BTreeSet<&'a str>> {
     ObjectView(live).label(LABEL_STACK)?;
     let creators = managers.iter().filter(|(_, fields)| fields.contains(STACK_LABEL));
@@ -78,9 +82,11 @@ pub fn restorers<'a>(live: &Value, managers: &'a FieldOwners) -> Option<BTreeSet
     Some(creators)
 }
 
-/// Returns the fields of a restored object that an earlier manifest must have set, and that `manifest` no longer sets.
+/// Returns the fields of a restored object that an earlier manifest must have set, and that
+/// `manifest` no longer sets.
 ///
-/// Other controllers add labels and annotations to objects, so only those with tsinfra's prefix count.
+/// Other controllers add labels and annotations to objects, so only those with tsinfra's prefix
+/// count.
 pub fn dropped(manifest: &Value, live: &Value, managers: &FieldOwners) -> BTreeSet<String> {
     let is_volume = manifest["kind"] == Kind::PersistentVolume.as_str();
     let Some(restorers) = restorers(live, managers).filter(|_| !is_volume) else {
@@ -126,7 +132,8 @@ pub fn owned<'a>(
     }
 }
 
-/// Returns a manifest that changes nothing in a restored object, but makes tsinfra an owner of the fields that are its own.
+/// Returns a manifest that changes nothing in a restored object, but makes tsinfra an owner of the
+/// fields that are its own.
 pub fn current_manifest(manifest: &Value, live: &Value, managers: &FieldOwners) -> Value {
     let (desired, owned) = (ManifestPaths::new(manifest), owned(manifest, live, managers));
     // Only tsinfra writes the data of its Secrets and its state.

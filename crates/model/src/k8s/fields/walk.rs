@@ -1,5 +1,5 @@
-//! A visitor over an object's fields, each paired with its counterpart in a second object. It builds no collections,
-//! because this is the hottest path in planning and simulation.
+//! A visitor over an object's fields, each paired with its counterpart in a second object. It
+//! builds no collections, because this is the hottest path in planning and simulation.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -113,16 +113,19 @@ impl FieldWalker<'_> {
 /// The longest list that is searched linearly.
 const SHORT_LIST: usize = 32;
 
-/// A list in the object being compared against, whose elements are looked up by key fields such as `name`.
+/// A list in the object being compared against, whose elements are looked up by key fields such as
+/// `name`.
 struct KeyedList<'a, 'k> {
     keys: &'k [&'k str],
     elements: &'a [Value],
-    /// The list's elements by key. Built only if the list is long and ordered differently from the list it is compared with.
+    /// The list's elements by key. Built only if the list is long and ordered differently from the
+    /// list it is compared with.
     by_name: OnceCell<BTreeMap<String, &'a Value>>,
 }
 
 impl<'a> KeyedList<'a, '_> {
-    /// Finds the list element whose key fields match those of `element`. Tries `index` first, then takes the first match.
+    /// Finds the list element whose key fields match those of `element`. Tries `index` first, then
+    /// takes the first match.
     fn counterpart(&self, index: usize, element: &Value) -> Option<&'a Value> {
         let is_same = |other: &&Value| is_same_element(self.keys, other, element);
         if let Some(found) = self.elements.get(index).filter(is_same) {

@@ -1,7 +1,8 @@
 //! The type of each field of a pod's `spec`.
 //!
-//! `k8s_openapi` has no schema at run time, and ignores unknown fields. But its deserializers announce the type and the field
-//! names that they expect, so a deserializer that follows one path can record the expectation at the path's end.
+//! `k8s_openapi` has no schema at run time, and ignores unknown fields. But its deserializers
+//! announce the type and the field names that they expect, so a deserializer that follows one path
+//! can record the expectation at the path's end.
 
 use std::fmt::Display;
 use std::iter;
@@ -37,7 +38,8 @@ impl de::Error for FieldShape {
     }
 }
 
-/// Returns the type of the field at `path` in a pod's `spec`. Any path element selects the items of a list.
+/// Returns the type of the field at `path` in a pod's `spec`. Any path element selects the items of
+/// a list.
 pub fn shape_at(path: &[String]) -> FieldShape {
     PodSpec::deserialize(PathFollower(path)).err().unwrap_or(FieldShape::Unsupported)
 }

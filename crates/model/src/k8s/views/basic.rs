@@ -1,4 +1,5 @@
-//! Views of the fields that all objects have, and of the kinds from which tsinfra reads only a few fields.
+//! Views of the fields that all objects have, and of the kinds from which tsinfra reads only a few
+//! fields.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Selector, SelectorExt};
@@ -53,7 +54,8 @@ view! {
 view! {
     ServiceView {
         service_type: Option<&'a str> = "/spec/type",
-        /// Returns the `nodePort` of a Service's first port, which is the port for database clients.
+        /// Returns the `nodePort` of a Service's first port, which is the port for database
+        /// clients.
         node_port: Option<i64> = "/spec/ports/0/nodePort",
         ports: ListItems<'a, ServicePortView<'a>> = "/spec/ports",
         load_balancer_ip: Option<&'a str> = "/status/loadBalancer/ingress/0/ip",
@@ -98,14 +100,16 @@ view! {
 }
 
 impl<'a> EventView<'a> {
-    /// Returns when an event last occurred. Components write that time to different fields, so the latest value is used.
+    /// Returns when an event last occurred. Components write that time to different fields, so the
+    /// latest value is used.
     pub fn last_seen(self) -> Option<&'a str> {
         let times = [self.last_observed_time(), self.last_timestamp(), self.event_time()];
         times.into_iter().flatten().chain(ObjectView(self.0).created_at()).max()
     }
 }
 
-/// True if a label selector matches `labels`. An empty selector matches everything, and an invalid or null one matches nothing.
+/// True if a label selector matches `labels`. An empty selector matches everything, and an invalid
+/// or null one matches nothing.
 pub fn matches_selector(selector: &Value, labels: &Labels) -> bool {
     let selector = LabelSelector::deserialize(selector).ok();
     selector

@@ -17,7 +17,8 @@ view! {
         grace_seconds: Option<i64> = "/spec/terminationGracePeriodSeconds",
         security_context: Option<&'a Value> = "/spec/securityContext",
         spread_constraints: ListItems<'a, &'a Value> = "/spec/topologySpreadConstraints",
-        /// Returns `whenUnsatisfiable` of the first topology spread constraint, which spreads pods across nodes.
+        /// Returns `whenUnsatisfiable` of the first topology spread constraint, which spreads pods
+        /// across nodes.
         spread_policy: Option<&'a str> = "/spec/topologySpreadConstraints/0/whenUnsatisfiable",
         required_anti_affinity: ListItems<'a, &'a Value> =
             "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution",
@@ -41,7 +42,8 @@ impl<'a> PodView<'a> {
         ObjectView(self.0)
     }
 
-    /// Returns a pod's main container: the one that runs the database or, in a Job's pod, the Job's script.
+    /// Returns a pod's main container: the one that runs the database or, in a Job's pod, the Job's
+    /// script.
     pub fn main_container(self) -> Option<ContainerView<'a>> {
         self.find_main(self.containers(), ContainerView::name)
     }
@@ -51,8 +53,9 @@ impl<'a> PodView<'a> {
         self.find_main(self.statuses(), ContainerStatusView::name)
     }
 
-    /// Finds the main container by name, because a webhook may inject a sidecar at any position and the kubelet sorts
-    /// statuses by name. A pod's only container is its main container, whatever its name.
+    /// Finds the main container by name, because a webhook may inject a sidecar at any position and
+    /// the kubelet sorts statuses by name. A pod's only container is its main container, whatever
+    /// its name.
     fn find_main<T: Copy>(
         self,
         mut all: ListItems<'a, T>,
@@ -79,7 +82,8 @@ impl<'a> PodView<'a> {
         self.init_statuses().chain(self.statuses())
     }
 
-    /// True if `path` leads into a probe that Istio has redirected to its sidecar (`rewriteAppHTTPProbe`, on by default).
+    /// True if `path` leads into a probe that Istio has redirected to its sidecar
+    /// (`rewriteAppHTTPProbe`, on by default).
     pub fn is_redirected_probe(self, path: &str) -> bool {
         let is_redirected = |container: ContainerView<'_>, probe: &str| {
             let own = format!("[name={}].{probe}.", container.name().unwrap_or_default());
@@ -147,7 +151,8 @@ impl<'a> ContainerView<'a> {
         self.env().filter_map(|variable| variable.name().zip(variable.value()))
     }
 
-    /// Returns a container's request or limit for a resource such as `cpu`. `bound` is `requests` or `limits`.
+    /// Returns a container's request or limit for a resource such as `cpu`. `bound` is `requests`
+    /// or `limits`.
     pub fn resource(self, bound: &str, name: &str) -> Option<&'a str> {
         self.0.get("resources")?.get(bound)?.get(name)?.as_str()
     }

@@ -33,7 +33,8 @@ view! {
         local_path: Option<&'a str> = "/spec/local/path",
         host_path: Option<&'a str> = "/spec/hostPath/path",
         node_terms: ListItems<'a, &'a Value> = "/spec/nodeAffinity/required/nodeSelectorTerms",
-        /// Returns the first node in the node affinity. The local volumes that tsinfra creates name only one.
+        /// Returns the first node in the node affinity. The local volumes that tsinfra creates name
+        /// only one.
         first_node: Option<&'a str> =
             "/spec/nodeAffinity/required/nodeSelectorTerms/0/matchExpressions/0/values/0",
         phase: Option<&'a str> = "/status/phase",

@@ -30,7 +30,8 @@ pub fn claim_requests_mut(set: &mut Value) -> impl Iterator<Item = Option<&mut V
     templates.into_iter().flatten().map(|template| template.pointer_mut(REQUEST))
 }
 
-/// Copies a StatefulSet's pod management policy or a StorageClass's reclaim policy, if both objects have the field.
+/// Copies a StatefulSet's pod management policy or a StorageClass's reclaim policy, if both objects
+/// have the field.
 pub fn copy_immutable_policies(from: &Value, to: &mut Value) {
     for pointer in ["/spec/podManagementPolicy", "/reclaimPolicy"] {
         if let Some((own, other)) = to.pointer_mut(pointer).zip(from.pointer(pointer)) {

@@ -11,7 +11,8 @@ use crate::k8s::fields::hex;
 use crate::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey, annotation, of_kind};
 use crate::observed::LiveObject;
 
-/// Annotation of a pod template: the Secret with the certificate that the pod serves to clients. Absent if members use mutual TLS.
+/// Annotation of a pod template: the Secret with the certificate that the pod serves to clients.
+/// Absent if members use mutual TLS.
 pub const ANNOTATION_SECRET: &str = "tsinfra.dev/tls-secret";
 /// Annotation of a pod template: the fingerprint of the certificate in a user's Secret.
 pub const ANNOTATION_FINGERPRINT: &str = "tsinfra.dev/tls-fingerprint";
@@ -26,8 +27,8 @@ pub const ANNOTATION_PREVIOUS_EXPIRY: &str = "tsinfra.dev/tls-previous-expiry";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServedCertificate {
     pub secret: String,
-    /// The fingerprint of the certificate that a user's Secret had when the pod template was written. `None` if tsinfra issued the
-    /// certificate.
+    /// The fingerprint of the certificate that a user's Secret had when the pod template was
+    /// written. `None` if tsinfra issued the certificate.
     pub fingerprint: Option<String>,
 }
 
@@ -46,7 +47,8 @@ pub fn fingerprint(certificate: &[u8]) -> String {
     hex(&Sha256::digest(certificate))
 }
 
-/// Returns when the certificate of a pod expires. `generated` is the cluster's generated Secret, if it has one.
+/// Returns when the certificate of a pod expires. `generated` is the cluster's generated Secret, if
+/// it has one.
 pub fn expiry(pod: &Value, generated: Option<&Value>) -> Option<Timestamp> {
     match issue(pod) {
         0 => annotation(pod, ANNOTATION_EXPIRY)?.parse().ok(),

@@ -1,4 +1,5 @@
-//! Resolves the variables and files that a foreign container gets from its pod template and from ConfigMaps.
+//! Resolves the variables and files that a foreign container gets from its pod template and from
+//! ConfigMaps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,8 @@ fn config_map_key(set: &ObjectKey, name: &str) -> ObjectKey {
     ObjectKey { kind: Kind::ConfigMap, name: name.to_owned(), ..set.clone() }
 }
 
-/// True if an image's repository path contains one of `words`. The registry's host and the tag do not identify the program.
+/// True if an image's repository path contains one of `words`. The registry's host and the tag do
+/// not identify the program.
 pub fn has_image_word(image: &str, words: &[&str]) -> bool {
     let has_host = |first: &str| first.contains(['.', ':']);
     let path =

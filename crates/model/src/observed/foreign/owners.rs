@@ -65,7 +65,8 @@ impl PreviousOwner {
         }
     }
 
-    /// Returns the requests for a Helm release's records, which are Secrets or ConfigMaps depending on Helm's storage driver.
+    /// Returns the requests for a Helm release's records, which are Secrets or ConfigMaps depending
+    /// on Helm's storage driver.
     pub fn record_lists(&self) -> Vec<ListRequest> {
         let Self::Helm { release, namespace } = self else { return Vec::new() };
         let labels: Labels =
@@ -90,12 +91,14 @@ impl PreviousOwner {
     }
 }
 
-/// Returns the merge patch that hides a release record from Helm. The record keeps its name and content.
+/// Returns the merge patch that hides a release record from Helm. The record keeps its name and
+/// content.
 pub fn hide_record() -> Value {
     json!({ "metadata": { "labels": { RECORD_OWNER: FIELD_MANAGER } } })
 }
 
-/// Returns the merge patch that sets `labels` and removes Helm's marks, without which `helm upgrade --install` refuses the object.
+/// Returns the merge patch that sets `labels` and removes Helm's marks, without which
+/// `helm upgrade --install` refuses the object.
 pub fn relabel(live: &LiveObject, labels: &Labels) -> Value {
     let mut patch = json!({ "metadata": { "labels": labels } });
     for mark in
@@ -124,7 +127,8 @@ pub fn continuous_delivery(key: &ObjectKey, live: &LiveObject) -> Option<Unsuppo
     let by_manager = by_manager.then(|| format!(r#"`kubectl patch {object} --type=merge -p '{{"metadata":{{"managedFields":[{{}}]}}}}'`"#));
     if let Some(command) = ARGO_MARKS.iter().find_map(|mark| unmark(mark)).or(by_manager) {
         let help = format!(
-            "delete the Application without its objects: `argocd app delete NAME --cascade=false`. Then run {command}"
+            "delete the Application without its objects: `argocd app delete NAME \
+             --cascade=false`. Then run {command}"
         );
         return Some(Unsupported::new(
             "Argo CD manages the object, and would revert the takeover",
@@ -133,12 +137,16 @@ pub fn continuous_delivery(key: &ObjectKey, live: &LiveObject) -> Option<Unsuppo
     }
     FLUX_MARKS.iter().find_map(|(mark, kind)| {
         let (name, command) = (live.label(mark)?, unmark(mark)?);
-        let help = format!("run `flux suspend {kind} {name}`, and delete the {kind} while it is suspended. Then run {command}");
+        let help = format!(
+            "run `flux suspend {kind} {name}`, and delete the {kind} while it is suspended. Then \
+             run {command}"
+        );
         Some(Unsupported::new("Flux manages the object, and would revert the takeover", help))
     })
 }
 
-/// Returns a pod that appears to run an operator for the engine with these `image_words`, or for the custom resource `kind`.
+/// Returns a pod that appears to run an operator for the engine with these `image_words`, or for
+/// the custom resource `kind`.
 pub fn running_operator<'a>(
     observed: &'a Observed,
     words: &[&str],
@@ -161,7 +169,8 @@ pub fn running_operator<'a>(
         .map(|(key, _)| key)
 }
 
-/// True if KubeBlocks runs a pod. Its pods belong to an InstanceSet, which tsinfra cannot replace without a restart.
+/// True if KubeBlocks runs a pod. Its pods belong to an InstanceSet, which tsinfra cannot replace
+/// without a restart.
 pub fn is_kubeblocks(pod: &LiveObject) -> bool {
     pod.label(LABEL_MANAGED_BY) == Some("kubeblocks")
         || pod.metadata().owners().any(|owner| owner["kind"] == "InstanceSet")

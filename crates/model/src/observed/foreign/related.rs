@@ -8,7 +8,8 @@ use crate::k8s::views::{ContainerView, matches_selector};
 use crate::observed::{LiveObject, Observed};
 use crate::stack::{Cluster, Stack};
 
-/// Returns the unmanaged objects of a kind whose label selector matches the labels of one of `pods`.
+/// Returns the unmanaged objects of a kind whose label selector matches the labels of one of
+/// `pods`.
 pub fn selecting<'a>(
     observed: &'a Observed,
     kind: Kind,
@@ -29,12 +30,14 @@ pub fn selecting<'a>(
     })
 }
 
-/// Returns the kinds whose objects select the members, and give way to tsinfra's own objects after a takeover.
+/// Returns the kinds whose objects select the members, and give way to tsinfra's own objects after
+/// a takeover.
 pub fn replaced_kinds() -> impl Iterator<Item = Kind> {
     Kind::ALL.into_iter().filter(|kind| kind.info().is_replaced_on_import)
 }
 
-/// Returns the objects that the takeover of a cluster changes, apart from its pods: StatefulSets, PVCs, Services and budgets.
+/// Returns the objects that the takeover of a cluster changes, apart from its pods: StatefulSets,
+/// PVCs, Services and budgets.
 pub fn objects<'a>(
     stack: &Stack,
     observed: &'a Observed,
@@ -46,13 +49,15 @@ pub fn objects<'a>(
         .flat_map(|set| observed.pods_of(set))
         .map(|(_, pod)| text_map(pod.metadata().labels()))
         .collect();
-    // A Service with a different selector belongs to something else, even if it has the recorded name.
+    // A Service with a different selector belongs to something else, even if it has the recorded
+    // name.
     let services = cluster.inherited.services.iter().filter_map(|(name, service)| {
         let key = ObjectKey::namespaced(Kind::Service, &stack.namespace, name);
         let selector = &observed.objects.get(&key)?.value["spec"]["selector"];
         (*selector == service.spec["selector"]).then_some(key)
     });
-    // The PVC of a member that has left is not taken over. A plan would delete it as the rest of a scale-in.
+    // The PVC of a member that has left is not taken over. A plan would delete it as the rest of a
+    // scale-in.
     let is_member = |pod: &str| {
         observed.objects.contains_key(&ObjectKey::namespaced(Kind::Pod, &stack.namespace, pod))
             || observed.topology(&cluster.name).is_some_and(|topology| topology.lists_host(pod))
@@ -66,7 +71,8 @@ pub fn objects<'a>(
     keys.iter().filter_map(|key| observed.objects.get_key_value(key)).collect()
 }
 
-/// Returns a Service's ports with numeric targets. tsinfra's pod template has different port names than `pods`.
+/// Returns a Service's ports with numeric targets. tsinfra's pod template has different port names
+/// than `pods`.
 pub fn numeric_ports(service: &LiveObject, pods: &[&LiveObject]) -> Value {
     let selector = text_map(Some(&service.value["spec"]["selector"]));
     let selected = pods.iter().filter(|pod| pod.has_labels(&selector));

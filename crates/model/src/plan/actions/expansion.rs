@@ -1,5 +1,5 @@
-//! Precondition checks and patches for expanding a PVC and for deleting a StatefulSet without its pods. Callers make each write
-//! conditional on the `resourceVersion` that they checked.
+//! Precondition checks and patches for expanding a PVC and for deleting a StatefulSet without its
+//! pods. Callers make each write conditional on the `resourceVersion` that they checked.
 
 use serde_json::{Value, json};
 
@@ -8,8 +8,8 @@ use crate::k8s::object::ObjectKey;
 use crate::k8s::views::{ClaimView, ObjectView};
 use crate::stack::quantity::Quantity;
 
-/// Returns the merge patch that requests a larger volume, or `None` if the PVC already requests that much. Fails if the
-/// PVC was replaced or is bound to a different volume.
+/// Returns the merge patch that requests a larger volume, or `None` if the PVC already requests
+/// that much. Fails if the PVC was replaced or is bound to a different volume.
 pub fn expand_patch(
     key: &ObjectKey,
     live: &Value,
@@ -27,8 +27,9 @@ pub fn expand_patch(
     Ok(Some(json!({ "spec": { "resources": { "requests": { "storage": to } } } })))
 }
 
-/// Checks that a StatefulSet may be deleted without its pods. Its UID and spec, especially the replica count, must be unchanged
-/// since planning, because the StatefulSet is re-created from the values in the plan.
+/// Checks that a StatefulSet may be deleted without its pods. Its UID and spec, especially the
+/// replica count, must be unchanged since planning, because the StatefulSet is re-created from the
+/// values in the plan.
 pub fn check_orphan(
     key: &ObjectKey,
     live: &Value,

@@ -1,4 +1,5 @@
-//! Status and precondition checks for Jobs that prepare or wipe directories. Callers delete a Job by the UID that was checked.
+//! Status and precondition checks for Jobs that prepare or wipe directories. Callers delete a Job
+//! by the UID that was checked.
 
 use serde_json::{Value, json};
 
@@ -31,13 +32,14 @@ pub fn has_condition(job: &Value, condition: &str) -> bool {
     self::condition(job, condition).is_some()
 }
 
-/// Returns the Job's condition of this type if it is true. A finished Job has `Complete` or `Failed`.
+/// Returns the Job's condition of this type if it is true. A finished Job has `Complete` or
+/// `Failed`.
 pub fn condition<'a>(job: &'a Value, condition: &str) -> Option<&'a Value> {
     ObjectView(job).conditions().find(|one| one["type"] == *condition && one["status"] == *"True")
 }
 
-/// Returns the merge patch that resumes a suspended helper Job, or `None` if it is not suspended. Fails if the Job
-/// lacks the expected labels.
+/// Returns the merge patch that resumes a suspended helper Job, or `None` if it is not suspended.
+/// Fails if the Job lacks the expected labels.
 pub fn resume_patch(
     key: &ObjectKey,
     live: &Value,
@@ -55,7 +57,8 @@ fn check_labels(key: &ObjectKey, live: &Value, labels: &Labels) -> Result<(), Ob
     }
 }
 
-/// Returns the UID of a completed helper Job. Fails if the Job lacks the expected labels or has not completed.
+/// Returns the UID of a completed helper Job. Fails if the Job lacks the expected labels or has not
+/// completed.
 pub fn completed_uid(
     key: &ObjectKey,
     live: &Value,

@@ -1,5 +1,5 @@
-//! Label-only changes, which make a stack start or stop managing an object. Callers send the merge patch with the
-//! `resourceVersion` that they checked.
+//! Label-only changes, which make a stack start or stop managing an object. Callers send the merge
+//! patch with the `resourceVersion` that they checked.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,14 @@ pub type Relabeling = BTreeMap<String, Option<String>>;
 
 const OWNER_LABELS: [&str; 2] = [LABEL_STACK, LABEL_PART_OF];
 
-/// Returns a partial manifest with only `labels`. A plan uses it to detect whether those labels changed after planning.
+/// Returns a partial manifest with only `labels`. A plan uses it to detect whether those labels
+/// changed after planning.
 pub fn manifest(labels: &Relabeling) -> Value {
     json!({ "metadata": { "labels": labels } })
 }
 
-/// Returns the merge patch for the labels that still differ, or `None` if none do. Fails if the object was replaced or
-/// another stack has adopted it.
+/// Returns the merge patch for the labels that still differ, or `None` if none do. Fails if the
+/// object was replaced or another stack has adopted it.
 pub fn relabel_patch(
     key: &ObjectKey,
     live: &Value,
@@ -47,7 +48,8 @@ pub fn relabel_patch(
     Ok((!pending.is_empty()).then(|| manifest(&pending)))
 }
 
-/// The ownership labels that `forget` removes. Labels that describe an object's role stay, for a later adoption.
+/// The ownership labels that `forget` removes. Labels that describe an object's role stay, for a
+/// later adoption.
 pub const OWNERSHIP_LABELS: [&str; 3] = [LABEL_STACK, LABEL_PART_OF, LABEL_MANAGED_BY];
 
 /// True if `eject` removes a label. The labels that record an unfinished operation stay.

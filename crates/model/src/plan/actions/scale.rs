@@ -1,5 +1,5 @@
-//! Precondition checks and patches for scaling a StatefulSet and for deleting one that is scaled to zero. Callers make each write
-//! conditional on the `resourceVersion` that they checked.
+//! Precondition checks and patches for scaling a StatefulSet and for deleting one that is scaled to
+//! zero. Callers make each write conditional on the `resourceVersion` that they checked.
 
 use serde_json::{Value, json};
 
@@ -8,8 +8,8 @@ use crate::k8s::object::ObjectKey;
 use crate::k8s::views::StatefulSetView;
 use crate::wording::count;
 
-/// Returns the merge patch that scales a StatefulSet from `from` to `to` replicas, or `None` if it already has `to`.
-/// Fails if the StatefulSet was replaced or scaled to any other count.
+/// Returns the merge patch that scales a StatefulSet from `from` to `to` replicas, or `None` if it
+/// already has `to`. Fails if the StatefulSet was replaced or scaled to any other count.
 pub fn scale_patch(
     key: &ObjectKey,
     live: &Value,

@@ -1,5 +1,5 @@
-//! The merge patches that take an object over from another tool. Callers send the patch with the `resourceVersion` that they
-//! checked.
+//! The merge patches that take an object over from another tool. Callers send the patch with the
+//! `resourceVersion` that they checked.
 
 use serde_json::Value;
 
@@ -7,7 +7,8 @@ use super::{ObjectChanged, check_uid};
 use crate::k8s::object::{LABEL_STACK, ObjectKey};
 use crate::k8s::views::ObjectView;
 
-/// Returns `patch`, or `None` if the object already matches it. Fails if the object was replaced or another stack has adopted it.
+/// Returns `patch`, or `None` if the object already matches it. Fails if the object was replaced or
+/// another stack has adopted it.
 pub fn takeover_patch(
     key: &ObjectKey,
     live: &Value,

@@ -1,4 +1,5 @@
-//! The precondition check for updating an object in place. Callers make the write conditional on the checked `resourceVersion`.
+//! The precondition check for updating an object in place. Callers make the write conditional on
+//! the checked `resourceVersion`.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +19,9 @@ pub struct PlannedUpdate<'a> {
 }
 
 impl PlannedUpdate<'_> {
-    /// Returns whether an object still needs its planned update. Fails if the object was replaced or modified since planning, so
-    /// that a process that resumes after a pause cannot undo another writer's change.
+    /// Returns whether an object still needs its planned update. Fails if the object was replaced
+    /// or modified since planning, so that a process that resumes after a pause cannot undo another
+    /// writer's change.
     pub fn is_needed(&self, live: &Value, owned: &BTreeSet<String>) -> Result<bool, ObjectChanged> {
         let Self { object, uid, digest, manifest } = self;
         check_uid(object, live, uid)?;

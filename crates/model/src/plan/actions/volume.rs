@@ -1,9 +1,11 @@
-//! Precondition checks and merge patches for retaining a PersistentVolume when its PVC is deleted, and for deleting the volume
-//! afterwards. Callers send the patch with the `resourceVersion` that they checked.
+//! Precondition checks and merge patches for retaining a PersistentVolume when its PVC is deleted,
+//! and for deleting the volume afterwards. Callers send the patch with the `resourceVersion` that
+//! they checked.
 //!
-//! The phase, the PVC's UID and the reclaim policy are all in the PersistentVolume, so the check and the patch are atomic. A
-//! provisioner deletes a released volume as soon as its policy is `Delete`, even if the policy was `Retain` when the PVC was
-//! deleted (from reading `shouldDelete` in sig-storage-lib-external-provisioner v13.1.0; the live tests simulate this).
+//! The phase, the PVC's UID and the reclaim policy are all in the PersistentVolume, so the check
+//! and the patch are atomic. A provisioner deletes a released volume as soon as its policy is
+//! `Delete`, even if the policy was `Retain` when the PVC was deleted (from reading `shouldDelete`
+//! in sig-storage-lib-external-provisioner v13.1.0; the live tests simulate this).
 
 use serde_json::{Value, json};
 
@@ -11,8 +13,9 @@ use super::{ObjectChanged, check_uid};
 use crate::k8s::object::{ANNOTATION_PURGE_WITH, Labels, ObjectKey};
 use crate::k8s::views::{ObjectView, VolumeView};
 
-/// Returns the merge patch that sets a volume to `Retain` and marks it for deletion after its PVC, or `None` if that is already
-/// done. Fails if the volume was replaced or belongs to a different PVC.
+/// Returns the merge patch that sets a volume to `Retain` and marks it for deletion after its PVC,
+/// or `None` if that is already done. Fails if the volume was replaced or belongs to a different
+/// PVC.
 pub fn hold_patch(
     key: &ObjectKey,
     live: &Value,
@@ -30,8 +33,9 @@ pub fn hold_patch(
     })))
 }
 
-/// Returns the merge patch that makes the CSI driver delete a volume and its data, or `None` if the reclaim policy is already
-/// `Delete`. The volume must be `Released`, and tsinfra must have marked it for deletion.
+/// Returns the merge patch that makes the CSI driver delete a volume and its data, or `None` if the
+/// reclaim policy is already `Delete`. The volume must be `Released`, and tsinfra must have marked
+/// it for deletion.
 pub fn purge_patch(
     key: &ObjectKey,
     live: &Value,
@@ -56,8 +60,9 @@ pub fn purge_patch(
     }
 }
 
-/// Returns the merge patch that sets a volume's reclaim policy, or `None` if it is already set. `Delete` is set only
-/// while the volume is bound, because the provisioner would delete a released volume immediately.
+/// Returns the merge patch that sets a volume's reclaim policy, or `None` if it is already set.
+/// `Delete` is set only while the volume is bound, because the provisioner would delete a released
+/// volume immediately.
 pub fn reclaim_patch(
     key: &ObjectKey,
     live: &Value,
@@ -75,8 +80,9 @@ pub fn reclaim_patch(
     Ok(Some(json!({ "spec": { "persistentVolumeReclaimPolicy": policy } })))
 }
 
-/// Returns the merge patch that lets a new PVC with the name in `claimRef` bind a released volume, or `None` if that is already
-/// done. The name stays in `claimRef`, so no other PVC can take the volume.
+/// Returns the merge patch that lets a new PVC with the name in `claimRef` bind a released volume,
+/// or `None` if that is already done. The name stays in `claimRef`, so no other PVC can take the
+/// volume.
 pub fn reserve_patch(
     key: &ObjectKey,
     live: &Value,

@@ -51,7 +51,8 @@ impl<'a> WindowGate<'a> {
         steps.find(|step| is_disruptive(step)).map_or(Ok(()), |step| self.admit(plan, step, now))
     }
 
-    /// Decides whether a step starts at `now`. Once a cluster has begun to stop, the only safe point is the end of its restart.
+    /// Decides whether a step starts at `now`. Once a cluster has begun to stop, the only safe
+    /// point is the end of its restart.
     pub fn admit(&mut self, plan: &Plan, step: &Step, now: i64) -> Result<(), Postponement> {
         let stops_all = step.has_effect(StepEffect::StopsDatabase)
             && !matches!(step.until, Until::MemberRejoined { .. });
@@ -76,7 +77,8 @@ impl<'a> WindowGate<'a> {
         Ok(())
     }
 
-    /// Records how long a step took. Later steps of the same sort are expected to take at least as long.
+    /// Records how long a step took. Later steps of the same sort are expected to take at least as
+    /// long.
     pub fn learn(&mut self, step: &Step, seconds: u64) {
         if is_disruptive(step) {
             let moves_data = step.has_effect(StepEffect::MovesData);
@@ -104,7 +106,8 @@ impl<'a> WindowGate<'a> {
                 format!("The maintenance window is closed. It opens on {}.", time(next.start))
             }
             (None, _) => format!(
-                "{needs}, which is longer than the maintenance window ({window}). Use a longer window."
+                "{needs}, which is longer than the maintenance window ({window}). Use a longer \
+                 window."
             ),
         };
         Err(Postponement { why, fits_later: usable.is_some() })
@@ -119,7 +122,8 @@ pub fn is_disruptive(step: &Step) -> bool {
         .any(|effect| effects.contains(effect))
 }
 
-/// Returns the time that a move or a drain needs to copy its data at the slowest expected speed, if the size is known.
+/// Returns the time that a move or a drain needs to copy its data at the slowest expected speed, if
+/// the size is known.
 fn copy_seconds(plan: &Plan, step: &Step) -> Option<u64> {
     let (Until::Database { cluster, .. } | Until::MemberRemoved { cluster, .. }) = &step.until
     else {

@@ -1,4 +1,5 @@
-//! Compares how region leaders are distributed over a database's members with the best possible balance.
+//! Compares how region leaders are distributed over a database's members with the best possible
+//! balance.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,8 @@ use db_engine::placement::layout::Layout;
 use db_engine::placement::leaders::balanced_counts;
 use serde::{Deserialize, Serialize};
 
-/// For each member that holds replicas, the number of region groups that it leads. Sorted in descending order.
+/// For each member that holds replicas, the number of region groups that it leads. Sorted in
+/// descending order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderCounts {
     /// The number of region groups that each member leads now.
@@ -17,7 +19,8 @@ pub struct LeaderCounts {
 }
 
 impl LeaderCounts {
-    /// Counts leaders. `None` if the database is busy, a member is down, a group is leaderless, or at most one member has data.
+    /// Counts leaders. `None` if the database is busy, a member is down, a group is leaderless, or
+    /// at most one member has data.
     pub fn from_topology(topology: &Topology) -> Option<Self> {
         let layout = &topology.replicas.as_deref()?.layout;
         // Leaders change during an operation, and a member that is down leads nothing.

@@ -10,11 +10,12 @@ use crate::observed::{DatabaseScope, LiveObject};
 use crate::plan::actions::labels::Relabeling;
 use crate::plan::identity::ClaimOwners;
 
-/// The grace period of a pod that another tool created, as in tsinfra's own pod templates for IoTDB and TDengine.
+/// The grace period of a pod that another tool created, as in tsinfra's own pod templates for IoTDB
+/// and TDengine.
 const FOREIGN_GRACE_SECONDS: i64 = 180;
 
-/// An operation on Kubernetes or a database. Actions are safe to repeat: creating an object that exists with the same
-/// UID, or deleting one that is already deleted, is recognized as a repeat.
+/// An operation on Kubernetes or a database. Actions are safe to repeat: creating an object that
+/// exists with the same UID, or deleting one that is already deleted, is recognized as a repeat.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Action {
@@ -23,17 +24,19 @@ pub enum Action {
         object: ObjectKey,
         manifest: Value,
     },
-    /// Update an object by server-side apply, with UID and resource version preconditions. This never creates the
-    /// object or overwrites a concurrent change.
+    /// Update an object by server-side apply, with UID and resource version preconditions. This
+    /// never creates the object or overwrites a concurrent change.
     Update {
         object: ObjectKey,
         uid: String,
-        /// A digest of the object's fields at planning time, to detect later changes; see [`crate::k8s::fields::digest`].
+        /// A digest of the object's fields at planning time, to detect later changes; see
+        /// [`crate::k8s::fields::digest`].
         #[serde(default)]
         digest: String,
         /// The complete manifest.
         manifest: Value,
-        /// True to take over fields from other field managers. Set only if the plan shows those conflicts to the user.
+        /// True to take over fields from other field managers. Set only if the plan shows those
+        /// conflicts to the user.
         force: bool,
     },
     /// Delete an object, with a UID precondition.
@@ -43,15 +46,16 @@ pub enum Action {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         shutdown: Option<ForeignShutdown>,
     },
-    /// Force-delete a pod whose node is lost, with a UID precondition and no grace period. This does not wait for the
-    /// kubelet to confirm that the pod has stopped.
+    /// Force-delete a pod whose node is lost, with a UID precondition and no grace period. This
+    /// does not wait for the kubelet to confirm that the pod has stopped.
     #[serde(rename = "abandon")]
     ForceDeletePod {
         pod: ObjectKey,
         uid: String,
     },
-    /// Set a volume's reclaim policy to `Retain`, so that deleting its PVC loses no data yet. Also mark the volume for later
-    /// deletion, so that an interrupted apply can resume. The merge patch has UID and resource version preconditions.
+    /// Set a volume's reclaim policy to `Retain`, so that deleting its PVC loses no data yet. Also
+    /// mark the volume for later deletion, so that an interrupted apply can resume. The merge patch
+    /// has UID and resource version preconditions.
     Hold {
         volume: ObjectKey,
         uid: String,
@@ -60,7 +64,8 @@ pub enum Action {
         /// The labels to add, which identify the owner of the data.
         labels: Labels,
     },
-    /// Set the reclaim policy of a bound volume, by a merge patch with UID and resource version preconditions.
+    /// Set the reclaim policy of a bound volume, by a merge patch with UID and resource version
+    /// preconditions.
     SetReclaim {
         volume: ObjectKey,
         uid: String,
@@ -69,18 +74,20 @@ pub enum Action {
         /// `Retain` or `Delete`.
         policy: String,
     },
-    /// Reserve a released volume for the next PVC with the name in its `claimRef`, by a merge patch with UID and resource version
-    /// preconditions.
+    /// Reserve a released volume for the next PVC with the name in its `claimRef`, by a merge patch
+    /// with UID and resource version preconditions.
     Reserve {
         volume: ObjectKey,
         uid: String,
         /// The UID of the PVC that released the volume.
         claim: String,
     },
-    /// Make the CSI driver delete a volume and its data, only if the PVC recorded by an earlier `Hold` has released the volume.
+    /// Make the CSI driver delete a volume and its data, only if the PVC recorded by an earlier
+    /// `Hold` has released the volume.
     ///
-    /// The PersistentVolume itself shows these conditions, so a resource version precondition excludes races. Deleting a PVC has
-    /// no such protection: its resource version does not change when a pod starts to use it (observed on Kubernetes 1.36.3).
+    /// The PersistentVolume itself shows these conditions, so a resource version precondition
+    /// excludes races. Deleting a PVC has no such protection: its resource version does not change
+    /// when a pod starts to use it (observed on Kubernetes 1.36.3).
     Purge {
         volume: ObjectKey,
         uid: String,
@@ -94,41 +101,45 @@ pub enum Action {
         /// The labels to set, or to remove if they have no value.
         labels: Relabeling,
     },
-    /// Patch an object of another tool, by a merge patch with UID and resource version preconditions.
+    /// Patch an object of another tool, by a merge patch with UID and resource version
+    /// preconditions.
     TakeOver {
         object: ObjectKey,
         uid: String,
         patch: Value,
     },
-    /// Send a statement about a member to its database. The statement is never sent twice; its result is read from the
-    /// database's topology.
+    /// Send a statement about a member to its database. The statement is never sent twice; its
+    /// result is read from the database's topology.
     #[serde(rename = "say")]
     Execute {
         /// The pod of the member that the statement concerns.
         member: ObjectKey,
-        /// The database to send the statement to. The connection uses any pod except that of the affected member.
+        /// The database to send the statement to. The connection uses any pod except that of the
+        /// affected member.
         database: DatabaseScope,
         statement: Statement,
     },
-    /// Resume a helper Job that was created suspended, by a merge patch with UID and resource version preconditions; see
-    /// [`crate::plan::actions::job::resume_patch`]. A destructive Job never starts on creation, because a create request has no
-    /// preconditions and a paused process could send it late.
+    /// Resume a helper Job that was created suspended, by a merge patch with UID and resource
+    /// version preconditions; see [`crate::plan::actions::job::resume_patch`]. A destructive Job
+    /// never starts on creation, because a create request has no preconditions and a paused process
+    /// could send it late.
     #[serde(rename = "start")]
     ResumeJob {
         job: ObjectKey,
         /// The labels that the Job must have.
         labels: Labels,
     },
-    /// Delete a completed helper Job that this plan created. The UID is unknown at planning time, so the Job is read, checked
-    /// with [`crate::plan::actions::job::completed_uid`], and deleted by the UID that was read.
+    /// Delete a completed helper Job that this plan created. The UID is unknown at planning time,
+    /// so the Job is read, checked with [`crate::plan::actions::job::completed_uid`], and deleted
+    /// by the UID that was read.
     #[serde(rename = "retire")]
     DeleteCompletedJob {
         job: ObjectKey,
         /// The labels that the Job must have.
         labels: Labels,
     },
-    /// Request a larger volume for a PVC, by a merge patch with UID and resource version preconditions. Runs only if
-    /// the PVC requests less and is still bound to the same volume.
+    /// Request a larger volume for a PVC, by a merge patch with UID and resource version
+    /// preconditions. Runs only if the PVC requests less and is still bound to the same volume.
     Expand {
         claim: ObjectKey,
         uid: String,
@@ -138,8 +149,8 @@ pub enum Action {
         from: String,
         to: String,
     },
-    /// Change only the replica count of a StatefulSet, by a merge patch with UID and resource version preconditions.
-    /// Runs only if the current count is `from`.
+    /// Change only the replica count of a StatefulSet, by a merge patch with UID and resource
+    /// version preconditions. Runs only if the current count is `from`.
     Scale {
         object: ObjectKey,
         uid: String,
@@ -147,32 +158,34 @@ pub enum Action {
         from: u32,
         to: u32,
     },
-    /// Delete a StatefulSet that has zero replicas. UID and resource version preconditions protect a StatefulSet that
-    /// was scaled up in the meantime.
+    /// Delete a StatefulSet that has zero replicas. UID and resource version preconditions protect
+    /// a StatefulSet that was scaled up in the meantime.
     #[serde(rename = "dissolve")]
     DeleteEmptySet {
         object: ObjectKey,
         uid: String,
     },
-    /// Delete a StatefulSet but orphan its pods, so that it can be re-created with different PVC templates. The
-    /// deletion has UID and resource version preconditions.
+    /// Delete a StatefulSet but orphan its pods, so that it can be re-created with different PVC
+    /// templates. The deletion has UID and resource version preconditions.
     Orphan {
         object: ObjectKey,
         uid: String,
         /// The `metadata.generation` at planning time.
         generation: i64,
     },
-    /// Terminate a container's process through `pods/exec`. The kubelet restarts the container, while the pod and its
-    /// DNS name remain. Runs only if the pod has the expected UID.
+    /// Terminate a container's process through `pods/exec`. The kubelet restarts the container,
+    /// while the pod and its DNS name remain. Runs only if the pod has the expected UID.
     Restart {
         pod: ObjectKey,
         uid: String,
         container: String,
-        /// The command that terminates the container's process. The command returns at once and continues in the background.
+        /// The command that terminates the container's process. The command returns at once and
+        /// continues in the background.
         command: Vec<String>,
     },
-    /// Annotate PVCs with their cluster and member IDs, by merge patches with UID and resource version preconditions.
-    /// Members that the database does not list as running are left to a later plan.
+    /// Annotate PVCs with their cluster and member IDs, by merge patches with UID and resource
+    /// version preconditions. Members that the database does not list as running are left to a
+    /// later plan.
     #[serde(rename = "identify")]
     Identify {
         /// The StatefulSet whose PVCs are annotated.
@@ -180,11 +193,12 @@ pub enum Action {
         /// The stack that the PVCs must belong to.
         stack: String,
         database: DatabaseScope,
-        /// The cluster ID at planning time, or empty if unknown. Nothing is written if the database reports a different
-        /// ID.
+        /// The cluster ID at planning time, or empty if unknown. Nothing is written if the database
+        /// reports a different ID.
         #[serde(rename = "known")]
         cluster_id: String,
-        /// The PVCs to annotate, each with the address under which the database lists the PVC's member.
+        /// The PVCs to annotate, each with the address under which the database lists the PVC's
+        /// member.
         claims: ClaimOwners,
     },
     /// Run one task of a backup or a restore. The executor performs it through several requests.
@@ -192,12 +206,14 @@ pub enum Action {
     Await,
 }
 
-/// How to stop a pod that another tool created. Its grace period can be too short, and its first process may not forward signals.
+/// How to stop a pod that another tool created. Its grace period can be too short, and its first
+/// process may not forward signals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ForeignShutdown {
     pub grace_seconds: i64,
-    /// The container whose processes all get SIGTERM after the deletion, if the container sees only its pod's processes.
+    /// The container whose processes all get SIGTERM after the deletion, if the container sees only
+    /// its pod's processes.
     pub container: Option<String>,
 }
 
@@ -249,8 +265,9 @@ impl Action {
         if let Self::Backup(action) = self { Some(action) } else { None }
     }
 
-    /// Returns the sort key among steps that are ready at the same time: creations and updates in the order of
-    /// [`Kind`], then waits, then deletions in the reverse order, and data deletion last.
+    /// Returns the sort key among steps that are ready at the same time: creations and updates in
+    /// the order of [`Kind`], then waits, then deletions in the reverse order, and data deletion
+    /// last.
     pub fn rank(&self) -> i32 {
         let kind_rank = |kind: Kind| kind as i32;
         match self {

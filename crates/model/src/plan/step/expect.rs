@@ -6,8 +6,9 @@ use crate::k8s::object::ObjectKey;
 
 /// A precondition that must hold just before a step acts.
 ///
-/// Conditions that earlier steps may establish are checked only when the step is about to run; see [`Self::is_deferred`]. Some
-/// steps also wait for replication; see [`Step::catch_up_before`](super::Step::catch_up_before).
+/// Conditions that earlier steps may establish are checked only when the step is about to run; see
+/// [`Self::is_deferred`]. Some steps also wait for replication; see
+/// [`Step::catch_up_before`](super::Step::catch_up_before).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Expect {
@@ -35,13 +36,14 @@ pub enum Expect {
         /// The PVC's UID.
         claim: String,
     },
-    /// The object (a PVC, the pod of a PVC to be deleted, or a failed Job) was deleted and has not been re-created.
+    /// The object (a PVC, the pod of a PVC to be deleted, or a failed Job) was deleted and has not
+    /// been re-created.
     #[serde(rename = "let_go")]
     Gone {
         object: ObjectKey,
     },
-    /// The database lists a member under the expected ID, and lists all other members as running. A member is decommissioned only
-    /// in this state.
+    /// The database lists a member under the expected ID, and lists all other members as running. A
+    /// member is decommissioned only in this state.
     #[serde(rename = "whole")]
     OthersRunning {
         /// The member's pod.
@@ -51,8 +53,8 @@ pub enum Expect {
         address: String,
         id: i64,
     },
-    /// The database lists a member under the expected ID as down, and all other members of its kind as running. Only then does
-    /// force-removing the member lose no data.
+    /// The database lists a member under the expected ID as down, and all other members of its kind
+    /// as running. Only then does force-removing the member lose no data.
     #[serde(rename = "lost")]
     MemberLost {
         /// The member's pod.
@@ -62,7 +64,8 @@ pub enum Expect {
         address: String,
         id: i64,
     },
-    /// The database responds but cannot reach the member, regardless of the pod's status in Kubernetes.
+    /// The database responds but cannot reach the member, regardless of the pod's status in
+    /// Kubernetes.
     #[serde(rename = "silent")]
     MemberUnreachable {
         /// The member's pod.
@@ -71,7 +74,8 @@ pub enum Expect {
         /// The address under which the database lists the member.
         address: String,
     },
-    /// The database responds and no longer lists a member's address, so the member holds none of the database's data.
+    /// The database responds and no longer lists a member's address, so the member holds none of
+    /// the database's data.
     #[serde(rename = "left")]
     MemberRemoved {
         /// The member's pod.
@@ -82,7 +86,8 @@ pub enum Expect {
     },
     /// The database responds and has no operation in progress.
     Idle {
-        /// The object that the step concerns: a member's pod, or the StatefulSet whose members may vote in the metadata quorum.
+        /// The object that the step concerns: a member's pod, or the StatefulSet whose members may
+        /// vote in the metadata quorum.
         object: ObjectKey,
         cluster: String,
     },
@@ -92,8 +97,9 @@ pub enum Expect {
         object: ObjectKey,
         cluster: String,
     },
-    /// Moving a replica to its target pod does not put its region group on fewer nodes or in fewer zones. The check runs just
-    /// before the step, because Kubernetes may schedule pods after planning.
+    /// Moving a replica to its target pod does not put its region group on fewer nodes or in fewer
+    /// zones. The check runs just before the step, because Kubernetes may schedule pods after
+    /// planning.
     #[serde(rename = "apart")]
     ReplicasSeparated {
         /// The pod that receives the replica.
@@ -102,9 +108,11 @@ pub enum Expect {
         from: ObjectKey,
         /// The pods with the other replicas of the group.
         others: Vec<ObjectKey>,
-        /// True if the move must not reduce the number of Kubernetes nodes that hold the region group's replicas.
+        /// True if the move must not reduce the number of Kubernetes nodes that hold the region
+        /// group's replicas.
         nodes: bool,
-        /// True if the move must not reduce the number of zones that hold the region group's replicas.
+        /// True if the move must not reduce the number of zones that hold the region group's
+        /// replicas.
         zones: bool,
     },
     /// The database does not respond, although some of its pods are ready.
@@ -154,8 +162,8 @@ impl Expect {
         }
     }
 
-    /// Returns whether earlier steps may establish the precondition. If so, it is checked only when its step is about
-    /// to run.
+    /// Returns whether earlier steps may establish the precondition. If so, it is checked only when
+    /// its step is about to run.
     pub fn is_deferred(&self) -> bool {
         matches!(
             self,

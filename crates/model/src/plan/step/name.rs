@@ -1,5 +1,5 @@
-//! The construction of step IDs. IDs are stable across plans, so that an interrupted apply and a saved plan refer to
-//! the same steps. Steps that may start at the same time are shown in ID order.
+//! The construction of step IDs. IDs are stable across plans, so that an interrupted apply and a
+//! saved plan refer to the same steps. Steps that may start at the same time are shown in ID order.
 
 use super::StepId;
 use crate::k8s::object::ObjectKey;
@@ -28,7 +28,8 @@ pub enum StepName<'a> {
     Ready(&'a ObjectKey),
     /// Waits until one pod, or every pod of a StatefulSet, has stopped.
     Stopped(&'a ObjectKey),
-    /// Waits until the database lists a pool's members. The fields are the cluster, the pool, and which members to wait for.
+    /// Waits until the database lists a pool's members. The fields are the cluster, the pool, and
+    /// which members to wait for.
     Join(&'a str, &'a str, MemberFilter),
     /// Waits until the new members of a pool hold their share of the data.
     Share(&'a str, &'a str),
@@ -51,7 +52,8 @@ pub enum StepName<'a> {
     Repaired(&'a str),
     /// Waits until a cluster's database is idle. The second field names the operation that follows.
     Idle(&'a str, &'a str),
-    /// A task of a backup or a restore. The fields are the address of the backup or the restored cluster, and the task.
+    /// A task of a backup or a restore. The fields are the address of the backup or the restored
+    /// cluster, and the task.
     Backup(&'a str, &'a str),
     AddMember(&'a ObjectKey),
     /// Drains and decommissions the member in a pod.
@@ -85,7 +87,8 @@ pub enum StepName<'a> {
     Reserve(&'a ObjectKey),
     /// Deletes a PVC's volume and its data.
     Purge(&'a ObjectKey),
-    /// Deletes a volume and its data, after an earlier run deleted the PVC but left the volume behind.
+    /// Deletes a volume and its data, after an earlier run deleted the PVC but left the volume
+    /// behind.
     PurgeLeftover(&'a ObjectKey, &'a str),
     /// Annotates the PVCs of a StatefulSet with their cluster and member IDs.
     Identify(&'a ObjectKey),

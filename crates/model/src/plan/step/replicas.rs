@@ -1,7 +1,8 @@
-//! Selects the replicas that must catch up before a step acts and before it completes (safety rule 16).
+//! Selects the replicas that must catch up before a step acts and before it completes (safety rule
+//! 16).
 //!
-//! The selection is derived from the step, so the planner cannot omit it, and it also covers plans that earlier
-//! releases saved.
+//! The selection is derived from the step, so the planner cannot omit it, and it also covers plans
+//! that earlier releases saved.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,8 @@ pub struct GroupSelection<'a> {
 pub enum GroupSelector<'a> {
     /// The region groups that have a replica on a restarting member, given by its address.
     Restart(&'a String),
-    /// The region groups that have a replica on a member that is being removed, given by its address.
+    /// The region groups that have a replica on a member that is being removed, given by its
+    /// address.
     Removal(&'a String),
     /// One region group that is being moved, given by its ID.
     Move(i64),
@@ -121,8 +123,9 @@ impl GroupSelection<'_> {
         }
     }
 
-    /// Returns the addresses of the members whose replicas must be complete, because the step copies a new replica from
-    /// one of them and then deletes an old replica. A member that is removed while it is down is not a source.
+    /// Returns the addresses of the members whose replicas must be complete, because the step
+    /// copies a new replica from one of them and then deletes an old replica. A member that is
+    /// removed while it is down is not a source.
     pub fn copy_sources<'t>(&self, topology: &'t Topology) -> BTreeSet<&'t String> {
         let is_gone = |address: &String| {
             let member = topology.members.get(address);

@@ -24,12 +24,14 @@ pub enum Until {
         object: ObjectKey,
         replicas: u32,
     },
-    /// A StatefulSet has `replicas` pods whose containers run and have passed their startup probe. The pods need not be ready.
+    /// A StatefulSet has `replicas` pods whose containers run and have passed their startup probe.
+    /// The pods need not be ready.
     Started {
         object: ObjectKey,
         replicas: u32,
     },
-    /// The StatefulSet controller has observed the latest generation, so new pods use the latest template.
+    /// The StatefulSet controller has observed the latest generation, so new pods use the latest
+    /// template.
     #[serde(rename = "heard")]
     ControllerSynced {
         object: ObjectKey,
@@ -44,8 +46,9 @@ pub enum Until {
         /// The UID of the old object.
         uid: String,
     },
-    /// A new pod has replaced the pod with this UID, and is ready or at the StatefulSet's latest revision. During a
-    /// rollout the controller may create a broken pod at an older revision; such a pod is deleted again.
+    /// A new pod has replaced the pod with this UID, and is ready or at the StatefulSet's latest
+    /// revision. During a rollout the controller may create a broken pod at an older revision; such
+    /// a pod is deleted again.
     #[serde(rename = "remade")]
     Recreated {
         /// The pod.
@@ -70,7 +73,8 @@ pub enum Until {
         /// The volume that the PVC was bound to.
         volume: ObjectKey,
     },
-    /// The database responds and no longer lists a removed member's address and ID, so the member holds no data.
+    /// The database responds and no longer lists a removed member's address and ID, so the member
+    /// holds no data.
     #[serde(rename = "left")]
     MemberRemoved {
         cluster: String,
@@ -89,13 +93,14 @@ pub enum Until {
         cluster: String,
         /// The addresses of the joining members, which the database must list.
         addresses: BTreeSet<String>,
-        /// The region groups that had no leader at planning time, and are exempt from the leader check. All other groups must
-        /// have a leader, because writes need one. `None` skips the check, and is used if no writes are expected yet.
+        /// The region groups that had no leader at planning time, and are exempt from the leader
+        /// check. All other groups must have a leader, because writes need one. `None` skips the
+        /// check, and is used if no writes are expected yet.
         #[serde(rename = "unled", default, skip_serializing_if = "Option::is_none")]
         leaderless: Option<Vec<String>>,
     },
-    /// A new, ready pod has replaced the pod with this UID. The database lists the member as running with a new start
-    /// time, and all replicas are in sync.
+    /// A new, ready pod has replaced the pod with this UID. The database lists the member as
+    /// running with a new start time, and all replicas are in sync.
     #[serde(rename = "back")]
     MemberRejoined {
         /// The pod.
@@ -108,7 +113,8 @@ pub enum Until {
         /// The member's previous start time, as the database reports it.
         since: Option<String>,
     },
-    /// A pod has restarted in place: it has the same UID, it is ready, and its first container has a new start time.
+    /// A pod has restarted in place: it has the same UID, it is ready, and its first container has
+    /// a new start time.
     Restarted {
         /// The pod.
         object: ObjectKey,

@@ -6,12 +6,14 @@ use tsinfra_model::observed::certificates::{FILES, SERVER_FILES};
 use tsinfra_model::stack::addresses::certificate_secret_name;
 use tsinfra_model::stack::{Cluster, Stack, TlsSource};
 
-/// True if members and tsinfra authenticate each other with certificates. Otherwise members only serve TLS to clients.
+/// True if members and tsinfra authenticate each other with certificates. Otherwise members only
+/// serve TLS to clients.
 pub fn is_mutual(cluster: &Cluster) -> bool {
     driver(cluster.engine).info().insecure_key.is_some()
 }
 
-/// Returns the key of a cluster's certificate Secret, or `None` if tsinfra issues no certificates for the cluster.
+/// Returns the key of a cluster's certificate Secret, or `None` if tsinfra issues no certificates
+/// for the cluster.
 pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {
     let uses_certificates = is_mutual(cluster) && !cluster.is_insecure
         || matches!(cluster.tls, Some(TlsSource::Generated(_)));

@@ -1,7 +1,8 @@
 //! The Secret with a generated password.
 //!
-//! The manifest has no data: the password is generated when the manifest is written, so no plan contains it. The Secret is
-//! desired only while it does not exist. tsinfra therefore never updates it, and users can rotate the password in it.
+//! The manifest has no data: the password is generated when the manifest is written, so no plan
+//! contains it. The Secret is desired only while it does not exist. tsinfra therefore never updates
+//! it, and users can rotate the password in it.
 
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
@@ -36,7 +37,8 @@ pub fn object(
     Some((key, DesiredObject::new(manifest, format!("a random password for `{user}`"))))
 }
 
-/// Returns the user for whom a Secret or its manifest has a generated password. `None` for any other object.
+/// Returns the user for whom a Secret or its manifest has a generated password. `None` for any
+/// other object.
 pub fn generated_for(object: &Value) -> Option<&str> {
     annotation(object, ANNOTATION_PASSWORD_FOR).filter(|_| object["kind"] == Kind::Secret.as_str())
 }

@@ -1,7 +1,9 @@
-//! Keeps pods running when their template changes only in settings that the database can change online.
+//! Keeps pods running when their template changes only in settings that the database can change
+//! online.
 //!
-//! The template gets the new values for future pods, and an annotation lists the controller revisions that differ from it in
-//! nothing else. The planner sends the values to the running members. Any other template change drops the annotation.
+//! The template gets the new values for future pods, and an annotation lists the controller
+//! revisions that differ from it in nothing else. The planner sends the values to the running
+//! members. Any other template change drops the annotation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,12 +29,14 @@ pub fn values<'a>(cluster: &Cluster, pod: PodView<'a>) -> BTreeMap<&'a str, &'a 
         .collect()
 }
 
-/// The variables in which a pod template changes without a restart, as prefixes of field paths inside the template.
+/// The variables in which a pod template changes without a restart, as prefixes of field paths
+/// inside the template.
 #[derive(Default)]
 pub(super) struct OnlineChanges(Vec<String>);
 
 impl OnlineChanges {
-    /// Finds the added and changed online settings. Finds none unless every member of the pool can receive a statement.
+    /// Finds the added and changed online settings. Finds none unless every member of the pool can
+    /// receive a statement.
     pub(super) fn find(manifest: &Value, input: PoolInput<'_>) -> Self {
         let PoolInput { observed, cluster, set, .. } = input;
         // `updateRevision` is stale until the controller has observed the current generation.
@@ -70,7 +74,8 @@ impl OnlineChanges {
         self.0.iter().any(|variable| path.starts_with(variable))
     }
 
-    /// Lists the revisions whose pods keep running, unless the template changes in other fields too.
+    /// Lists the revisions whose pods keep running, unless the template changes in other fields
+    /// too.
     pub(super) fn annotate(&self, manifest: &mut Value, observed: &Observed, set: &ObjectKey) {
         let Some(live) = observed.objects.get(set) else { return };
         let mut running: BTreeSet<&str> = revisions(&live.value).collect();

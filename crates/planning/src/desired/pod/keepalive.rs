@@ -1,7 +1,7 @@
 //! Shortens the TCP keepalive of members that replicate asynchronously.
 //!
-//! IoTDB's replication client has no timeout. If a node loses power after it has received a batch, only the keepalive ends the
-//! sender's wait, by default after 2 hours.
+//! IoTDB's replication client has no timeout. If a node loses power after it has received a batch,
+//! only the keepalive ends the sender's wait, by default after 2 hours.
 
 use db_engine::cluster::version_numbers;
 use serde_json::{Value, json};
@@ -13,8 +13,9 @@ use tsinfra_model::stack::Stack;
 use crate::desired::model::PoolInput;
 use crate::desired::{members, pending_restart};
 
-/// The first releases in which a pod may set these parameters. An older kubelet rejects the pod. See "Safe and Unsafe Sysctls"
-/// in <https://kubernetes.io/docs/tasks/administer-cluster/sysctl-cluster/>.
+/// The first releases in which a pod may set these parameters. An older kubelet rejects the pod.
+/// See "Safe and Unsafe Sysctls" in
+/// <https://kubernetes.io/docs/tasks/administer-cluster/sysctl-cluster/>.
 const KUBELET_MIN: [u64; 2] = [1, 29];
 const KERNEL_MIN: [u64; 2] = [4, 5];
 
@@ -27,10 +28,11 @@ fn sysctls() -> Value {
     ])
 }
 
-/// Adds the parameters to a StatefulSet's manifest, unless `pod.patch` sets its own or uses the node's network.
+/// Adds the parameters to a StatefulSet's manifest, unless `pod.patch` sets its own or uses the
+/// node's network.
 ///
-/// Only a new template, or one that a tsinfra upgrade revises, depends on the Nodes. Any other template keeps what it has, so
-/// that a change of the Nodes restarts no member.
+/// Only a new template, or one that a tsinfra upgrade revises, depends on the Nodes. Any other
+/// template keeps what it has, so that a change of the Nodes restarts no member.
 pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
     let PoolInput { observed, cluster, pool, set, .. } = input;
     let template = &mut manifest["spec"]["template"];
@@ -56,7 +58,8 @@ pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
     }
 }
 
-/// True if a tsinfra upgrade may add the parameters to a template of the stack. New pods need the Nodes for other checks too.
+/// True if a tsinfra upgrade may add the parameters to a template of the stack. New pods need the
+/// Nodes for other checks too.
 pub fn needs_nodes(stack: &Stack, observed: &Observed) -> bool {
     observed.of_kind(Kind::Node).next().is_none()
         && stack.clusters.values().any(members::has_replication)

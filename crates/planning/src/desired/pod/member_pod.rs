@@ -5,8 +5,8 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey, claim_templates};
 use tsinfra_model::k8s::views::{ObjectView, StatefulSetView};
 use tsinfra_model::names;
 
-/// Returns a member's pod, without its owner reference and revision label. This follows `newStatefulSetPod` in
-/// `pkg/controller/statefulset/stateful_set_utils.go` of Kubernetes 1.36.3.
+/// Returns a member's pod, without its owner reference and revision label. This follows
+/// `newStatefulSetPod` in `pkg/controller/statefulset/stateful_set_utils.go` of Kubernetes 1.36.3.
 pub fn from_stateful_set(set: &ObjectKey, manifest: &Value, ordinal: u64) -> (ObjectKey, Value) {
     let key = key(set, ordinal);
     let template = StatefulSetView(manifest).template();

@@ -11,8 +11,9 @@ use tsinfra_model::stack::Pool;
 
 const DIGEST_LENGTH: usize = 16;
 
-/// Patches a complete pod template. `container` is the engine's name for the database container. Returns the paths of the fields
-/// that tsinfra sets and the patch may not change. If there are any, the template stays unchanged.
+/// Patches a complete pod template. `container` is the engine's name for the database container.
+/// Returns the paths of the fields that tsinfra sets and the patch may not change. If there are
+/// any, the template stays unchanged.
 pub(in crate::desired) fn apply(template: &mut Value, pool: &Pool, container: &str) -> Vec<String> {
     let Some(spec) = pool.pod.patch.for_container(container) else { return Vec::new() };
     let mut patch = json!({ "spec": spec });
@@ -42,8 +43,9 @@ fn is_adjustable(path: &str) -> bool {
     adjustable.any(|field| path.contains(&format!(".{field}")))
 }
 
-/// Returns the digest of a patch. With the digest in the template, a change of the patch is never mistaken for a change that a
-/// newer tsinfra made. Omits secret values, because plans print the digest.
+/// Returns the digest of a patch. With the digest in the template, a change of the patch is never
+/// mistaken for a change that a newer tsinfra made. Omits secret values, because plans print the
+/// digest.
 fn digest(patch: &Value) -> String {
     let mut public = serde_json::Map::new();
     walk(patch, None, &mut |field| {

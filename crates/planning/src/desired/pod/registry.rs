@@ -6,7 +6,8 @@ use serde_json::Value;
 use tsinfra_model::k8s::pod_patch::{CONTAINER_LISTS, all_containers, items};
 use tsinfra_model::stack::Stack;
 
-/// Returns the name of an image in the stack's `registry`, which replaces the image's own registry and keeps its path.
+/// Returns the name of an image in the stack's `registry`, which replaces the image's own registry
+/// and keeps its path.
 pub fn resolve(stack: &Stack, image: &str) -> String {
     let Some(mirror) = &stack.registry else { return image.to_owned() };
     if image.strip_prefix(mirror).is_some_and(|path| path.starts_with('/')) {

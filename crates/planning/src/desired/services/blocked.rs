@@ -15,7 +15,8 @@ use crate::desired::{labels, members};
 
 const DNS: TrafficPort<'static> = TrafficPort { protocol: "UDP", number: 53, name: "dns" };
 
-/// Returns warnings about the connections that the namespace's NetworkPolicies block once the stack is applied.
+/// Returns warnings about the connections that the namespace's NetworkPolicies block once the stack
+/// is applied.
 pub fn warnings(stack: &Stack, desired: &Desired, observed: &Observed) -> Vec<String> {
     let mut warnings: Vec<String> =
         stack.clusters.values().filter_map(|cluster| blocked_clients(stack, cluster)).collect();
@@ -48,8 +49,9 @@ fn blocked_clients(stack: &Stack, cluster: &Cluster) -> Option<String> {
         clients.iter().any(|source| matches!(source, TrafficSource::Addresses(_)));
     (cluster.expose.kind != ExposeKind::ClusterIp && !admits_addresses).then(|| {
         format!(
-            "{} is exposed outside Kubernetes, but its `network_policy` admits no outside address. Add a `cidr` entry to \
-             `clients`. A NodePort or load balancer may replace a client's address with a node's address.",
+            "{} is exposed outside Kubernetes, but its `network_policy` admits no outside \
+             address. Add a `cidr` entry to `clients`. A NodePort or load balancer may replace a \
+             client's address with a node's address.",
             stack.cluster_address(&cluster.name)
         )
     })
@@ -113,8 +115,8 @@ impl BlockedPorts<'_> {
             }
         };
         format!(
-            "NetworkPolicy {policies} blocks {connections} the members of {} on {ports}. If the network plugin enforces \
-             NetworkPolicies, the members cannot form a cluster. {fix}.",
+            "NetworkPolicy {policies} blocks {connections} the members of {} on {ports}. If the \
+             network plugin enforces NetworkPolicies, the members cannot form a cluster. {fix}.",
             stack.cluster_address(&cluster.name)
         )
     }

@@ -11,7 +11,8 @@ use tsinfra_model::stack::{Cluster, Discovery, Pool, Stack};
 use crate::desired::object::{DesiredObject, manifest_of};
 use crate::desired::{certificates, labels, members};
 
-/// The name of the exporter's container port, unless the exporter shares a port that already has a name.
+/// The name of the exporter's container port, unless the exporter shares a port that already has a
+/// name.
 const PORT_NAME: &str = "metrics";
 
 /// Returns the container port that the exporter needs in addition to the workload's ports.

@@ -15,8 +15,8 @@ pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {
     cluster.network_policy.as_ref().map(|_| key())
 }
 
-/// Returns a cluster's NetworkPolicy. It restricts only incoming connections, because pipes and subscriptions connect to
-/// destinations that the stack does not declare.
+/// Returns a cluster's NetworkPolicy. It restricts only incoming connections, because pipes and
+/// subscriptions connect to destinations that the stack does not declare.
 pub fn object(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, DesiredObject)> {
     let (key, allowed) = (key(stack, cluster)?, cluster.network_policy.as_ref()?);
     let members = json!({ "matchLabels": labels::cluster_selector(stack, cluster) });
@@ -26,7 +26,8 @@ pub fn object(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, DesiredObj
     } });
     let mut client_ports: BTreeSet<u16> =
         members::client_ports(stack, cluster).iter().map(|port| port.number).collect();
-    // With `connect.url`, tsinfra's own queries arrive from a client. Port forwarding bypasses the policy.
+    // With `connect.url`, tsinfra's own queries arrive from a client. Port forwarding bypasses the
+    // policy.
     client_ports.extend(cluster.url.as_ref().map(|_| members::database(stack, cluster).port));
     let exporters = cluster.pools.values().filter_map(|pool| cluster.exporter(pool).ok());
     let metrics_ports: BTreeSet<u16> = exporters.map(|exporter| exporter.port).collect();
@@ -53,7 +54,8 @@ pub fn object(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, DesiredObj
 }
 
 fn peer(source: &TrafficSource) -> Value {
-    // The API server omits an empty `matchLabels`, which would then differ from the manifest in every plan.
+    // The API server omits an empty `matchLabels`, which would then differ from the manifest in
+    // every plan.
     let selector = |labels: &tsinfra_model::k8s::object::Labels| {
         if labels.is_empty() { json!({}) } else { json!({ "matchLabels": labels }) }
     };

@@ -1,4 +1,5 @@
-//! Finds members that share a node or a zone while another is free, and the fewest restarts that separate them.
+//! Finds members that share a node or a zone while another is free, and the fewest restarts that
+//! separate them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -15,7 +16,8 @@ use tsinfra_model::stack::quantity::Quantity;
 use super::constraints::selected_zone;
 use super::layout::{PlacedMember, PoolLayout, domain};
 
-/// The maximum number of members of one pool that one plan moves. The search costs this factor, and the next plan continues.
+/// The maximum number of members of one pool that one plan moves. The search costs this factor, and
+/// the next plan continues.
 const MOVES_MAX: usize = 16;
 
 /// True if two pods of a pool share a node or a zone, as far as is known without reading the Nodes.
@@ -50,12 +52,14 @@ pub struct Crowding<'a> {
     pub spare: Option<(&'a str, usize)>,
     /// The pods to restart. Empty if no member can move.
     pub moves: Vec<ObjectKey>,
-    /// True if the pod template forbids the moved pods to return, so that the restarts are certain to have an effect.
+    /// True if the pod template forbids the moved pods to return, so that the restarts are certain
+    /// to have an effect.
     pub is_forced: bool,
 }
 
 impl<'a> Crowding<'a> {
-    /// Returns the worst crowding of a pool. `None` if there is none, or while a member is not scheduled or is being drained.
+    /// Returns the worst crowding of a pool. `None` if there is none, or while a member is not
+    /// scheduled or is being drained.
     pub fn find(
         observed: &'a Observed,
         cluster: &str,
@@ -111,12 +115,14 @@ impl<'a> Crowding<'a> {
     }
 }
 
-/// True if moving a member from a domain with `from` members to one with `to` members is worth a restart.
+/// True if moving a member from a domain with `from` members to one with `to` members is worth a
+/// restart.
 fn is_gain(level: Spread, from: usize, to: usize) -> bool {
     from >= to + 2 && (level == Spread::Zone || to == 0)
 }
 
-/// Returns the pods to restart. Each move takes a member from the fullest domain that can give one, so no move is wasted.
+/// Returns the pods to restart. Each move takes a member from the fullest domain that can give one,
+/// so no move is wasted.
 fn moves(
     mut layout: PoolLayout<'_>,
     level: Spread,

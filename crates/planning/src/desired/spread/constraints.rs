@@ -17,7 +17,8 @@ use crate::desired::model::PoolInput;
 /// The environment variable with the zone of the pod's node.
 const ZONE_VARIABLE: &str = "POD_ZONE";
 
-/// Adds the spread rules to a StatefulSet's manifest, which already has the constraint on host names.
+/// Adds the spread rules to a StatefulSet's manifest, which already has the constraint on host
+/// names.
 pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
     let PoolInput { observed, cluster, pool, set, .. } = input;
     let selector = manifest["spec"]["selector"].clone();
@@ -28,9 +29,11 @@ pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
         _ => ZonePolicy::default(),
     };
     let template = &mut manifest["spec"]["template"];
-    // A second topology spread constraint would not do: the scheduler does not score nodes that lack its label.
+    // A second topology spread constraint would not do: the scheduler does not score nodes that
+    // lack its label.
     let preference = json!({ "weight": 100, "podAffinityTerm": term(LABEL_ZONE) });
-    // A pool from an earlier tsinfra does not get the preference, because its members would restart.
+    // A pool from an earlier tsinfra does not get the preference, because its members would
+    // restart.
     if cluster.spread.is_some()
         || live.is_none_or(|live| live.preferred_anti_affinity().any(|term| *term == preference))
     {
@@ -68,7 +71,8 @@ fn push(list: &mut Value, item: Value) {
     }
 }
 
-/// Returns the pod template of the live StatefulSet, or one of its pods if the StatefulSet was deleted.
+/// Returns the pod template of the live StatefulSet, or one of its pods if the StatefulSet was
+/// deleted.
 fn live_template<'a>(observed: &'a Observed, set: &ObjectKey) -> Option<PodView<'a>> {
     let template = observed.objects.get(set).map(|live| live.as_set().template());
     let pod = || {
@@ -112,7 +116,8 @@ fn zone_policy(input: PoolInput<'_>, manifest: &Value) -> ZonePolicy {
     if is_shrinking || layout.eligible_nodes().next().is_none() {
         return ZonePolicy { is_required: was_required, shares_nodes: false };
     }
-    // Tightening the rules restarts every member, which is worthwhile only if there are members to place.
+    // Tightening the rules restarts every member, which is worthwhile only if there are members to
+    // place.
     let mut added =
         layout.members.iter().skip(replicas.and_then(|count| count.try_into().ok()).unwrap_or(0));
     let places_members = live.is_none() || added.any(|member| member.is_new());
@@ -128,7 +133,8 @@ fn zone_policy(input: PoolInput<'_>, manifest: &Value) -> ZonePolicy {
 pub struct ZoneShares<'a> {
     /// The number of eligible nodes in each zone.
     pub nodes: BTreeMap<&'a str, usize>,
-    /// The number of members that cannot leave each zone. The empty name stands for nodes without a zone label.
+    /// The number of members that cannot leave each zone. The empty name stands for nodes without a
+    /// zone label.
     pub tied: BTreeMap<&'a str, usize>,
     /// The number of members to distribute.
     members: usize,
@@ -150,7 +156,8 @@ impl<'a> ZoneShares<'a> {
         Self { nodes, tied, members }
     }
 
-    /// Returns the number of members that every zone gets, and the number of zones that get one more.
+    /// Returns the number of members that every zone gets, and the number of zones that get one
+    /// more.
     pub fn share(&self) -> (usize, usize) {
         let zones = self.nodes.len().max(1);
         (self.members / zones, self.members % zones)
@@ -165,7 +172,8 @@ impl<'a> ZoneShares<'a> {
             && self.tied.values().filter(|tied| **tied > share).count() <= larger
     }
 
-    /// True if the zones force two members onto one node while another node has fewer. The constraint on nodes must then yield.
+    /// True if the zones force two members onto one node while another node has fewer. The
+    /// constraint on nodes must then yield.
     fn needs_shared_nodes(&self) -> bool {
         let (share, larger) = self.share();
         let needed = |zone: &str| share.max(self.tied.get(zone).copied().unwrap_or(0));
@@ -178,8 +186,9 @@ impl<'a> ZoneShares<'a> {
 
 /// Appends `argument` and the zone of the pod's node to the database's command.
 ///
-/// The admission plugin `PodTopologyLabels` copies the zone from the node to the pod (on by default since Kubernetes 1.35).
-/// Without the plugin the variable is empty, and the shell omits the argument.
+/// The admission plugin `PodTopologyLabels` copies the zone from the node to the pod (on by default
+/// since Kubernetes 1.35). Without the plugin the variable is empty, and the shell omits the
+/// argument.
 fn pass_zone(template: &mut Value, argument: &str) {
     let variable = match selected_zone(PodView(template)) {
         Some(zone) => json!({ "name": ZONE_VARIABLE, "value": zone }),

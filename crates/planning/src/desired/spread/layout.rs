@@ -1,4 +1,5 @@
-//! The nodes and zones of a pool's members, and the nodes on which the scheduler would start a member again.
+//! The nodes and zones of a pool's members, and the nodes on which the scheduler would start a
+//! member again.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -29,7 +30,8 @@ pub fn domain(node: &LiveObject, level: Spread) -> Option<&str> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpreadRule {
     pub level: Spread,
-    /// The `maxSkew` of a topology spread constraint, or `None` for an anti-affinity, which allows one pod per domain.
+    /// The `maxSkew` of a topology spread constraint, or `None` for an anti-affinity, which allows
+    /// one pod per domain.
     pub skew: Option<usize>,
 }
 
@@ -64,7 +66,8 @@ pub struct PlacedMember<'a> {
 }
 
 impl PlacedMember<'_> {
-    /// True if the member has neither a node nor a volume, so that the scheduler is free to place it.
+    /// True if the member has neither a node nor a volume, so that the scheduler is free to place
+    /// it.
     pub fn is_new(&self) -> bool {
         self.node.is_none() && self.volumes.is_empty()
     }
@@ -87,9 +90,11 @@ pub struct PoolLayout<'a> {
     pub rules: Vec<SpreadRule>,
     /// The desired members, by ordinal.
     pub members: Vec<PlacedMember<'a>>,
-    /// The number of members in each domain. Like the scheduler, counts only members on nodes that accept the pod.
+    /// The number of members in each domain. Like the scheduler, counts only members on nodes that
+    /// accept the pod.
     counts: BTreeMap<(Spread, &'a str), usize>,
-    /// The nodes that accept the pod. Computed on first use, because most queries concern only the members' own nodes.
+    /// The nodes that accept the pod. Computed on first use, because most queries concern only the
+    /// members' own nodes.
     open: OnceCell<Vec<&'a LiveObject>>,
     /// The member count of the emptiest domain of each level.
     fewest: [OnceCell<usize>; 2],
@@ -153,7 +158,8 @@ impl<'a> PoolLayout<'a> {
         self.observed.of_kind(Kind::Node).map(|(_, node)| node)
     }
 
-    /// Returns the nodes that accept the pod, including nodes that are only cordoned or down, because those will return.
+    /// Returns the nodes that accept the pod, including nodes that are only cordoned or down,
+    /// because those will return.
     pub fn eligible_nodes(&self) -> impl Iterator<Item = &'a LiveObject> {
         self.nodes().filter(|node| self.mismatch(node).is_none_or(NodeMismatch::is_temporary))
     }
@@ -194,12 +200,14 @@ impl<'a> PoolLayout<'a> {
         })
     }
 
-    /// True if a member that is not on any node could be scheduled on `node`. Ignores CPU and memory.
+    /// True if a member that is not on any node could be scheduled on `node`. Ignores CPU and
+    /// memory.
     pub fn fits(&self, member: &PlacedMember<'_>, node: &LiveObject) -> bool {
         member.reaches(node) && self.mismatch(node).is_none() && self.broken_rule(node).is_none()
     }
 
-    /// Restarts a member, and returns false if it would stay Pending. The member keeps its node if that is allowed.
+    /// Restarts a member, and returns false if it would stay Pending. The member keeps its node if
+    /// that is allowed.
     pub fn restart(&mut self, index: usize) -> bool {
         let before = self.place(index, None);
         let Some(member) = self.members.get(index) else { return true };
@@ -211,7 +219,8 @@ impl<'a> PoolLayout<'a> {
         node.is_some()
     }
 
-    /// Returns the zone that a member cannot leave because of its volumes. The zone is empty if the member's node has none.
+    /// Returns the zone that a member cannot leave because of its volumes. The zone is empty if the
+    /// member's node has none.
     pub fn volume_zone(&self, member: &PlacedMember<'a>) -> Option<&'a str> {
         let zone = |node: &'a LiveObject| domain(node, Spread::Zone).unwrap_or_default();
         if let Some(name) = member.volume_node() {

@@ -1,4 +1,5 @@
-//! Decides which crowded members the next plan restarts, and describes crowded members for `plan` and `status`.
+//! Decides which crowded members the next plan restarts, and describes crowded members for `plan`
+//! and `status`.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,8 @@ use crate::desired::model::{Desired, DesiredCluster, DesiredPool};
 pub struct SpreadWarning<'a> {
     pub set: &'a ObjectKey,
     pub text: String,
-    /// True if a restart would help, or if the stack sets `spread`. Plans omit the other warnings, which could never be cleared.
+    /// True if a restart would help, or if the stack sets `spread`. Plans omit the other warnings,
+    /// which could never be cleared.
     pub is_for_plans: bool,
 }
 
@@ -62,7 +64,8 @@ pub(in crate::desired) fn pods_to_move(
     pods.filter_map(|pod| Some(observed.objects.get(&pod)?.uid().to_owned())).collect()
 }
 
-/// True if a cluster is healthy and has no other change to its members. Moving members is never urgent, so it comes last.
+/// True if a cluster is healthy and has no other change to its members. Moving members is never
+/// urgent, so it comes last.
 fn is_settled(
     desired: &Desired,
     observed: &Observed,
@@ -84,7 +87,8 @@ fn is_settled(
     }) && cluster.pools.iter().all(is_unchanged)
 }
 
-/// Returns the warnings about crowded members, and about members whose database does not know their zone.
+/// Returns the warnings about crowded members, and about members whose database does not know their
+/// zone.
 pub fn warnings<'a>(
     stack: &Stack,
     desired: &'a Desired,
@@ -120,7 +124,8 @@ fn describe(
     let members = summarize_names(&members.iter().map(String::as_str).collect::<Vec<_>>());
     let shared = match level {
         Spread::Node => format!(
-            "{members} share the Kubernetes node {domain}, so one machine failure stops them together."
+            "{members} share the Kubernetes node {domain}, so one machine failure stops them \
+             together."
         ),
         Spread::Zone => {
             format!("{members} share the zone {domain}, so one zone outage stops them together.")
@@ -137,8 +142,8 @@ fn describe(
     let names: Vec<&str> = moves.iter().map(|pod| pod.name.as_str()).collect();
     let prefers_zones = pods().all(|pod| pod.as_pod().preferred_anti_affinity().next().is_some());
     let fix = if moves.is_empty() {
-        "No restart would move a member there, because of the members' volumes or scheduling rules. To separate the \
-         members, migrate to a new pool."
+        "No restart would move a member there, because of the members' volumes or scheduling \
+         rules. To separate the members, migrate to a new pool."
             .to_owned()
     } else if pods().any(|pod| desired.pods_to_move.contains(pod.uid())) {
         format!(
@@ -146,7 +151,9 @@ fn describe(
             summarize_names(&names)
         )
     } else if spread.is_some() && *is_forced {
-        "An apply restores the spread once all members are running and the cluster has no other changes.".to_owned()
+        "An apply restores the spread once all members are running and the cluster has no other \
+         changes."
+            .to_owned()
     } else if *level == Spread::Zone && !prefers_zones {
         "To separate the members, set `spread = \"zone\"` for the cluster.".to_owned()
     } else {
@@ -157,7 +164,8 @@ fn describe(
     format!("{shared} {kind} {spare} has {has} of the pool. {fix}")
 }
 
-/// Describes the scheduled pods that got no zone label from Kubernetes, and so cannot pass a zone to the database.
+/// Describes the scheduled pods that got no zone label from Kubernetes, and so cannot pass a zone
+/// to the database.
 fn missing_zones(desired: &Desired, observed: &Observed, set: &ObjectKey) -> Option<String> {
     let template = StatefulSetView(&desired.objects.get(set)?.manifest).template();
     let lacks_zone =
@@ -167,9 +175,10 @@ fn missing_zones(desired: &Desired, observed: &Observed, set: &ObjectKey) -> Opt
     let is_applied = super::constraints::is_applied(observed, set, Spread::Zone);
     (is_applied && !names.is_empty() && selected_zone(template).is_none()).then(|| {
         format!(
-            "The database does not know the zones of {}, so it can place several replicas of a range in one zone. \
-             Kubernetes did not copy the label {LABEL_ZONE} from the nodes to the pods. Use Kubernetes 1.35 or \
-             later, or enable the feature gate PodTopologyLabelsAdmission. Then run `tsinfra restart STACK`.",
+            "The database does not know the zones of {}, so it can place several replicas of a \
+             range in one zone. Kubernetes did not copy the label {LABEL_ZONE} from the nodes to \
+             the pods. Use Kubernetes 1.35 or later, or enable the feature gate \
+             PodTopologyLabelsAdmission. Then run `tsinfra restart STACK`.",
             summarize_names(&names)
         )
     })

@@ -34,7 +34,8 @@ pub(super) fn plan(input: &PlanInput<'_>, plan: &mut PlanDraft, task: &Maintenan
     }
 }
 
-/// Restarts the members that can follow their volumes, then moves one member off its local volumes. Later plans move the others.
+/// Restarts the members that can follow their volumes, then moves one member off its local volumes.
+/// Later plans move the others.
 fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let Some(node) = VacatedNode::requested(input) else { return };
     plan.conclusions = vacating::conclusions(input, node);
@@ -55,7 +56,8 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         {
             continue;
         }
-        // No other member may restart, or be checked for a drain, while a member is between two nodes.
+        // No other member may restart, or be checked for a drain, while a member is between two
+        // nodes.
         let is_resumed = residents.iter().any(Resident::is_moving);
         let restarted = if is_resumed {
             BTreeSet::new()
@@ -93,7 +95,8 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     }
 }
 
-/// Orders the drain of a member after the moves of its replicas, if the engine lets tsinfra choose their targets.
+/// Orders the drain of a member after the moves of its replicas, if the engine lets tsinfra choose
+/// their targets.
 fn relocate(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,

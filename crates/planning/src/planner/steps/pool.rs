@@ -1,4 +1,5 @@
-//! Decides whether each pool is scaled in, started, updated or recovered, and adds the steps that create and update objects.
+//! Decides whether each pool is scaled in, started, updated or recovered, and adds the steps that
+//! create and update objects.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +26,8 @@ use crate::planner::steps::restart::rolling_restart::RollingRestart;
 use crate::planner::steps::scale_in::shrink_pool;
 use crate::planner::steps::{repairs, stateful_set, waits};
 
-/// Adds the steps that create and update objects other than StatefulSets, and a wait for the volumes of each storage tier.
+/// Adds the steps that create and update objects other than StatefulSets, and a wait for the
+/// volumes of each storage tier.
 pub fn supporting_objects(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let plain: Vec<(ObjectKey, Change)> = plan
         .changes
@@ -55,7 +57,8 @@ pub enum PoolOperation<'a> {
     PartialStart(Change),
     /// Applies a StatefulSet change, then restarts the members whose pod template is outdated.
     Apply(Change, Option<RollingRestart<'a>>),
-    /// For an unchanged pool: finishes an interrupted rolling restart, or else waits for the members to be ready.
+    /// For an unchanged pool: finishes an interrupted rolling restart, or else waits for the
+    /// members to be ready.
     Recover(Option<RollingRestart<'a>>),
     Nothing,
 }
@@ -100,7 +103,8 @@ impl<'a> PoolOperation<'a> {
         if let Self::ScaleIn(_, shrinking) = self { Some(shrinking) } else { None }
     }
 
-    /// Adds the steps that change or recover one pool. Later steps wait for them through [`waits::join_steps`].
+    /// Adds the steps that change or recover one pool. Later steps wait for them through
+    /// [`waits::join_steps`].
     pub fn steps(
         &self,
         input: &PlanInput<'_>,
@@ -161,7 +165,8 @@ impl<'a> PoolOperation<'a> {
     }
 }
 
-/// Adds the step that creates or updates an object. If `restarts_follow`, later restart steps are marked as risky instead.
+/// Adds the step that creates or updates an object. If `restarts_follow`, later restart steps are
+/// marked as risky instead.
 fn add_change_step(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,

@@ -1,4 +1,5 @@
-//! Decides whether a new step repairs the stack as it was last applied. Every other step is a change.
+//! Decides whether a new step repairs the stack as it was last applied. Every other step is a
+//! change.
 
 use std::collections::BTreeSet;
 
@@ -100,8 +101,8 @@ fn keeps_template(input: &PlanInput<'_>, plan: &PlanDraft, pool: &PoolModel<'_>)
     !plan.changes.contains_key(&pool.stateful_set) && !members::is_rolling(input, pool)
 }
 
-/// Returns the certificate Secret and the StatefulSets of each cluster in which new certificates are
-/// the only change to those objects.
+/// Returns the certificate Secret and the StatefulSets of each cluster in which new certificates
+/// are the only change to those objects.
 pub fn renewals(input: &PlanInput<'_>, changes: &Changes) -> BTreeSet<ObjectKey> {
     let renewed = |cluster: &ClusterModel<'_>| {
         let secret = certificates::key(input.stack, cluster.declared);

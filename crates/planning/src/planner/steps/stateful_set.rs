@@ -1,4 +1,5 @@
-//! Adds the step that creates or updates a StatefulSet. During a bootstrap or member replacement, it skips the readiness wait.
+//! Adds the step that creates or updates a StatefulSet. During a bootstrap or member replacement,
+//! it skips the readiness wait.
 
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::step::{Step, StepId, Until};
@@ -16,7 +17,8 @@ pub fn replaced_member<'a>(input: &PlanInput<'a>) -> Option<(DeadMember<'a>, Rep
     all.find_map(|failed| failed.remaining_work(input).map(|work| (failed, work)))
 }
 
-/// Adds `step` to the plan. For a pool's StatefulSet, first relaxes its waits if a bootstrap or member replacement is pending.
+/// Adds `step` to the plan. For a pool's StatefulSet, first relaxes its waits if a bootstrap or
+/// member replacement is pending.
 pub fn add_step(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -41,7 +43,8 @@ pub fn add_step(
         for volume in free_volumes::awaited_volumes(input, failed.pool, failed.ordinal) {
             step.after.remove(&create_id(&volume).if_planned());
         }
-        // The pool does not become ready before the replacement, which follows this step unless the pool shrinks.
+        // The pool does not become ready before the replacement, which follows this step unless the
+        // pool shrinks.
         if id == update_id(&failed.pool.stateful_set)
             && pool.live_replicas() <= i64::from(pool.replicas())
         {

@@ -40,7 +40,8 @@ fn is_reconciled(plan: &PlanDraft, pool: &PoolModel<'_>) -> bool {
     reconcile_ids(&pool.stateful_set).iter().any(|id| plan.steps.contains(id))
 }
 
-/// Waits for a pool's members to be ready and to join, unless the plan already changes or awaits the pool.
+/// Waits for a pool's members to be ready and to join, unless the plan already changes or awaits
+/// the pool.
 pub fn ensure_pool_wait(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -53,8 +54,8 @@ pub fn ensure_pool_wait(
     }
 }
 
-/// Adds a wait for the database to become idle, if it is running an operation that finishes automatically. `pool` names the pool
-/// that needs the wait.
+/// Adds a wait for the database to become idle, if it is running an operation that finishes
+/// automatically. `pool` names the pool that needs the wait.
 pub fn wait_idle(
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
@@ -93,7 +94,8 @@ pub fn last_statements(plan: &PlanDraft, name: &str) -> BTreeSet<StepId> {
     plan.statements.get(name).cloned().unwrap_or_default()
 }
 
-/// The steps to depend on in order to run after a pool's members have joined the database. Unplanned steps are ignored.
+/// The steps to depend on in order to run after a pool's members have joined the database.
+/// Unplanned steps are ignored.
 pub fn join_steps(pool: &PoolModel<'_>) -> impl Iterator<Item = StepId> + use<> {
     let joined = join_id(&pool.cluster.name, &pool.name).if_planned();
     after_reconcile(&pool.stateful_set).into_iter().chain([joined])
@@ -110,7 +112,8 @@ pub fn wait_joined(
     add_join(plan, pool, step);
 }
 
-/// Adds a step that waits for a pool to join. If the StatefulSet has no step, [`ensure_pool_wait`] may replace this step.
+/// Adds a step that waits for a pool to join. If the StatefulSet has no step, [`ensure_pool_wait`]
+/// may replace this step.
 pub fn add_join(plan: &mut PlanDraft, pool: &PoolModel<'_>, step: Step) {
     let id = join_id(&pool.cluster.name, &pool.name);
     if is_reconciled(plan, pool) {
@@ -120,7 +123,8 @@ pub fn add_join(plan: &mut PlanDraft, pool: &PoolModel<'_>, step: Step) {
     }
 }
 
-/// Builds the step that waits for all members of a pool to join. The timeout is longer if one must finish decommissioning.
+/// Builds the step that waits for all members of a pool to join. The timeout is longer if one must
+/// finish decommissioning.
 pub fn joined_step(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -168,14 +172,16 @@ pub fn running_step(
     Step::waiting(title, because, after, joined, timeout_seconds)
 }
 
-/// The condition that members have joined, their pods are Ready, and no region group has lost its leader since planning.
+/// The condition that members have joined, their pods are Ready, and no region group has lost its
+/// leader since planning.
 pub fn until_serving(input: &PlanInput<'_>, cluster: &str, addresses: BTreeSet<String>) -> Until {
     let topology = input.observed.topology(cluster);
     let leaderless = topology.map(|topology| topology.leaderless.clone()).unwrap_or_default();
     Until::Joined { cluster: cluster.to_owned(), addresses, leaderless: Some(leaderless) }
 }
 
-/// Adds a note that members which the stack still declares must finish an earlier decommissioning before they rejoin.
+/// Adds a note that members which the stack still declares must finish an earlier decommissioning
+/// before they rejoin.
 fn note_rejoining(plan: &mut PlanDraft, pool: &PoolModel<'_>, departing: &[&str]) {
     let (are, they, rejoin) = match departing {
         [_] => ("is", "the decommissioned member", "rejoins"),
@@ -184,8 +190,9 @@ fn note_rejoining(plan: &mut PlanDraft, pool: &PoolModel<'_>, departing: &[&str]
     plan.findings.note_for(
         [&pool.stateful_set],
         format!(
-            "{} {are} still being decommissioned, which cannot be cancelled. After the data has moved to other \
-             members, {they} {rejoin} the cluster with no data. `apply` waits until then.",
+            "{} {are} still being decommissioned, which cannot be cancelled. After the data has \
+             moved to other members, {they} {rejoin} the cluster with no data. `apply` waits \
+             until then.",
             departing.join(", ")
         ),
     );

@@ -50,7 +50,8 @@ pub struct PlacedGroup<'a> {
     /// The group's database. Empty if the engine does not report it.
     pub database: &'a str,
     pub holders: Vec<usize>,
-    /// The lag from each sender to each peer, if one replica acknowledges a write. `None` if a write needs a majority.
+    /// The lag from each sender to each peer, if one replica acknowledges a write. `None` if a
+    /// write needs a majority.
     pub lag: Option<BTreeMap<(usize, usize), PeerLag>>,
 }
 
@@ -66,7 +67,8 @@ pub enum PeerLag {
 }
 
 impl<'a> Deployment<'a> {
-    /// Returns the deployment of a cluster, or `None` if the cluster has no pods and no responding database.
+    /// Returns the deployment of a cluster, or `None` if the cluster has no pods and no responding
+    /// database.
     pub fn observe(observed: &'a Observed, database: &DatabaseScope) -> Option<Self> {
         let topology = observed.topology(&database.cluster);
         let placement = match topology {
@@ -185,7 +187,8 @@ fn unknown_zone(observed: &Observed, members: &[DeployedMember<'_>]) -> Option<S
     })
 }
 
-/// Returns each group with its holders and its lag. `indexes` has the index of each member by pod name.
+/// Returns each group with its holders and its lag. `indexes` has the index of each member by pod
+/// name.
 fn groups<'a>(
     observed: &Observed,
     database: &DatabaseScope,

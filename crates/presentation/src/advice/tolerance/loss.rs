@@ -1,6 +1,7 @@
 //! Computes what stops and what is lost if some members fail permanently.
 //!
-//! Members that are down already count as lost too. The volumes of lost members count as unrecoverable.
+//! Members that are down already count as lost too. The volumes of lost members count as
+//! unrecoverable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,8 @@ use super::deployment::{Deployment, PeerLag, PlacedGroup};
 pub struct LossImpact<'a> {
     /// The running members that fail.
     pub members: Vec<&'a str>,
-    /// The numbers of remaining and of all metadata voters, if the remaining voters are not a majority.
+    /// The numbers of remaining and of all metadata voters, if the remaining voters are not a
+    /// majority.
     pub lost_quorum: Option<(usize, usize)>,
     /// True if the client Service has no endpoint left.
     pub stops_clients: bool,
@@ -23,9 +25,11 @@ pub struct LossImpact<'a> {
     pub without_replica: Vec<&'a PlacedGroup<'a>>,
     /// The groups whose remaining replicas all have a lasting lag behind a failing member.
     pub lagging: Vec<&'a PlacedGroup<'a>>,
-    /// The measured write requests that no remaining replica has confirmed, including momentary lag.
+    /// The measured write requests that no remaining replica has confirmed, including momentary
+    /// lag.
     pub unreplicated_writes: u64,
-    /// True if writes that are acknowledged just before the failure can be missing from all remaining replicas.
+    /// True if writes that are acknowledged just before the failure can be missing from all
+    /// remaining replicas.
     pub may_lose_latest_writes: bool,
     /// Why tsinfra cannot confirm that some group's remaining replicas are current.
     pub unknown_lag: Option<String>,
@@ -89,7 +93,8 @@ impl<'a> Deployment<'a> {
         impact
     }
 
-    /// True if a loss is harmful because it takes several voters, or several replicas of one group, at once.
+    /// True if a loss is harmful because it takes several voters, or several replicas of one group,
+    /// at once.
     pub fn is_colocated(&self, impact: &LossImpact<'_>) -> bool {
         let failing: BTreeSet<&str> = impact.members.iter().copied().collect();
         let several = |members: &[usize]| {
@@ -101,7 +106,8 @@ impl<'a> Deployment<'a> {
             || groups.any(|group| several(&group.holders))
     }
 
-    /// Adds the writes that a group's failing members have not copied to any of the members that are `left`.
+    /// Adds the writes that a group's failing members have not copied to any of the members that
+    /// are `left`.
     fn add_lag(
         &self,
         impact: &mut LossImpact<'a>,
@@ -158,7 +164,8 @@ impl LossImpact<'_> {
         if stops { Some(false) } else { self.doubt.is_none().then_some(true) }
     }
 
-    /// Returns whether stored data would be lost, apart from the latest writes, or `None` if that is unknown.
+    /// Returns whether stored data would be lost, apart from the latest writes, or `None` if that
+    /// is unknown.
     pub fn loses_data(&self) -> Option<bool> {
         let is_known = self.doubt.is_none() && self.unknown_lag.is_none();
         let loses =

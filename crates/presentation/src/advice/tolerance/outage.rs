@@ -25,7 +25,8 @@ pub struct UnknownLocation {
 }
 
 impl AssumedOutage {
-    /// Looks up each name among the nodes and their zone labels. A name that is both a node and a zone selects both.
+    /// Looks up each name among the nodes and their zone labels. A name that is both a node and a
+    /// zone selects both.
     ///
     /// # Errors
     /// The first unknown name, with a suggestion.
@@ -47,9 +48,9 @@ impl AssumedOutage {
         let host = host.and_then(|(_, pod)| pod.as_pod().node_name());
         let help = match (host, nearest(name, zones.iter().chain(&nodes).copied())) {
             (Some(node), _) => format!("{name} is a pod; specify its node, `{node}`"),
-            _ if listed().next().is_none() => {
-                "tsinfra could not list the Kubernetes nodes. Grant the permissions that `tsinfra rbac STACK` prints".to_owned()
-            }
+            _ if listed().next().is_none() => "tsinfra could not list the Kubernetes nodes. Grant \
+                                               the permissions that `tsinfra rbac STACK` prints"
+                .to_owned(),
             (None, Some(near)) => format!("did you mean `{near}`?"),
             (None, None) if zones.is_empty() => {
                 format!("the nodes are {}. No node has the label `{LABEL_ZONE}`", all(&nodes))

@@ -1,4 +1,5 @@
-//! Suggests the next command if a cluster does not tolerate the failure that its `spread` key promises to survive.
+//! Suggests the next command if a cluster does not tolerate the failure that its `spread` key
+//! promises to survive.
 
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::invocation::{Invocation, quoted};
@@ -9,8 +10,9 @@ use super::deployment::Deployment;
 use super::{FailureTolerance, Survival};
 use crate::advice::{Advice, command_for_plan};
 
-/// Returns advice for the first cluster whose promise is broken, or cannot be checked because its placement is unknown.
-/// Unreadable lag does not count: one failed scrape would raise an alert, and some clusters never expose their lag.
+/// Returns advice for the first cluster whose promise is broken, or cannot be checked because its
+/// placement is unknown. Unreadable lag does not count: one failed scrape would raise an alert, and
+/// some clusters never expose their lag.
 pub(in crate::advice) fn next(
     survey: &StackSurvey,
     plan: Option<&Plan>,
@@ -21,37 +23,57 @@ pub(in crate::advice) fn next(
         let deployment = Deployment::observe(&survey.observed, &cluster.database)?;
         let (address, domain) = (survey.stack.cluster_address(name), spread.as_str());
         let promise = format!("{address} sets `spread = \"{domain}\"`, but");
-        let advice = |why: String, template: &str| Advice { why, command: invocation.command(template) };
+        let advice =
+            |why: String, template: &str| Advice { why, command: invocation.command(template) };
         let (critical, impact) = match FailureTolerance::of(&deployment).promised(spread).clone() {
             Survival::Survives | Survival::LagUnknown(_) => return None,
             Survival::Unknown(why) => {
-                let why = format!("{promise} its failure tolerance is unknown: {why}. Check again after that is resolved.");
+                let why = format!(
+                    "{promise} its failure tolerance is unknown: {why}. Check again after that is \
+                     resolved."
+                );
                 return Some(advice(why, "status STACK"));
             }
             Survival::Fails { critical, impact } => (critical, impact),
         };
-        let problem = format!("Risk of downtime or data loss: {promise} cannot survive the loss of one {domain}.");
+        let problem = format!(
+            "Risk of downtime or data loss: {promise} cannot survive the loss of one {domain}."
+        );
         let down = deployment.down();
         let plan = plan.filter(|plan| !plan.steps.is_empty() || !plan.refusals.is_empty());
         Some(if !down.is_empty() {
-            let why = format!("{problem} Wait for {} to recover, then check again.", summarize_names(&down));
+            let why = format!(
+                "{problem} Wait for {} to recover, then check again.",
+                summarize_names(&down)
+            );
             advice(why, "status STACK")
         } else if impact.serves_writes() != Some(false) {
-            advice(format!("{problem} Wait for replication to catch up, then check again."), "status STACK")
+            advice(
+                format!("{problem} Wait for replication to catch up, then check again."),
+                "status STACK",
+            )
         } else if let Some(plan) = plan {
-            advice(format!("{problem} The stack has pending changes, which may fix this."), command_for_plan(plan))
+            advice(
+                format!("{problem} The stack has pending changes, which may fix this."),
+                command_for_plan(plan),
+            )
         } else if deployment.is_colocated(&impact) {
             let why = format!(
-                "{problem} Replicas or voters share a {domain}, and no apply can separate them now. Make sure that the \
-                 members run in at least three {domain}s, and check the plan's warnings:"
+                "{problem} Replicas or voters share a {domain}, and no apply can separate them \
+                 now. Make sure that the members run in at least three {domain}s, and check the \
+                 plan's warnings:"
             );
             advice(why, "plan STACK")
         } else {
             let why = format!(
-                "{problem} The cluster has too few replicas, voters or members that serve clients. To see what would \
-                 fail, run:"
+                "{problem} The cluster has too few replicas, voters or members that serve \
+                 clients. To see what would fail, run:"
             );
-            let without: String = critical.iter().take(1).map(|domain| format!(" --without {}", quoted(domain))).collect();
+            let without: String = critical
+                .iter()
+                .take(1)
+                .map(|domain| format!(" --without {}", quoted(domain)))
+                .collect();
             advice(why, &format!("status STACK{without}"))
         })
     })

@@ -1,7 +1,8 @@
 //! Groups steps into the boxes of the graph, and computes the edges between boxes.
 //!
-//! In a small graph, steps share a box if they have the same dependencies and dependents. If that graph is too wide for
-//! the page, steps of one kind share a box if their neighbours have the same kinds. A hundred sites then look like one.
+//! In a small graph, steps share a box if they have the same dependencies and dependents. If that
+//! graph is too wide for the page, steps of one kind share a box if their neighbours have the same
+//! kinds. A hundred sites then look like one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +12,15 @@ use tsinfra_model::plan::step::{Action, Risk, Step};
 
 use crate::render::sections::steps::StepEntry;
 
-/// The maximum number of boxes. More would be unreadable, and the transitive reduction compares all pairs.
+/// The maximum number of boxes. More would be unreadable, and the transitive reduction compares all
+/// pairs.
 const BOXES_MAX: usize = 300;
 
 /// The maximum number of edges between steps. This many take about a second to process.
 const EDGES_MAX: usize = 300_000;
 
-/// The most rounds of comparing neighbours when grouping steps. Steps that differ only more edges away count as similar.
+/// The most rounds of comparing neighbours when grouping steps. Steps that differ only more edges
+/// away count as similar.
 const ROUNDS: usize = 12;
 
 /// The properties that similar steps share.
@@ -61,13 +64,15 @@ impl EntryGraph {
         })
     }
 
-    /// Groups steps that have the same dependencies and dependents into boxes. Returns `None` if there are too many steps.
+    /// Groups steps that have the same dependencies and dependents into boxes. Returns `None` if
+    /// there are too many steps.
     pub(super) fn group_exact(&self) -> Option<Vec<StepBox>> {
         let all: Vec<usize> = (0..self.before.len()).collect();
         (all.len() <= BOXES_MAX).then(|| self.merged(group_into_boxes(&self.before, &all)))
     }
 
-    /// Groups steps into boxes if they have the same category and their neighbours do too. `None` if there are too many boxes.
+    /// Groups steps into boxes if they have the same category and their neighbours do too. `None`
+    /// if there are too many boxes.
     pub(super) fn group_similar(&self) -> Option<Vec<StepBox>> {
         let (dependents, layers) = (reversed(&self.before), layers(&self.before));
         let mut categories = numbered(layers.iter().zip(&self.categories));
@@ -88,7 +93,8 @@ impl EntryGraph {
         (boxes.len() <= BOXES_MAX).then(|| self.merged(boxes))
     }
 
-    /// Merges the boxes that have the same CSS class and the same direct dependencies and dependents.
+    /// Merges the boxes that have the same CSS class and the same direct dependencies and
+    /// dependents.
     fn merged(&self, boxes: Vec<StepBox>) -> Vec<StepBox> {
         let after: Vec<BTreeSet<usize>> =
             boxes.iter().map(|step_box| step_box.after.iter().copied().collect()).collect();

@@ -10,11 +10,12 @@ use crate::render::plan::{OPERATIONS, conflict, renamed, shows_reason};
 use crate::render::sections::drift::{describe_drift, describe_state_update};
 use crate::render::sections::values::{format_value, word_diff};
 
-/// The maximum total number of fields shown for new objects without `--full`. A first plan for a hundred clusters has
-/// ten times as many, which takes a browser seconds to render.
+/// The maximum total number of fields shown for new objects without `--full`. A first plan for a
+/// hundred clusters has ten times as many, which takes a browser seconds to render.
 const FIELDS_MAX: usize = 5_000;
 
-/// The longest old or new field value, in bytes, that is shown in full side by side. Longer values get a word diff.
+/// The longest old or new field value, in bytes, that is shown in full side by side. Longer values
+/// get a word diff.
 const SHORT_MAX: usize = 60;
 
 pub(super) fn objects(plan: &Plan, full: bool) -> Markup {
@@ -110,7 +111,8 @@ fn fields_of(change: &Change) -> Markup {
     html! {
         @if change.fields.is_empty() {
         } @else if is_open {
-            @if change.operation == ChangeOperation::Adopt { p.why { "after adoption, the next apply would change:" } }
+            @if change.operation == ChangeOperation::Adopt { p.why { "after adoption, the next \
+                 apply would change:" } }
             (fields(&change.fields))
         } @else {
             details { summary { (plural(change.fields.len(), "field")) } (fields(&change.fields)) }

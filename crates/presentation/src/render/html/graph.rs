@@ -15,7 +15,8 @@ use crate::render::text::escape_untrusted;
 /// The page width in pixels. If the graph is wider, more steps share a box.
 const PAGE_WIDTH: f64 = 1_120.0;
 
-/// The maximum height in pixels of a graph that starts expanded. A taller graph would push the step list out of view.
+/// The maximum height in pixels of a graph that starts expanded. A taller graph would push the step
+/// list out of view.
 const OPEN_MAX: f64 = 1_400.0;
 
 /// The CSS class and the meaning of each box colour.
@@ -71,14 +72,17 @@ pub(super) fn figure(plan: &Plan, entries: &[StepEntry<'_>]) -> Markup {
     let Some(drawing) = similar.or(exact) else {
         return html! {
             p {
-                "The graph of " (plural(plan.steps.len(), "step")) " is too large to draw. The list shows each step's dependencies, and " code { "tsinfra graph" } " exports the graph for Graphviz."
+                "The graph of " (plural(plan.steps.len(), "step")) " is too large to draw. The \
+                     list shows each step's dependencies, and " code { "tsinfra graph" } " \
+                     exports the graph for Graphviz."
             }
         };
     };
     html! {
         details open[drawing.layout.height <= OPEN_MAX] {
             summary { "Step graph" }
-            div.graph tabindex="0" role="region" aria-label="Step graph; the list below contains the same information" {
+            div.graph tabindex="0" role="region" aria-label="Step graph; the list below contains \
+                 the same information" {
                 (svg(plan, entries, &drawing))
             }
             p.legend {
@@ -156,7 +160,8 @@ fn lines(step_box: &StepBox, labels: &[StepLabel], entries: &[StepEntry<'_>]) ->
     }
 }
 
-/// Returns a step's number and its title in a few short lines, without the namespace, which all steps share.
+/// Returns a step's number and its title in a few short lines, without the namespace, which all
+/// steps share.
 fn label(plan: &Plan, entry: &StepEntry<'_>) -> StepLabel {
     let title = entry.title.replace(&format!("/{}/", plan.namespace), " ").replace('`', "");
     // Escaping lengthens the text, so it must precede wrapping.

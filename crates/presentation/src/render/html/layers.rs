@@ -1,8 +1,8 @@
 //! A layered graph layout (Sugiyama's method), which places each box below all its dependencies.
 //!
-//! A box's layer is the length of the longest path to it. An edge that passes through a layer gets a dummy vertex
-//! there, so that it crosses no box. Vertices are sorted, and then moved, towards the mean position of their
-//! neighbours.
+//! A box's layer is the length of the longest path to it. An edge that passes through a layer gets
+//! a dummy vertex there, so that it crosses no box. Vertices are sorted, and then moved, towards
+//! the mean position of their neighbours.
 
 /// The width of a box in pixels.
 pub(super) const WIDTH: f64 = 256.0;
@@ -22,7 +22,8 @@ const SORTING_SWEEPS: usize = 12;
 /// runs downwards and uses only the vertices above, so that consecutive steps line up vertically.
 const SWEEPS: usize = SORTING_SWEEPS + 13;
 
-/// The maximum number of vertices, including dummies. A larger graph is unreadable and slow to sort.
+/// The maximum number of vertices, including dummies. A larger graph is unreadable and slow to
+/// sort.
 const VERTICES_MAX: usize = 3_000;
 
 /// The computed layout, in pixels.
@@ -50,8 +51,8 @@ struct Vertex {
     below: Vec<usize>,
 }
 
-/// Lays out boxes, given their heights and dependencies in topological order. The layout fits in the width `max_width` if
-/// possible. Returns `None` if there are too many vertices.
+/// Lays out boxes, given their heights and dependencies in topological order. The layout fits in
+/// the width `max_width` if possible. Returns `None` if there are too many vertices.
 pub(super) fn arrange(heights: &[f64], after: &[&[usize]], max_width: f64) -> Option<GraphLayout> {
     let mut vertices: Vec<Vertex> = Vec::new();
     for dependencies in after {
@@ -135,8 +136,9 @@ fn position_rows(vertices: &mut [Vertex], rows: &mut [Vec<usize>], max_width: f6
     }
 }
 
-/// Positions a row's vertices as close to `targets` as their neighbours and `max_width` allow. Overlaps are resolved once by
-/// shifting right and once by shifting left, and each vertex takes the average of both positions.
+/// Positions a row's vertices as close to `targets` as their neighbours and `max_width` allow.
+/// Overlaps are resolved once by shifting right and once by shifting left, and each vertex takes
+/// the average of both positions.
 fn spread(vertices: &mut [Vertex], row: &[usize], mut targets: Vec<f64>, max_width: f64) {
     let width = |at: usize| vertices[row[at]].width + BOX_GAP;
     let min_distance = |at: usize| f64::midpoint(width(at - 1), width(at));

@@ -49,7 +49,8 @@ pub(super) fn section(plan: &Plan) -> Markup {
     }
 }
 
-/// Returns the replica moves in `impact`, or `None` if there are none or the plan does not perform them.
+/// Returns the replica moves in `impact`, or `None` if there are none or the plan does not perform
+/// them.
 fn planned_moves<'a>(plan: &Plan, impact: &'a RegionImpact) -> Option<&'a MoveSummary> {
     let is_planned = plan.rebalances(impact) || !impact.departing.is_empty();
     impact.moving.as_ref().filter(|moving| is_planned && !moving.moves.is_empty())
@@ -67,7 +68,8 @@ fn moves(impact: &RegionImpact, moving: &MoveSummary) -> Markup {
     let size = |size: u64| impact.bytes.map(|_| bytes(size));
     html! {
         table {
-            caption { "Replicas that each member sends and receives; all other data stays in place" }
+            caption { "Replicas that each member sends and receives; all other data stays in \
+                 place" }
             thead { tr { th scope="col" { "Member" } th scope="col" { "Sends" } th scope="col" { "Receives" } } }
             tbody {
                 @for (member, share) in &transfers {

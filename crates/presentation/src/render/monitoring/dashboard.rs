@@ -1,4 +1,5 @@
-//! Builds the Grafana dashboard of an engine. Variables select the data source, the stack and the cluster.
+//! Builds the Grafana dashboard of an engine. Variables select the data source, the stack and the
+//! cluster.
 
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;

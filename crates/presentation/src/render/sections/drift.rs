@@ -43,7 +43,8 @@ fn object(drift: &Drift, paint: Paint) -> String {
     text
 }
 
-/// Describes an object's drift as a clause to print after the object's address, such as "was deleted".
+/// Describes an object's drift as a clause to print after the object's address, such as "was
+/// deleted".
 pub(crate) fn describe_drift(drift: &Drift) -> String {
     match drift.kind {
         DriftKind::Changed => changed_by(drift),
@@ -54,7 +55,8 @@ pub(crate) fn describe_drift(drift: &Drift) -> String {
     }
 }
 
-/// Returns "was changed", plus the names of the field managers if the manager of every drifted field is known.
+/// Returns "was changed", plus the names of the field managers if the manager of every drifted
+/// field is known.
 fn changed_by(drift: &Drift) -> String {
     let by: BTreeSet<Option<&String>> =
         drift.fields.iter().map(|field| field.drifted_by.as_ref()).collect();

@@ -1,4 +1,5 @@
-//! The summary of restarts, downtime, data loss and duration that ends a plan, both in text and in HTML.
+//! The summary of restarts, downtime, data loss and duration that ends a plan, both in text and in
+//! HTML.
 
 use tsinfra_model::plan::impact::Impact;
 use tsinfra_model::plan::{Plan, PlanSummary};
@@ -8,7 +9,8 @@ use crate::render::text::{bytes, count, paragraph, seconds};
 
 const LABEL_WIDTH: usize = 15;
 
-/// Formats a plan's impact summary (restarts, downtime, data loss, duration). Empty for a plan without steps.
+/// Formats a plan's impact summary (restarts, downtime, data loss, duration). Empty for a plan
+/// without steps.
 pub(crate) fn text(plan: &Plan) -> String {
     if plan.steps.is_empty() {
         return String::new();
@@ -90,7 +92,8 @@ pub fn moved_amount(sum: &PlanSummary) -> String {
     }
 }
 
-/// Formats the amount of data that a plan deletes. A volume counts with its full capacity, because its usage is unknown.
+/// Formats the amount of data that a plan deletes. A volume counts with its full capacity, because
+/// its usage is unknown.
 pub fn deleted_amount(sum: &PlanSummary) -> String {
     let volumes =
         format!("{} ({})", count(sum.volumes_deleted, "volume"), bytes(sum.bytes_deleted));

@@ -2,11 +2,12 @@
 
 use tsinfra_model::plan::region_impact::leaders::LeaderCounts;
 
-/// The most database nodes whose leader counts are listed one by one. With more, only the lowest and highest are shown.
+/// The most database nodes whose leader counts are listed one by one. With more, only the lowest
+/// and highest are shown.
 const LISTED_MAX: usize = 12;
 
-/// Formats how many replica groups each database node leads, and how many it would lead if balanced. `group` is the first word of
-/// the line, such as `Region`.
+/// Formats how many replica groups each database node leads, and how many it would lead if
+/// balanced. `group` is the first word of the line, such as `Region`.
 pub fn line(LeaderCounts { now, best }: &LeaderCounts, group: &str) -> String {
     let how = if now == best {
         "balanced".to_owned()

@@ -1,4 +1,5 @@
-//! Summarizes how adding or removing database nodes affects data placement, in a few lines for any cluster size.
+//! Summarizes how adding or removing database nodes affects data placement, in a few lines for any
+//! cluster size.
 
 use std::fmt::Write as _;
 
@@ -60,7 +61,8 @@ pub(crate) fn format_impact(plan: &Plan, impact: &RegionImpact, is_full: bool) -
             let groups = count(usize::try_from(number).unwrap_or(usize::MAX), terms.group);
             let have = if number == 1 { "has" } else { "have" };
             let line = format!(
-                "{groups} {have} all replicas {at} one {domain} and would be unavailable if that {domain} failed."
+                "{groups} {have} all replicas {at} one {domain} and would be unavailable if that \
+                 {domain} failed."
             );
             write_indented(&mut text, &line);
         }
@@ -90,7 +92,8 @@ fn new_members_phrase(joining: u64) -> &'static str {
     if joining == 1 { "the new member" } else { "the new members" }
 }
 
-/// Writes the share of new data that added database nodes will store, and the time until all nodes are balanced.
+/// Writes the share of new data that added database nodes will store, and the time until all nodes
+/// are balanced.
 fn write_forecast(text: &mut String, forecast: &GrowthForecast, joining: u64) {
     let new = new_members_phrase(joining);
     let share = percent(forecast.new_member_share.into());
@@ -119,8 +122,9 @@ fn write_forecast(text: &mut String, forecast: &GrowthForecast, joining: u64) {
 }
 
 fn write_forecast_table(text: &mut String, forecast: &GrowthForecast) {
-    let heading = "Projected distribution (columns: share of all data on the new members, fullest member as a percentage of \
-         the average, emptiest member as a percentage of the average):";
+    let heading = "Projected distribution (columns: share of all data on the new members, fullest \
+                   member as a percentage of the average, emptiest member as a percentage of the \
+                   average):";
     write_indented(text, heading);
     for after in &forecast.points {
         let when = match after.partitions {
@@ -177,7 +181,8 @@ fn moved(impact: &RegionImpact, moving: &MoveSummary) -> String {
     replicas + &size.unwrap_or_default()
 }
 
-/// Formats the estimated time to move replicas, with the assumed transfer speed and overhead per replica.
+/// Formats the estimated time to move replicas, with the assumed transfer speed and overhead per
+/// replica.
 fn duration(impact: &RegionImpact, moving: &MoveSummary) -> String {
     let Some((least, most)) = moving.seconds else { return String::new() };
     let (slow, fast) = moving.speed;
@@ -201,7 +206,8 @@ fn format_range(least: &str, most: &str) -> String {
     }
 }
 
-/// Writes details of replica moves: the cost of rebalancing now, the resulting balance, and what prevents better moves.
+/// Writes details of replica moves: the cost of rebalancing now, the resulting balance, and what
+/// prevents better moves.
 fn write_move_details(
     text: &mut String,
     impact: &RegionImpact,
@@ -232,7 +238,8 @@ fn write_move_details(
         _ => " No equivalent set of moves transfers less data.".to_owned(),
     };
     let line = format!(
-        "After the moves, the fullest member would hold {} of the average and the emptiest {}{}.{least}",
+        "After the moves, the fullest member would hold {} of the average and the emptiest \
+         {}{}.{least}",
         format_permille(moving.fullest),
         format_permille(moving.emptiest),
         // A removal statement names no targets, so the database chooses them.

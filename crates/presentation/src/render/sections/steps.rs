@@ -12,13 +12,15 @@ use tsinfra_model::wording::{bytes, count, format_thousands};
 
 use crate::render::text::{paragraph, seconds};
 
-/// The most consecutive replica moves that a plan lists one by one. A longer run becomes one entry, except with `--full`.
+/// The most consecutive replica moves that a plan lists one by one. A longer run becomes one entry,
+/// except with `--full`.
 const MAX_LISTED_MOVES: usize = 6;
 
 /// The most members that such an entry names. More are counted.
 const MAX_NAMED_MEMBERS: usize = 4;
 
-/// Formats a plan's numbered steps, if any. A long run of replica moves becomes one entry unless `is_full` is set.
+/// Formats a plan's numbered steps, if any. A long run of replica moves becomes one entry unless
+/// `is_full` is set.
 pub fn list(plan: &Plan, is_full: bool) -> String {
     let Ok(order) = plan.order() else { return String::new() };
     if order.is_empty() {
@@ -39,7 +41,8 @@ pub(crate) fn heading(plan: &Plan) -> &'static str {
     }
 }
 
-/// One entry in a plan's printed step list: a single step, or a long run of replica moves shown as one.
+/// One entry in a plan's printed step list: a single step, or a long run of replica moves shown as
+/// one.
 pub(crate) struct StepEntry<'a> {
     /// The 1-based number of the first step that this list entry covers.
     pub(crate) first: usize,
@@ -47,13 +50,15 @@ pub(crate) struct StepEntry<'a> {
     pub(crate) title: String,
     /// The sorted numbers of the steps that must finish first.
     pub(crate) after: Vec<usize>,
-    /// The completion condition and timeout, as a clause that begins with "until". `None` if the step does not wait.
+    /// The completion condition and timeout, as a clause that begins with "until". `None` if the
+    /// step does not wait.
     pub(crate) until: Option<String>,
     /// A warning about the step's risk, such as a restart, downtime or data loss.
     pub(crate) warning: Option<String>,
 }
 
-/// Returns the entries of a plan's printed step list. A long run of replica moves becomes one entry unless `is_full` is set.
+/// Returns the entries of a plan's printed step list. A long run of replica moves becomes one entry
+/// unless `is_full` is set.
 pub(crate) fn entries<'a>(
     plan: &Plan,
     order: &'a [&'a StepId],
@@ -144,8 +149,8 @@ fn collapsed_entry<'a>(
         .collect();
     let timeout = seconds(all().map(|step| step.timeout_seconds).max().unwrap_or(0));
     let until = format!(
-        "until each replica has moved and its replica group has a leader (timeout {timeout} each); use `--full` to \
-         list each replica"
+        "until each replica has moved and its replica group has a leader (timeout {timeout} \
+         each); use `--full` to list each replica"
     );
     StepEntry {
         first: numbers[steps[0]],
@@ -170,7 +175,8 @@ fn names_or_count(names: BTreeSet<&str>) -> String {
 }
 
 impl StepEntry<'_> {
-    /// Returns the step number to print, or a range such as `3-9` for an entry that covers several steps.
+    /// Returns the step number to print, or a range such as `3-9` for an entry that covers several
+    /// steps.
     pub(crate) fn number(&self) -> String {
         match self.steps.len() {
             1 => self.first.to_string(),
@@ -238,10 +244,9 @@ pub fn until(until: &Until) -> String {
         Until::PodsGone { .. } => "all pods of the StatefulSet have stopped".to_owned(),
         Until::Released { .. } => "the PVC is deleted and its volume is Released".to_owned(),
         Until::MemberRemoved { .. } => "the database no longer lists the member".to_owned(),
-        Until::MemberRejoined { .. } => {
-            "the database reports the member as running again, with all its replicas in sync"
-                .to_owned()
-        }
+        Until::MemberRejoined { .. } => "the database reports the member as running again, with \
+                                         all its replicas in sync"
+            .to_owned(),
         Until::Restarted { .. } => "the same pod is ready again".to_owned(),
         Until::Database { fact, .. } => fact.describe(),
         Until::Expanded { size, .. } => {

@@ -68,7 +68,8 @@ pub(crate) fn format_value(value: &Value) -> String {
     escape_untrusted(&truncate(&value.to_string(), MAX_DISPLAYED_CHARS))
 }
 
-/// The longest unchanged text, in characters, that a word diff shows in full. `--json` always has the complete values.
+/// The longest unchanged text, in characters, that a word diff shows in full. `--json` always has
+/// the complete values.
 const UNCHANGED_MAX: usize = 200;
 
 /// The number of unchanged characters that a shortened word diff keeps next to each change.
@@ -86,7 +87,8 @@ fn word_diff_lines(before: &str, after: &str, indent: &str) -> Vec<String> {
 
 /// Returns a word diff as runs of equal, deleted and inserted text.
 pub(crate) fn word_diff(before: &str, after: &str) -> Vec<(ChangeTag, String)> {
-    // `TextDiff` would instantiate all of its algorithms here, which amounts to about 7% of this crate's code.
+    // `TextDiff` would instantiate all of its algorithms here, which amounts to about 7% of this
+    // crate's code.
     let (old, new) = (before.tokenize_words(), after.tokenize_words());
     let mut found = Compact::new(Replace::new(Capture::new()), &old, &new);
     let Ok(()) = myers::diff(&mut found, &old, 0..old.len(), &new, 0..new.len());

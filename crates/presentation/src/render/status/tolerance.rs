@@ -1,4 +1,5 @@
-//! The lines and JSON fields of `status` about failure tolerance, and the report of `status --without`.
+//! The lines and JSON fields of `status` about failure tolerance, and the report of
+//! `status --without`.
 
 use db_engine::engine::EngineTerms;
 use serde_json::{Value, json};

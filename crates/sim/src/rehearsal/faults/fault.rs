@@ -1,10 +1,12 @@
-//! The faults that a trial can inject: process, network and infrastructure failures, and outside interference.
+//! The faults that a trial can inject: process, network and infrastructure failures, and outside
+//! interference.
 
 use std::fmt;
 
 use crate::sandbox::SimCluster;
 
-/// A fault that is injected at one write request of a run. A request that may change something is also called an effect.
+/// A fault that is injected at one write request of a run. A request that may change something is
+/// also called an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// The process is killed before the request is sent.
@@ -26,7 +28,8 @@ pub enum Fault {
     StaleLook,
     /// The next read of the cluster fails.
     LookFails,
-    /// The process is suspended before the request, until its lock has expired and another apply has finished.
+    /// The process is suspended before the request, until its lock has expired and another apply
+    /// has finished.
     Paused,
     /// A concurrent apply starts.
     Rival,
@@ -53,7 +56,8 @@ pub enum Fault {
     SetDeleted,
     /// A user deletes a StatefulSet without its pods.
     SetOrphaned,
-    /// A user replaces one of the stack's Services with a Service of the same name that the stack does not own.
+    /// A user replaces one of the stack's Services with a Service of the same name that the stack
+    /// does not own.
     ServiceReplaced,
     /// A user edits a field that tsinfra owns.
     FieldEdited,
@@ -63,7 +67,8 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// The faults that apply to every cluster. [`Self::for_cluster`] adds those that depend on the cluster.
+    /// The faults that apply to every cluster. [`Self::for_cluster`] adds those that depend on the
+    /// cluster.
     pub const ALL: [Self; 28] = [
         Self::CrashBefore,
         Self::CrashAfter,
@@ -95,7 +100,8 @@ impl Fault {
         Self::RecordDeleted,
     ];
 
-    /// Returns the faults to inject into a cluster. A zone can fail only if the nodes are in several zones.
+    /// Returns the faults to inject into a cluster. A zone can fail only if the nodes are in
+    /// several zones.
     pub fn for_cluster(cluster: &SimCluster) -> Vec<Self> {
         let zone = (cluster.zones().len() > 1).then_some(Self::ZoneLost);
         Self::ALL.into_iter().chain(zone).collect()
@@ -136,7 +142,8 @@ impl Fault {
         }
     }
 
-    /// True if the fault itself takes members down. More than one unready member is then not a rule violation by tsinfra.
+    /// True if the fault itself takes members down. More than one unready member is then not a rule
+    /// violation by tsinfra.
     pub fn disrupts_members(self) -> bool {
         matches!(
             self,
@@ -152,7 +159,8 @@ impl Fault {
         )
     }
 
-    /// True if the fault can stop tsinfra from releasing the stack's lock, which is then held until it expires.
+    /// True if the fault can stop tsinfra from releasing the stack's lock, which is then held until
+    /// it expires.
     pub(crate) fn may_leak_lock(self) -> bool {
         matches!(self, Self::RequestLost | Self::Late | Self::Refused | Self::LookFails)
     }
@@ -181,5 +189,6 @@ impl fmt::Display for Fault {
     }
 }
 
-/// One trial to run: the index of the lifecycle operation under test, and the faults to inject by request number.
+/// One trial to run: the index of the lifecycle operation under test, and the faults to inject by
+/// request number.
 pub type TrialCase = (usize, std::collections::BTreeMap<usize, Fault>);

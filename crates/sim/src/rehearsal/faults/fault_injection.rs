@@ -11,18 +11,21 @@ use crate::rehearsal::faults::fault::Fault;
 use crate::sandbox::values::label;
 use crate::sandbox::{DatabaseFault, SimCluster};
 
-/// The duration of a temporary fault: longer than a member's startup, shorter than a step's timeout.
+/// The duration of a temporary fault: longer than a member's startup, shorter than a step's
+/// timeout.
 const FAULT_DURATION: Duration = Duration::from_secs(40);
 
 pub(crate) struct FaultInjection<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) stack: &'a str,
-    /// Selects the pod, node or StatefulSet that the fault hits: an index, modulo the number of candidates.
+    /// Selects the pod, node or StatefulSet that the fault hits: an index, modulo the number of
+    /// candidates.
     pub(crate) pick: usize,
 }
 
 impl FaultInjection<'_> {
-    /// Injects a fault. For `ServiceReplaced`, returns the deleted Service's key; the caller creates the replacement.
+    /// Injects a fault. For `ServiceReplaced`, returns the deleted Service's key; the caller
+    /// creates the replacement.
     pub(crate) fn inject(&self, cluster: &mut SimCluster, fault: Fault) -> Option<ObjectKey> {
         match fault {
             Fault::StorageStalls => cluster.stall_storage(FAULT_DURATION),

@@ -1,5 +1,5 @@
-//! A `World` that injects faults for one actor (a simulated tsinfra process) of a trial. The actor's write requests, called
-//! effects, are numbered, and faults occur at chosen numbers.
+//! A `World` that injects faults for one actor (a simulated tsinfra process) of a trial. The
+//! actor's write requests, called effects, are numbered, and faults occur at chosen numbers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -40,7 +40,8 @@ const MAX_POLLS: usize = 20_000;
 
 const POLLS_PER_STEP: usize = 500;
 
-/// One simulated tsinfra process's connection to the sandbox, with faults injected into its requests.
+/// One simulated tsinfra process's connection to the sandbox, with faults injected into its
+/// requests.
 #[derive(Debug)]
 pub struct FaultyWorld<'a> {
     context: &'a TrialContext,
@@ -57,7 +58,8 @@ pub struct FaultyWorld<'a> {
     last_observed: RefCell<Option<SimCluster>>,
     fail_next_read: Cell<bool>,
     monitor: RefCell<ActorMonitor>,
-    /// True if the trial context logs this process's actions and, if recording is on, records its run.
+    /// True if the trial context logs this process's actions and, if recording is on, records its
+    /// run.
     is_watched: bool,
     /// The recorded fault-free run, which is replayed up to the first fault.
     recording: Option<&'a Recording>,
@@ -106,7 +108,8 @@ impl<'a> FaultyWorld<'a> {
         Self { recording, replay_position: Cell::new(recording.map(|_| 0)), ..self }
     }
 
-    /// Replays the next recorded write or wait: restores the cluster and returns the response. `None` if no replay is running.
+    /// Replays the next recorded write or wait: restores the cluster and returns the response.
+    /// `None` if no replay is running.
     fn replay_next(&self) -> Option<Option<WriteResponse>> {
         let number = self.replay_position.get()?;
         // Trials are deterministic, so the frame exists.
@@ -116,7 +119,8 @@ impl<'a> FaultyWorld<'a> {
         Some(response)
     }
 
-    /// Ends the replay if request number `effect` has a fault, and restores the monitors and logs recorded before that request.
+    /// Ends the replay if request number `effect` has a fault, and restores the monitors and logs
+    /// recorded before that request.
     fn end_replay_at_fault(&self, effect: usize) {
         if !self.faults.contains_key(&effect) || self.replay_position.take().is_none() {
             return;
@@ -173,7 +177,8 @@ impl<'a> FaultyWorld<'a> {
         self.max_polls.set(MAX_POLLS.max(POLLS_PER_STEP * plan.steps.len()));
     }
 
-    /// Checks that the simulated tsinfra process has released the stack's lock after a finished run.
+    /// Checks that the simulated tsinfra process has released the stack's lock after a finished
+    /// run.
     pub(crate) fn check_lock_released(&self) {
         let (cluster, mut monitor) =
             (self.context.sandbox.cluster(), self.context.monitor.borrow_mut());
@@ -317,7 +322,8 @@ impl<'a> FaultyWorld<'a> {
         match fault {
             Some(Fault::RequestLost) => return Err(SimDataError::ConnectionLost),
             Some(Fault::Refused) => return Err(SimDataError::InjectedRejection),
-            // A request uses a connection of its own, which the network can break but not duplicate.
+            // A request uses a connection of its own, which the network can break but not
+            // duplicate.
             Some(Fault::CrashAfter | Fault::AnswerLost | Fault::Late | Fault::Twice) | None => {}
             Some(fault) => {
                 self.inject_before_request(fault).await;
@@ -332,7 +338,8 @@ impl<'a> FaultyWorld<'a> {
         }
     }
 
-    /// Ends a trial early if its only fault changed nothing, because the rest would match the recorded fault-free run.
+    /// Ends a trial early if its only fault changed nothing, because the rest would match the
+    /// recorded fault-free run.
     async fn stop_if_harmless(&self, effect: usize, before: &SimCluster) {
         let is_known = self.recording.is_some_and(Recording::is_safe) && self.faults.len() == 1;
         if is_known && *self.context.sandbox.cluster() == *before {
@@ -359,7 +366,8 @@ impl<'a> FaultyWorld<'a> {
         }
     }
 
-    /// Suspends the simulated tsinfra process until its lock has expired and another apply has finished.
+    /// Suspends the simulated tsinfra process until its lock has expired and another apply has
+    /// finished.
     async fn pause(&self) {
         self.context.advance(LEASE_DURATION + REQUEST_TIMEOUT);
         self.context.rival_may_start.set(true);

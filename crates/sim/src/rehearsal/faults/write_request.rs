@@ -1,4 +1,5 @@
-//! A write request from a simulated tsinfra process, in the form that the trial's log and safety monitors use.
+//! A write request from a simulated tsinfra process, in the form that the trial's log and safety
+//! monitors use.
 
 use serde_json::Value;
 use tsinfra_model::inventory::Inventory;
@@ -16,7 +17,8 @@ pub(crate) enum WriteRequest {
 }
 
 impl WriteRequest {
-    /// True for an action, unless a backup step performs it on one of its Jobs. No plan lists those actions.
+    /// True for an action, unless a backup step performs it on one of its Jobs. No plan lists those
+    /// actions.
     pub(crate) fn is_step_action(&self) -> bool {
         let is_worker = |key: &ObjectKey| key.kind == Kind::Job && key.name.starts_with("restic-");
         matches!(self, Self::Perform(action) if !action.object().is_some_and(is_worker))

@@ -1,5 +1,5 @@
-//! Checks the behavior of one actor (a simulated tsinfra process) in a trial, from its requests and their responses. The `rules`
-//! module checks the state of the cluster instead.
+//! Checks the behavior of one actor (a simulated tsinfra process) in a trial, from its requests and
+//! their responses. The `rules` module checks the state of the cluster instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,11 +18,13 @@ use crate::rehearsal::monitors::queries::{lease_holder, read_inventory};
 use crate::sandbox::values::{label, uid};
 use crate::sandbox::{Sandbox, SimCluster};
 
-/// The history of a simulated tsinfra process, used to check its next request against the safety rules.
+/// The history of a simulated tsinfra process, used to check its next request against the safety
+/// rules.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ActorMonitor {
     plan: Option<Arc<Plan>>,
-    /// True once the tsinfra process has saved the stack's state for the first time, which starts the apply.
+    /// True once the tsinfra process has saved the stack's state for the first time, which starts
+    /// the apply.
     has_started: bool,
     /// The objects whose write got no response, and that the tsinfra process has not read since.
     unconfirmed: BTreeSet<ObjectKey>,
@@ -30,7 +32,8 @@ pub(crate) struct ActorMonitor {
     is_in_doubt: bool,
     /// The ID of each database when it was first observed.
     cluster_ids: BTreeMap<String, String>,
-    /// Part of a violation message that names a database whose ID has changed. `None` if no ID has changed.
+    /// Part of a violation message that names a database whose ID has changed. `None` if no ID has
+    /// changed.
     id_mismatch: Option<String>,
     /// The running members of each database at its last observation.
     running: BTreeMap<String, BTreeSet<String>>,
@@ -51,7 +54,8 @@ impl ActorMonitor {
     pub(crate) fn start_plan(&mut self, plan: &Arc<Plan>) {
         let known =
             plan.basis.databases.iter().map(|(name, database)| (name, &database.cluster_id));
-        // A cluster whose PVCs were deleted bootstraps again, so its ID in the state no longer applies.
+        // A cluster whose PVCs were deleted bootstraps again, so its ID in the state no longer
+        // applies.
         let names = &plan.inventory.pools;
         let has_claims = |cluster: &str| {
             let claims =
@@ -65,7 +69,8 @@ impl ActorMonitor {
         };
         let known = known.chain(plan.basis.ids.iter().filter(|(name, _)| applies(name)));
         self.cluster_ids.extend(known.map(|(name, id)| (name.clone(), id.clone())));
-        // Only rolling restarts expect a Ready pod; simultaneous restarts and restarts of broken pods do not.
+        // Only rolling restarts expect a Ready pod; simultaneous restarts and restarts of broken
+        // pods do not.
         let rolling_restarts = plan.steps.values().filter_map(|step| {
             let Action::Delete { object, .. } = &step.action else { return None };
             let is_rolling = step.expects.contains(&Expect::Ready { object: object.clone() });
@@ -118,7 +123,10 @@ impl ActorMonitor {
                 let blind_retry =
                     action.object().filter(|object| self.unconfirmed.contains(*object));
                 let blind_retry = blind_retry.map(|object| {
-                    format!("retry: {object} is written again before the result of the last write was checked")
+                    format!(
+                        "retry: {object} is written again before the result of the last write was \
+                         checked"
+                    )
                 });
                 let wrong_database = self
                     .id_mismatch
@@ -153,20 +161,23 @@ impl ActorMonitor {
         }
     }
 
-    /// Rule 3: a member restarts only after the database lists the last restarted member as running. A Ready pod is not enough.
+    /// Rule 3: a member restarts only after the database lists the last restarted member as
+    /// running. A Ready pod is not enough.
     fn check_restart_order(&mut self, action: &Action, now: &SimCluster) -> Option<String> {
         let pod = action.object().filter(|pod| self.rolling_restarts.get(pod) == Some(action))?;
         // Clusters restart in parallel.
         let cluster = label(now.get(pod)?, LABEL_CLUSTER);
         // An observation from before this restart does not count for the next one.
         let running = self.running.remove(cluster).unwrap_or_default();
-        // Earlier members were already seen to recover. Their later failures are not caused by these restarts.
+        // Earlier members were already seen to recover. Their later failures are not caused by
+        // these restarts.
         let last = self.restarted.insert(cluster.to_owned(), pod.name.clone())?;
         (!running.contains(&last))
             .then(|| format!("rule 3: {pod} restarts before the database lists {last} as running"))
     }
 
-    /// Rule 10: an apply starts only if the objects that it read under the lock are unchanged since planning.
+    /// Rule 10: an apply starts only if the objects that it read under the lock are unchanged since
+    /// planning.
     fn check_plan_current(&self, context: &RequestContext<'_>) -> Option<String> {
         let (plan, known) = (self.plan.as_ref()?, context.last_observed?);
         let world = Sandbox::from_snapshot(known.clone());
@@ -194,7 +205,8 @@ impl ActorMonitor {
     }
 }
 
-/// Rule 11: the lock may be taken only if it is free or expired. A write with an outdated version fails, so it does not count.
+/// Rule 11: the lock may be taken only if it is free or expired. A write with an outdated version
+/// fails, so it does not count.
 fn check_lock_takeover(
     context: &RequestContext<'_>,
     key: &ObjectKey,
@@ -212,7 +224,8 @@ fn check_lock_takeover(
     })
 }
 
-/// Reports each object in the stack's inventory that is missing at the end of a trial, or has a different UID.
+/// Reports each object in the stack's inventory that is missing at the end of a trial, or has a
+/// different UID.
 pub(crate) fn check_final_inventory(
     cluster: &SimCluster,
     stack: &str,

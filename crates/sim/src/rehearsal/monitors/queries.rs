@@ -12,8 +12,8 @@ use tsinfra_model::plan::step::Action;
 use crate::sandbox::SimCluster;
 use crate::sandbox::values::{at, label, list, text};
 
-/// Returns the images, resources and literal environment variables of a StatefulSet's pod template. Changing these fields
-/// restarts members, and the API server adds no defaults to them.
+/// Returns the images, resources and literal environment variables of a StatefulSet's pod template.
+/// Changing these fields restarts members, and the API server adds no defaults to them.
 pub(crate) fn restart_fields(set: &Value) -> Vec<Value> {
     let mut parts = Vec::new();
     for container in list(set, "/spec/template/spec/containers") {
@@ -37,7 +37,8 @@ fn is_listed(cluster: &SimCluster, cluster_name: &str, set: &ObjectKey, ordinal:
     database.is_some_and(|sim| sim.lists_host(&host, cluster.clock_ms))
 }
 
-/// True if a PVC is left over from a scale-in: its ordinal is out of range, and the database no longer lists its member.
+/// True if a PVC is left over from a scale-in: its ordinal is out of range, and the database no
+/// longer lists its member.
 pub(crate) fn is_decommissioned(
     cluster: &SimCluster,
     names: &NameIndex,
@@ -118,8 +119,8 @@ pub(crate) fn replicas(set: &Value) -> u64 {
     set["spec"]["replicas"].as_u64().unwrap_or(1)
 }
 
-/// Returns the text to search for in the lock's step IDs, for an action on an object. Usually the object's key; database
-/// statements and leader handovers have other step IDs.
+/// Returns the text to search for in the lock's step IDs, for an action on an object. Usually the
+/// object's key; database statements and leader handovers have other step IDs.
 pub(crate) fn step_id_fragment(action: &Action, object: &ObjectKey) -> String {
     match action {
         Action::Execute { database, .. } => format!("tell/{}/", database.cluster),

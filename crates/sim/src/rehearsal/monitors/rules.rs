@@ -1,5 +1,5 @@
-//! Monitors for the safety rules in docs/safety.md. They run on every write and after every simulated event, and report each
-//! violation once.
+//! Monitors for the safety rules in docs/safety.md. They run on every write and after every
+//! simulated event, and report each violation once.
 
 mod backups;
 mod directories;
@@ -89,7 +89,8 @@ impl SafetyMonitor {
         rules
     }
 
-    /// Records the selected objects that the stack does not own, so that any later change to them is a violation.
+    /// Records the selected objects that the stack does not own, so that any later change to them
+    /// is a violation.
     pub fn track_foreign(
         &mut self,
         cluster: &SimCluster,
@@ -106,7 +107,8 @@ impl SafetyMonitor {
         self.foreign.extend(foreign);
     }
 
-    /// Checks a completed action against the safety rules. `cluster` is the state before the action.
+    /// Checks a completed action against the safety rules. `cluster` is the state before the
+    /// action.
     pub fn check_action(&mut self, cluster: &SimCluster, actor: &Actor<'_>, action: &Action) {
         let Some(object) = action.object() else { return };
         let live = cluster.get(object);
@@ -167,7 +169,8 @@ impl SafetyMonitor {
         }
     }
 
-    /// Rule 1: a stack neither adopts another stack's objects nor releases objects that it does not own.
+    /// Rule 1: a stack neither adopts another stack's objects nor releases objects that it does not
+    /// own.
     fn check_relabel(&mut self, live: Option<&Value>, object: &ObjectKey, labels: &Relabeling) {
         let owner = live.map_or("", |live| label(live, LABEL_STACK)).to_owned();
         let adopts = labels.get(LABEL_STACK).is_some_and(Option::is_some);
@@ -176,7 +179,8 @@ impl SafetyMonitor {
         }
     }
 
-    /// Rule 11: checks that the writer of the inventory held the lock. `cluster` is the state before the write.
+    /// Rule 11: checks that the writer of the inventory held the lock. `cluster` is the state
+    /// before the write.
     pub fn check_inventory_write(&mut self, cluster: &SimCluster, actor: &Actor<'_>) {
         let Some(holder) = actor.holder else { return };
         let inventory = Inventory::key(&self.namespace, &self.stack);
@@ -187,7 +191,8 @@ impl SafetyMonitor {
         self.lock_written.1
     }
 
-    /// Returns whether `holder` holds the lock. Reports a second write without the lock; see [`Self::check_lock_intent`].
+    /// Returns whether `holder` holds the lock. Reports a second write without the lock; see
+    /// [`Self::check_lock_intent`].
     fn check_lock_holder(
         &mut self,
         cluster: &SimCluster,
@@ -206,8 +211,8 @@ impl SafetyMonitor {
         held
     }
 
-    /// Rule 11: only the lock holder writes, and it first records the step in the lock. One write without the lock is allowed,
-    /// because the lock can be lost just after the step was recorded.
+    /// Rule 11: only the lock holder writes, and it first records the step in the lock. One write
+    /// without the lock is allowed, because the lock can be lost just after the step was recorded.
     fn check_lock_intent(&mut self, cluster: &SimCluster, actor: &Actor<'_>, action: &Action) {
         let (Some(holder), Some(object)) = (actor.holder, action.object()) else { return };
         if !self.check_lock_holder(cluster, holder, actor.is_delayed, object) {
@@ -264,7 +269,8 @@ impl SafetyMonitor {
         }
     }
 
-    /// Rules 2 and 6: a StatefulSet scales in one member at a time, and only after that member is drained.
+    /// Rules 2 and 6: a StatefulSet scales in one member at a time, and only after that member is
+    /// drained.
     fn check_scale(
         &mut self,
         cluster: &SimCluster,
@@ -336,7 +342,8 @@ impl SafetyMonitor {
         }
     }
 
-    /// Rule 4: orphaned pods are not re-created if they fail, so at most one control pool and one storage pool may have them.
+    /// Rule 4: orphaned pods are not re-created if they fail, so at most one control pool and one
+    /// storage pool may have them.
     fn check_orphan(&mut self, cluster: &SimCluster, object: &ObjectKey) {
         let Some(live) = cluster.get(object) else { return };
         // During a takeover, only the pods have the label.
@@ -368,8 +375,8 @@ impl SafetyMonitor {
         }
     }
 
-    /// Rules 7, 8 and 9: a PVC is deleted only if no pod uses it, its StatefulSet or member was removed, and its volume's reclaim
-    /// policy is `Retain`.
+    /// Rules 7, 8 and 9: a PVC is deleted only if no pod uses it, its StatefulSet or member was
+    /// removed, and its volume's reclaim policy is `Retain`.
     fn check_claim_delete(
         &mut self,
         cluster: &SimCluster,
@@ -400,8 +407,8 @@ impl SafetyMonitor {
                 .iter()
                 .any(|volume| text(volume, "/persistentVolumeClaim/claimName") == claim.name)
         });
-        // A claim in use remains until its pod is deleted, and a force-removed member's pod is dead.
-        // A drained member's pod may still be ready, but the database no longer lists it.
+        // A claim in use remains until its pod is deleted, and a force-removed member's pod is
+        // dead. A drained member's pod may still be ready, but the database no longer lists it.
         let is_drained = force_removed && label(live, LABEL_FORCE_REMOVED) == VACATING;
         let is_live =
             |(_, pod): &(&ObjectKey, &Value)| !is_drained && (!force_removed || is_ready(pod));
@@ -415,7 +422,8 @@ impl SafetyMonitor {
         }
     }
 
-    /// Rules 7 and 9: a volume's data is deleted only with consent, after its PVC is deleted and the volume is released.
+    /// Rules 7 and 9: a volume's data is deleted only with consent, after its PVC is deleted and
+    /// the volume is released.
     fn check_purge(
         &mut self,
         cluster: &SimCluster,
@@ -471,7 +479,8 @@ impl SafetyMonitor {
         }
     }
 
-    /// Rule 8: PVCs in a `retain` tier are not deleted. A removed member's PVC may be deleted, but its volume must remain.
+    /// Rule 8: PVCs in a `retain` tier are not deleted. A removed member's PVC may be deleted, but
+    /// its volume must remain.
     fn check_retained_claims(&mut self, cluster: &SimCluster) {
         let mut deleted = BTreeSet::new();
         for (claim, (claim_uid, volume)) in &self.retained_claims {

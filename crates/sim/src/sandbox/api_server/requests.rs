@@ -63,8 +63,8 @@ pub(crate) fn create(
     Ok(())
 }
 
-/// Compare-and-swap: creates the object if `version` is `None`. Otherwise replaces its metadata and content, if
-/// it still has that version.
+/// Compare-and-swap: creates the object if `version` is `None`. Otherwise replaces its metadata and
+/// content, if it still has that version.
 pub(crate) fn compare_and_swap(
     cluster: &mut SimCluster,
     key: &ObjectKey,
@@ -88,7 +88,8 @@ pub(crate) fn compare_and_swap(
     Ok(())
 }
 
-/// Applies a planned change if the object is still as the plan observed it. Succeeds if the change was already applied.
+/// Applies a planned change if the object is still as the plan observed it. Succeeds if the change
+/// was already applied.
 pub(crate) fn update(
     cluster: &mut SimCluster,
     change: &PlannedUpdate<'_>,
@@ -141,7 +142,8 @@ pub(crate) fn apply(
     let applied_fields = fields_set_by(&manifest);
     let dropped = live.owned_by(FIELD_MANAGER).difference(&applied_fields);
     let dropped = dropped.filter(|path| !has_other_owner(path) && !has_entries(path));
-    // An object in a pod template that no manager sets any more is removed whole, with the defaults inside it.
+    // An object in a pod template that no manager sets any more is removed whole, with the defaults
+    // inside it.
     let is_abandoned = |outer: &&str| {
         outer.starts_with(".spec.template.spec.")
             && !touches(&applied_fields, outer)
@@ -181,7 +183,8 @@ pub(crate) fn edit(
     commit(cluster, key, &live, new)
 }
 
-/// Patches an object as tsinfra. `patch` computes the merge patch from the live object, or returns `None` for no change.
+/// Patches an object as tsinfra. `patch` computes the merge patch from the live object, or returns
+/// `None` for no change.
 pub(crate) fn patch_with<E: Display>(
     cluster: &mut SimCluster,
     key: &ObjectKey,
@@ -206,8 +209,8 @@ pub(crate) fn delete<T, E: Display>(
     Ok(())
 }
 
-/// Deletes a StatefulSet and orphans its pods. The StatefulSet is removed once no pod refers to it. Succeeds if the StatefulSet
-/// is already deleted or terminating.
+/// Deletes a StatefulSet and orphans its pods. The StatefulSet is removed once no pod refers to it.
+/// Succeeds if the StatefulSet is already deleted or terminating.
 pub(crate) fn orphan(
     cluster: &mut SimCluster,
     key: &ObjectKey,
@@ -264,7 +267,8 @@ pub(crate) fn begin_deletion(cluster: &mut SimCluster, key: &ObjectKey) {
     });
 }
 
-/// Validates a manifest's name, sets its API version, kind, name and namespace, and strips server-written fields.
+/// Validates a manifest's name, sets its API version, kind, name and namespace, and strips
+/// server-written fields.
 fn sanitize(key: &ObjectKey, manifest: &Value) -> Result<Value, SimApiError> {
     let mut value = manifest.clone();
     let named = |pointer| value.pointer(pointer).and_then(Value::as_str);
@@ -291,7 +295,8 @@ fn sanitize(key: &ObjectKey, manifest: &Value) -> Result<Value, SimApiError> {
     Ok(value)
 }
 
-/// Returns the manager and path of each field that a manifest would change and another manager owns.
+/// Returns the manager and path of each field that a manifest would change and another manager
+/// owns.
 fn conflicts(live: &LiveObject, manifest: &Value) -> Vec<(String, String)> {
     let changes = LazyCell::new(|| mismatched_fields(manifest, &live.value));
     let touched = |path: &String| touches(&changes, path);
@@ -366,8 +371,9 @@ pub(crate) fn check_uid(key: &ObjectKey, live: &Value, expected: &str) -> Result
         return Ok(());
     }
     Err(SimApiError::Stale(format!(
-        "Operation cannot be fulfilled on {} \"{}\": the UID in the precondition ({expected}) does \
-         not match the UID in record ({}). The object might have been deleted and then recreated",
+        "Operation cannot be fulfilled on {} \"{}\": the UID in the precondition ({expected}) \
+         does not match the UID in record ({}). The object might have been deleted and then \
+         recreated",
         key.kind.plural(),
         key.name,
         uid(live)

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use crate::sandbox::values::{at, list, text};
 
-/// Returns whether a label selector (`matchLabels`, `matchExpressions`) matches an object. An empty selector matches
-/// everything, and a missing selector matches nothing.
+/// Returns whether a label selector (`matchLabels`, `matchExpressions`) matches an object. An empty
+/// selector matches everything, and a missing selector matches nothing.
 pub(crate) fn matches_selector(selector: &Value, object: &Value) -> bool {
     if !selector.is_object() {
         return false;

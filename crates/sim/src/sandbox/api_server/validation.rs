@@ -59,8 +59,8 @@ fn invalid_stateful_set(value: &Value) -> Option<String> {
     }
     if !matches_selector(at(value, "/spec/selector"), template) {
         return Some(format!(
-            "spec.template.metadata.labels: Invalid value: {}: `selector` does not match \
-                     template `labels`",
+            "spec.template.metadata.labels: Invalid value: {}: `selector` does not match template \
+             `labels`",
             at(template, "/metadata/labels")
         ));
     }
@@ -152,7 +152,8 @@ fn invalid_service_change(old: &Value, new: &Value) -> Option<String> {
     }
     let ranges = at(new, "/spec/loadBalancerSourceRanges");
     if !ranges.is_null() && text(new, "/spec/type") != "LoadBalancer" {
-        let message = "spec.LoadBalancerSourceRanges: Forbidden: may only be used when `type` is 'LoadBalancer'";
+        let message = "spec.LoadBalancerSourceRanges: Forbidden: may only be used when `type` is \
+                       'LoadBalancer'";
         return Some(message.to_owned());
     }
     None
@@ -179,9 +180,12 @@ fn invalid_stateful_set_change(old: &Value, new: &Value) -> Option<String> {
     if spec_without(old, &MUTABLE) == spec_without(new, &MUTABLE) {
         return None;
     }
-    Some("spec: Forbidden: updates to statefulset spec for fields other than 'replicas', 'ordinals', \
-         'template', 'updateStrategy', 'revisionHistoryLimit', \
-         'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden".to_owned())
+    Some(
+        "spec: Forbidden: updates to statefulset spec for fields other than 'replicas', \
+         'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', \
+         'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden"
+            .to_owned(),
+    )
 }
 
 fn invalid_storage_class_change(old: &Value, new: &Value) -> Option<String> {
@@ -225,7 +229,11 @@ fn invalid_claim_change(old: &Value, new: &Value) -> Option<String> {
     if requested(new) < requested(old)
         && requested(new) < parse_milli(text(old, "/status/capacity/storage"))
     {
-        return Some("spec.resources.requests.storage: Forbidden: field can not be less than status.capacity".to_owned());
+        return Some(
+            "spec.resources.requests.storage: Forbidden: field can not be less than \
+             status.capacity"
+                .to_owned(),
+        );
     }
     None
 }

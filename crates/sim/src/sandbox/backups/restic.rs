@@ -15,7 +15,8 @@ use crate::sandbox::databases::SimDataError;
 
 const BYTES_PER_MS: u64 = 100 * 1024;
 
-/// The longest transfer. Each simulated second saves the sandbox file, so larger transfers get a higher rate.
+/// The longest transfer. Each simulated second saves the sandbox file, so larger transfers get a
+/// higher rate.
 const TRANSFER_MAX_MS: u64 = 60_000;
 
 /// The age at which `restic unlock` removes the lock of another host.
@@ -214,7 +215,8 @@ fn exclusive(repository: &mut SimRepository) -> Result<&mut SimRepository, SimRe
     }
 }
 
-/// Adds a snapshot, and returns restic's summary. A series that an earlier snapshot has adds no bytes.
+/// Adds a snapshot, and returns restic's summary. A series that an earlier snapshot has adds no
+/// bytes.
 fn store(repository: &mut SimRepository, id: &str, snapshot: SimSnapshot) -> String {
     let stored = || repository.snapshots.values().flat_map(|snapshot| snapshot.files.values());
     let all = || snapshot.files.values().flatten();

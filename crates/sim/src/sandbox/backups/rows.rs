@@ -1,6 +1,7 @@
 //! The contents of the simulated databases: definitions, fingerprints, exports and imports.
 //!
-//! Each data region that `tsinfra load` has filled holds one series. A definition only creates its database, with default options.
+//! Each data region that `tsinfra load` has filled holds one series. A definition only creates its
+//! database, with default options.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,7 +97,8 @@ fn listed(topology: &Topology) -> BTreeSet<&String> {
     topology.databases.keys().chain(topology.database_options.keys()).collect()
 }
 
-/// Returns a series for each data region. KaiwuDB's ranges belong to no database, and are assigned to the databases in turn.
+/// Returns a series for each data region. KaiwuDB's ranges belong to no database, and are assigned
+/// to the databases in turn.
 fn derive(
     cluster: &SimCluster,
     scope: &DatabaseScope,
@@ -234,7 +236,8 @@ fn operate(
     Ok(())
 }
 
-/// Returns the rows of a unit. If its directory is the ID of a region, the database's series are divided among its regions.
+/// Returns the rows of a unit. If its directory is the ID of a region, the database's series are
+/// divided among its regions.
 fn share(rows: &SimRows, unit: &ExportUnit, topology: &Topology) -> SimRows {
     let regions = topology.replicas.iter().flat_map(|map| {
         let all = map.layout.groups().map(|index| map.layout.group(index)).zip(&map.groups);

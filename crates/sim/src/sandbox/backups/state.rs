@@ -18,7 +18,8 @@ pub struct SimBackups {
     pub repositories: BTreeMap<String, SimRepository>,
     /// The staging directories, by the ID of their volume's data.
     pub staging: BTreeMap<String, SimStaging>,
-    /// The rows of each database, by `namespace/cluster/ID` and database name. The first backup derives them from the regions.
+    /// The rows of each database, by `namespace/cluster/ID` and database name. The first backup
+    /// derives them from the regions.
     pub rows: BTreeMap<String, BTreeMap<String, SimRows>>,
     /// The running pods of backup Jobs.
     pub(super) workers: BTreeMap<ObjectKey, SimWorker>,

@@ -1,4 +1,5 @@
-//! The lifecycle of the backup Jobs, whose pods run until they are deleted or miss their heartbeats.
+//! The lifecycle of the backup Jobs, whose pods run until they are deleted or miss their
+//! heartbeats.
 
 use serde_json::Value;
 use tsinfra_model::backup::job::LABEL_BACKUP;
@@ -49,7 +50,8 @@ pub(crate) fn kill(cluster: &mut SimCluster, key: &ObjectKey) {
     nodes::exit_containers(cluster, key, 137, None);
 }
 
-/// Ends the scripts that are terminated or have no heartbeat, and deletes the Jobs that have expired or lost their owner.
+/// Ends the scripts that are terminated or have no heartbeat, and deletes the Jobs that have
+/// expired or lost their owner.
 pub(crate) fn run(cluster: &mut SimCluster) {
     for (key, worker) in cluster.backups.workers.clone() {
         let stage = cluster.pod_stage(&key);

@@ -1,24 +1,28 @@
-//! Tracks controllers that have no work, so that the simulation can skip them. A cache, not part of the simulation state.
+//! Tracks controllers that have no work, so that the simulation can skip them. A cache, not part of
+//! the simulation state.
 
 use tsinfra_model::k8s::object::Kind;
 
 pub(crate) const CONTROLLER_COUNT: usize = 14;
 
-/// Records the cluster revision at which each object kind last changed, and at which each controller last had no work.
+/// Records the cluster revision at which each object kind last changed, and at which each
+/// controller last had no work.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct IdleTracker {
     changed: [u64; Kind::ALL.len()],
     idle: [Option<u64>; CONTROLLER_COUNT],
     /// The revision at which all pods were last ready or finished, and none was terminating.
     pods_stable_at: Option<u64>,
-    /// The revision of the last check of the pods, and the virtual time when the first pod is due for its next lifecycle stage.
+    /// The revision of the last check of the pods, and the virtual time when the first pod is due
+    /// for its next lifecycle stage.
     next_pod_due: Option<(u64, u64)>,
     /// The virtual time since which only Leases have changed.
     quiet_since_ms: Option<u64>,
 }
 
-/// After this many milliseconds without changes, only events with a timer can still occur. The value exceeds every pod lifecycle
-/// stage, and the time that a database takes to detect a member's status.
+/// After this many milliseconds without changes, only events with a timer can still occur. The
+/// value exceeds every pod lifecycle stage, and the time that a database takes to detect a member's
+/// status.
 const QUIET_MS: u64 = 120_000;
 
 impl IdleTracker {
@@ -29,12 +33,14 @@ impl IdleTracker {
         }
     }
 
-    /// Resets the timer that measures the time without changes. Called for a warning or an active fault.
+    /// Resets the timer that measures the time without changes. Called for a warning or an active
+    /// fault.
     pub(crate) fn end_quiet_period(&mut self) {
         self.quiet_since_ms = None;
     }
 
-    /// Starts the timer that measures the time without changes, unless the timer is already running.
+    /// Starts the timer that measures the time without changes, unless the timer is already
+    /// running.
     pub(crate) fn start_quiet_period(&mut self, now_ms: u64) {
         self.quiet_since_ms.get_or_insert(now_ms);
     }
@@ -64,14 +70,16 @@ impl IdleTracker {
         self.next_pod_due = Some((revision, until_ms));
     }
 
-    /// True if no pod is due for its next lifecycle stage yet, and no pod has changed since the last check.
+    /// True if no pod is due for its next lifecycle stage yet, and no pod has changed since the
+    /// last check.
     pub(crate) fn is_no_pod_due(&self, now_ms: u64) -> bool {
         let is_current =
             |(since, until_ms)| now_ms < until_ms && self.last_change(&[Kind::Pod]) <= since;
         self.next_pod_due.is_some_and(is_current)
     }
 
-    /// Discards the cached due time of the pods, because a pod entered a new lifecycle stage that its status may not show.
+    /// Discards the cached due time of the pods, because a pod entered a new lifecycle stage that
+    /// its status may not show.
     pub(crate) fn record_stage_change(&mut self) {
         self.next_pod_due = None;
     }
@@ -88,7 +96,8 @@ impl IdleTracker {
         kinds.iter().map(|kind| self.changed[*kind as usize]).max().unwrap_or(0)
     }
 
-    /// True if a controller's last pass changed nothing, and no object of the kinds in `reads` has changed since.
+    /// True if a controller's last pass changed nothing, and no object of the kinds in `reads` has
+    /// changed since.
     pub(crate) fn is_idle(&self, index: usize, reads: &[Kind]) -> bool {
         self.idle[index].is_some_and(|since| self.last_change(reads) <= since)
     }

@@ -1,5 +1,5 @@
-//! A minimal Job controller for helper Jobs: one pod at a time, retries, a deadline, and the Pod Security check for
-//! host paths.
+//! A minimal Job controller for helper Jobs: one pod at a time, retries, a deadline, and the Pod
+//! Security check for host paths.
 
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, LABEL_JOB, ObjectKey};
@@ -97,8 +97,8 @@ fn create_pod(cluster: &mut SimCluster, key: &ObjectKey, job: &Value, number: us
     }
 }
 
-/// Returns why a namespace rejects a pod. Only one Pod Security rule is modeled: levels below `privileged` forbid
-/// `hostPath` volumes.
+/// Returns why a namespace rejects a pod. Only one Pod Security rule is modeled: levels below
+/// `privileged` forbid `hostPath` volumes.
 fn pod_security_violation(
     cluster: &SimCluster,
     namespace: &str,

@@ -1,4 +1,5 @@
-//! Simulated nodes and kubelets, which take pods through image pull, initialization, start and stop.
+//! Simulated nodes and kubelets, which take pods through image pull, initialization, start and
+//! stop.
 
 use std::collections::BTreeSet;
 
@@ -132,7 +133,8 @@ pub(crate) fn recover_nodes(cluster: &mut SimCluster, now: u64) {
 
 const UNREACHABLE_TAINT: &str = "node.kubernetes.io/unreachable";
 
-/// Sets a Node's Ready condition and taints. The real node controller takes about 50 seconds; this is immediate.
+/// Sets a Node's Ready condition and taints. The real node controller takes about 50 seconds; this
+/// is immediate.
 pub(crate) fn set_node_ready(cluster: &mut SimCluster, node: &str, is_ready: bool) {
     let key = ObjectKey::cluster_scoped(Kind::Node, node);
     cluster.modify("kube-controller-manager", &key, |node| {
@@ -157,7 +159,8 @@ fn ready_condition(is_ready: bool) -> Value {
     }
 }
 
-/// Removes the pods of deleted Nodes. The real pod garbage collector takes about 40 seconds; this is immediate.
+/// Removes the pods of deleted Nodes. The real pod garbage collector takes about 40 seconds; this
+/// is immediate.
 pub(crate) fn remove_pods_of_deleted_nodes(cluster: &mut SimCluster) {
     let nodes: BTreeSet<&str> =
         cluster.of_kind(Kind::Node).map(|(key, _)| key.name.as_str()).collect();
@@ -170,7 +173,8 @@ pub(crate) fn remove_pods_of_deleted_nodes(cluster: &mut SimCluster) {
     }
 }
 
-/// Advances a pod to its next lifecycle stage. The caller has checked that the current stage's time is over.
+/// Advances a pod to its next lifecycle stage. The caller has checked that the current stage's time
+/// is over.
 fn advance(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
     let now = cluster.clock_ms;
     let Some(stage) = cluster.pod_stage(key) else {
@@ -487,8 +491,8 @@ pub(crate) fn force_delete_pod(
     Ok(())
 }
 
-/// Completes due database operations, and updates the pods of removed members. If a removed member's process exits, the kubelet
-/// restarts it as a new member.
+/// Completes due database operations, and updates the pods of removed members. If a removed
+/// member's process exits, the kubelet restarts it as a new member.
 fn process_departures(cluster: &mut SimCluster) {
     if !cluster.databases.values().any(Simulated::has_pending_work) {
         return;

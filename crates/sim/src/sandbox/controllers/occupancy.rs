@@ -26,7 +26,8 @@ pub(crate) struct Occupancy {
     hosts: BTreeMap<String, Vec<String>>,
     /// The UID of the controller whose pods are being placed.
     owner: String,
-    /// The non-terminating pods by database cluster, used to count the matches of a label selector when it is first queried.
+    /// The non-terminating pods by database cluster, used to count the matches of a label selector
+    /// when it is first queried.
     active_pods: BTreeMap<String, Vec<NamespacedPod>>,
     counts: Counts,
     anti_affinities: Counts,
@@ -34,8 +35,8 @@ pub(crate) struct Occupancy {
 
 type NamespacedPod = (Option<String>, Arc<LiveObject>);
 
-/// Pod counts per label selector, grouped by the database cluster that the selector names, or [`ANY`]. The grouping avoids
-/// matching a pod against the selectors of every cluster.
+/// Pod counts per label selector, grouped by the database cluster that the selector names, or
+/// [`ANY`]. The grouping avoids matching a pod against the selectors of every cluster.
 type Counts = BTreeMap<String, Vec<SelectorCount>>;
 
 /// The map key for label selectors that name no database cluster.
@@ -86,7 +87,8 @@ impl Occupancy {
         all
     }
 
-    /// Orders the nodes for scheduling a pod of the controller with UID `owner`: nodes with fewer of its pods come first.
+    /// Orders the nodes for scheduling a pod of the controller with UID `owner`: nodes with fewer
+    /// of its pods come first.
     pub(crate) fn rank_for(&mut self, owner: &str) {
         if self.owner == owner {
             return;
@@ -109,7 +111,8 @@ impl Occupancy {
         )
     }
 
-    /// Returns all nodes, ordered by fewest pods of the controller passed to `rank_for`, then by fewest pods in total.
+    /// Returns all nodes, ordered by fewest pods of the controller passed to `rank_for`, then by
+    /// fewest pods in total.
     pub(crate) fn emptiest_first<'a>(
         &'a self,
         cluster: &'a SimCluster,
@@ -258,8 +261,8 @@ impl SelectorCount {
     }
 }
 
-/// Returns a pod's effective request in milli-units: the sum of its containers, or its largest init container if that
-/// is more.
+/// Returns a pod's effective request in milli-units: the sum of its containers, or its largest init
+/// container if that is more.
 pub(crate) fn requests(pod: &Value, resource: &str) -> i128 {
     let pointer = format!("/resources/requests/{resource}");
     let each = |containers: &str| -> Vec<i128> {

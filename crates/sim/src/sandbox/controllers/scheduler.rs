@@ -23,9 +23,12 @@ const SPREAD_MISMATCH: &str = "node(s) didn't match pod topology spread constrai
 const PREFERRED_ANTI_AFFINITY: &str =
     "/spec/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution";
 
-const COMPANION_LABELS: &str = "/spec/affinity/podAffinity/requiredDuringSchedulingIgnoredDuringExecution/0/labelSelector/matchLabels";
+const COMPANION_LABELS: &str = "/spec/affinity/podAffinity/\
+                                requiredDuringSchedulingIgnoredDuringExecution/0/labelSelector/\
+                                matchLabels";
 
-/// If a pod can run on at most this many hosts, the scheduler ranks only those hosts instead of scanning all nodes.
+/// If a pod can run on at most this many hosts, the scheduler ranks only those hosts instead of
+/// scanning all nodes.
 const FEW_HOSTS_MAX: usize = 64;
 
 /// The node that is chosen for a pod, and the volumes that its unbound PVCs get there.
@@ -168,8 +171,8 @@ impl<'a> SchedulingContext<'a> {
         Self { cluster, occupancy, free, key, pod, spread, anti_affinity, avoided }
     }
 
-    /// Chooses the feasible node by the pod's preferred anti-affinity, then by the fewest pods of the same controller, then by the
-    /// fewest pods in total.
+    /// Chooses the feasible node by the pod's preferred anti-affinity, then by the fewest pods of
+    /// the same controller, then by the fewest pods in total.
     fn choose_node(&self) -> Result<NodeAssignment, SchedulingError> {
         let total = || self.cluster.of_kind(Kind::Node).count();
         if let Some(reason) = volumes::unschedulable_reason(self.cluster, self.key, self.pod) {
@@ -190,7 +193,8 @@ impl<'a> SchedulingContext<'a> {
         })
     }
 
-    /// Returns the first feasible node among those with the fewest pods that the pod prefers to avoid.
+    /// Returns the first feasible node among those with the fewest pods that the pod prefers to
+    /// avoid.
     fn best_of(&self, nodes: impl IntoIterator<Item = &'a Value>) -> Option<NodeAssignment> {
         let mut best = None;
         for node in nodes {
@@ -210,7 +214,8 @@ impl<'a> SchedulingContext<'a> {
         best.map(|(_, found)| found)
     }
 
-    /// Returns the hosts that a pod's node selector or volumes restrict it to, if they are few. Avoids a slow scan of all nodes.
+    /// Returns the hosts that a pod's node selector or volumes restrict it to, if they are few.
+    /// Avoids a slow scan of all nodes.
     fn candidate_hosts(&self, static_claim: Option<&Value>) -> Option<Vec<&str>> {
         let named = at(self.pod, "/spec/nodeSelector")[LABEL_HOSTNAME].as_str();
         let one = named.or_else(|| self.companion_host());
@@ -227,7 +232,8 @@ impl<'a> SchedulingContext<'a> {
         Some(node_name(companion))
     }
 
-    /// Checks a node with kube-scheduler's filters, in the real order. The first failing filter gives the rejection reasons.
+    /// Checks a node with kube-scheduler's filters, in the real order. The first failing filter
+    /// gives the rejection reasons.
     fn filter(&self, node: &Value) -> Result<Vec<ClaimBinding>, Vec<Rejection>> {
         let Self { cluster, key, pod, .. } = *self;
         let reject = |rejection: Rejection| Err(vec![rejection]);

@@ -88,7 +88,8 @@ struct StatefulSetSync<'a> {
 }
 
 impl StatefulSetSync<'_> {
-    /// Creates, deletes or updates a StatefulSet's pods. With `OrderedReady`, each pod waits until all earlier pods are Ready.
+    /// Creates, deletes or updates a StatefulSet's pods. With `OrderedReady`, each pod waits until
+    /// all earlier pods are Ready.
     fn reconcile(&self, cluster: &mut SimCluster) {
         let ordered = text(self.stateful_set, "/spec/podManagementPolicy") != "Parallel";
         let members = members(cluster, self.stateful_set, self.key);
@@ -120,7 +121,8 @@ impl StatefulSetSync<'_> {
         self.rolling_update(cluster, &members, &desired);
     }
 
-    /// Deletes the outdated pod with the highest ordinal, unless a pod with a higher ordinal is down.
+    /// Deletes the outdated pod with the highest ordinal, unless a pod with a higher ordinal is
+    /// down.
     fn rolling_update(
         &self,
         cluster: &mut SimCluster,
@@ -163,7 +165,8 @@ impl StatefulSetSync<'_> {
         }
     }
 
-    /// Creates a member's missing PVCs. Returns false if that fails or an old PVC is still terminating.
+    /// Creates a member's missing PVCs. Returns false if that fails or an old PVC is still
+    /// terminating.
     fn create_claims(&self, cluster: &mut SimCluster, ordinal: u64) -> bool {
         let namespace = self.key.namespace.as_deref().unwrap_or_default();
         for template in list(self.stateful_set, "/spec/volumeClaimTemplates") {
@@ -255,7 +258,8 @@ fn orphan_pods(cluster: &mut SimCluster) {
     }
 }
 
-/// Finishes deleting the StatefulSets that orphan their pods, then deletes the pods whose owner no longer exists.
+/// Finishes deleting the StatefulSets that orphan their pods, then deletes the pods whose owner no
+/// longer exists.
 pub(crate) fn collect_orphans(cluster: &mut SimCluster) {
     orphan_pods(cluster);
     let owners = [Kind::StatefulSet, Kind::Job].into_iter().flat_map(|kind| cluster.of_kind(kind));

@@ -21,7 +21,8 @@ pub(crate) fn advance(cluster: &mut SimCluster, ms: u64) {
     }
 }
 
-/// Advances virtual time until something changes, by at most `ms`. Skips to the end if nothing can change.
+/// Advances virtual time until something changes, by at most `ms`. Skips to the end if nothing can
+/// change.
 pub(crate) fn advance_until_change(cluster: &mut SimCluster, ms: u64) {
     let (end, before) = (cluster.clock_ms.saturating_add(ms), cluster.revision);
     while cluster.clock_ms < end && cluster.revision == before {
@@ -35,8 +36,8 @@ pub(crate) fn advance_until_change(cluster: &mut SimCluster, ms: u64) {
 /// The minimum virtual time between two commands.
 const BETWEEN_COMMANDS_MS: u64 = 2_000;
 
-/// Returns a copy of the cluster advanced by the time between two tsinfra commands, since operations continue meanwhile. Returns
-/// `None` if nothing is in progress.
+/// Returns a copy of the cluster advanced by the time between two tsinfra commands, since
+/// operations continue meanwhile. Returns `None` if nothing is in progress.
 pub(crate) fn advance_between_commands(cluster: &SimCluster) -> Option<SimCluster> {
     let mut advanced = cluster.clone();
     advance(&mut advanced, BETWEEN_COMMANDS_MS);
@@ -44,7 +45,8 @@ pub(crate) fn advance_between_commands(cluster: &SimCluster) -> Option<SimCluste
     (!is_unchanged).then_some(advanced)
 }
 
-/// True if no fault, database operation, Job or pod transition is pending. The simulation can then skip ahead in time.
+/// True if no fault, database operation, Job or pod transition is pending. The simulation can then
+/// skip ahead in time.
 pub(crate) fn is_quiescent(cluster: &SimCluster) -> bool {
     cluster.faults.has_expired(cluster.clock_ms)
         && !cluster.databases.values().any(Simulated::has_pending_work)
@@ -89,11 +91,13 @@ enum WakeCondition {
     /// The controller runs on every simulation step, because it depends on time.
     Always,
     OnChange(&'static [Kind]),
-    /// The controller runs after an object of these kinds changes, and also while a fault is active, because faults expire.
+    /// The controller runs after an object of these kinds changes, and also while a fault is
+    /// active, because faults expire.
     OnChangeOrFault(&'static [Kind]),
 }
 
-/// Runs one tick. Skips a controller if its last pass changed nothing and the kinds that it watches are unchanged.
+/// Runs one tick. Skips a controller if its last pass changed nothing and the kinds that it watches
+/// are unchanged.
 pub(crate) fn tick(cluster: &mut SimCluster, ms: u64) {
     let has_faults = !cluster.faults.has_expired(cluster.clock_ms);
     if has_faults {

@@ -23,7 +23,8 @@ pub(crate) struct ClaimBinding {
     volume: Option<ObjectKey>,
 }
 
-/// Returns the bindings that satisfy a pod's PVCs on a node, or the scheduler's reason for rejecting the node.
+/// Returns the bindings that satisfy a pod's PVCs on a node, or the scheduler's reason for
+/// rejecting the node.
 pub(crate) fn find_bindings(
     cluster: &SimCluster,
     free: &FreeVolumes,
@@ -252,7 +253,8 @@ pub(crate) fn reconcile_claims(cluster: &mut SimCluster) {
     }
 }
 
-/// For each PVC, the nodes of the pods that use it. Computed lazily, and at most once per controller pass.
+/// For each PVC, the nodes of the pods that use it. Computed lazily, and at most once per
+/// controller pass.
 #[derive(Default)]
 struct ClaimUsers(OnceCell<BTreeMap<ObjectKey, Vec<String>>>);
 
@@ -276,7 +278,8 @@ fn reconcile_claim(cluster: &mut SimCluster, key: &ObjectKey, users: &ClaimUsers
     let Some(live) = cluster.get_shared(key) else { return };
     let claim = &live.value;
     if is_terminating(claim) {
-        // pvc-protection: a PVC in use remains until its pod is deleted. Unscheduled pods do not count.
+        // pvc-protection: a PVC in use remains until its pod is deleted. Unscheduled pods do not
+        // count.
         if users.nodes(cluster, key).is_empty() {
             cluster.remove(key);
         }
@@ -312,8 +315,8 @@ fn reconcile_claim(cluster: &mut SimCluster, key: &ObjectKey, users: &ClaimUsers
     }
 }
 
-/// Expands a PVC's volume, and then its file system once a pod mounts it, as external-resizer and the kubelet do. The volume does
-/// not grow during an injected storage stall.
+/// Expands a PVC's volume, and then its file system once a pod mounts it, as external-resizer and
+/// the kubelet do. The volume does not grow during an injected storage stall.
 fn expand(cluster: &mut SimCluster, key: &ObjectKey, claim: &Value, users: &ClaimUsers) {
     let requested_size = at(claim, "/spec/resources/requests/storage").clone();
     let requested = parse_milli(requested_size.as_str().unwrap_or_default());
@@ -332,7 +335,8 @@ fn expand(cluster: &mut SimCluster, key: &ObjectKey, claim: &Value, users: &Clai
         });
         let pending = json!([{
             "type": "FileSystemResizePending", "status": "True",
-            "message": "Waiting for user to (re-)start a pod to finish file system resize of volume on node.",
+            "message": "Waiting for user to (re-)start a pod to finish file system resize of \
+                 volume on node.",
         }]);
         cluster.set_status(key, &["conditions"], pending);
     } else if is_mounted(cluster, users.nodes(cluster, key)) {
@@ -384,7 +388,8 @@ fn reconcile_volume(cluster: &mut SimCluster, key: &ObjectKey) {
         }
         "Released" if text(volume, "/spec/persistentVolumeReclaimPolicy") == "Delete" => {
             let message = format!(
-                "error getting deleter volume plugin for volume \"{}\": no deletable volume plugin matched",
+                "error getting deleter volume plugin for volume \"{}\": no deletable volume \
+                 plugin matched",
                 key.name
             );
             cluster.warn(key, "VolumeFailedDelete", &message);
@@ -417,14 +422,16 @@ impl FreeVolumes {
         free
     }
 
-    /// Returns the hosts with free volumes of a PVC's StorageClass. `None` if over `max`, or if a volume has no fixed host.
+    /// Returns the hosts with free volumes of a PVC's StorageClass. `None` if over `max`, or if a
+    /// volume has no fixed host.
     pub(crate) fn candidate_hosts(&self, claim: &Value, max: usize) -> Option<Vec<&str>> {
         let hosts = self.0.get(text(claim, "/spec/storageClassName"))?;
         let are_few = hosts.len() <= max && !hosts.contains_key(ANY_HOST);
         are_few.then(|| hosts.keys().map(String::as_str).collect())
     }
 
-    /// Returns the volumes of a PVC's StorageClass that `node` may be able to use, or all of them if `node` is `None`.
+    /// Returns the volumes of a PVC's StorageClass that `node` may be able to use, or all of them
+    /// if `node` is `None`.
     pub(crate) fn candidates(&self, claim: &Value, node: Option<&Value>) -> Vec<&ObjectKey> {
         let Some(hosts) = self.0.get(text(claim, "/spec/storageClassName")) else {
             return Vec::new();

@@ -8,8 +8,9 @@ use crate::desired::certificates::mount;
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
 
-/// True if a database is down because its members authenticate each other with expired certificates. A member with a new
-/// certificate would reject all others, so they must restart together.
+/// True if a database is down because its members authenticate each other with expired
+/// certificates. A member with a new certificate would reject all others, so they must restart
+/// together.
 pub fn is_down_after_expiry(input: &PlanInput<'_>, cluster: &str) -> bool {
     !input.observed.expired.is_empty()
         && input.observed.topology(cluster).is_none()
@@ -18,8 +19,8 @@ pub fn is_down_after_expiry(input: &PlanInput<'_>, cluster: &str) -> bool {
             .any(|(key, pod)| !pod.is_terminating() && input.observed.expired.contains(key))
 }
 
-/// True if a member of a declared cluster still serves the certificate in a Secret. Until that member restarts, tsinfra needs the
-/// Secret to verify the member.
+/// True if a member of a declared cluster still serves the certificate in a Secret. Until that
+/// member restarts, tsinfra needs the Secret to verify the member.
 pub fn is_served(input: &PlanInput<'_>, key: &ObjectKey, secret: &LiveObject) -> bool {
     let cluster =
         secret.label(LABEL_CLUSTER).filter(|cluster| input.stack.clusters.contains_key(*cluster));

@@ -36,8 +36,8 @@ pub fn stored_id<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str> {
     })
 }
 
-/// Returns whether the database reports a different cluster ID than the state has. If so, its member list does not
-/// describe this cluster.
+/// Returns whether the database reports a different cluster ID than the state has. If so, its
+/// member list does not describe this cluster.
 pub fn has_cluster_id_mismatch(input: &PlanInput<'_>, cluster: &str) -> bool {
     let known = inventory_id(input, cluster);
     known
@@ -66,14 +66,15 @@ pub fn live_sets_of<'a>(
         .filter(move |(_, live)| live.label(LABEL_STACK) == Some(&stack.name))
 }
 
-/// Returns the database ID that a PVC is annotated with, if the ID shows that the PVC holds another database's data.
+/// Returns the database ID that a PVC is annotated with, if the ID shows that the PVC holds another
+/// database's data.
 pub fn foreign_cluster_id<'a>(input: &PlanInput<'_>, claim: &'a LiveObject) -> Option<&'a str> {
     let known = known_id(input, claim.label(LABEL_CLUSTER)?)?;
     other_cluster_id(&claim.value, known)
 }
 
-/// True if a database has responded, or if a pod outside its control pools is able to respond. A database that is only
-/// temporarily unresponsive therefore counts as queryable.
+/// True if a database has responded, or if a pod outside its control pools is able to respond. A
+/// database that is only temporarily unresponsive therefore counts as queryable.
 pub fn is_queryable(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     reported_id(input.observed, cluster.name).is_some()
         || serving_pods(input, cluster)
@@ -90,8 +91,9 @@ fn serving_pods<'a>(
     serving.flat_map(|pool| observed.pods_of(&pool.stateful_set))
 }
 
-/// Returns the preconditions for restarting non-control pods while their database cannot be queried: all such pods must still be
-/// unready. Once a pod is Ready, the database must be checked before any restart (safety rule 3).
+/// Returns the preconditions for restarting non-control pods while their database cannot be
+/// queried: all such pods must still be unready. Once a pod is Ready, the database must be checked
+/// before any restart (safety rule 3).
 pub fn expect_still_unready(input: &PlanInput<'_>, set: &ObjectKey) -> Vec<Expect> {
     let Some((cluster, pool)) = input.model.cluster_and_pool(set) else { return Vec::new() };
     if pool.role == Role::Control || is_queryable(input, cluster) {

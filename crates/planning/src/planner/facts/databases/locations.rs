@@ -1,6 +1,8 @@
-//! The Kubernetes node and the zone of each storage member, including members that are not scheduled yet.
+//! The Kubernetes node and the zone of each storage member, including members that are not
+//! scheduled yet.
 //!
-//! A pod that is not scheduled has a location only if every node that the scheduler could choose gives the same result.
+//! A pod that is not scheduled has a location only if every node that the scheduler could choose
+//! gives the same result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,8 +26,8 @@ use crate::planner::input::PlanInput;
 enum Site<'a> {
     /// The name of the node or zone. Empty for the zone of a node without a zone label.
     Named(&'a str),
-    /// A failure domain with no other member of the cluster. This is also assumed for a failed member whose location
-    /// cannot be found, because its replicas may have been fully separated.
+    /// A failure domain with no other member of the cluster. This is also assumed for a failed
+    /// member whose location cannot be found, because its replicas may have been fully separated.
     Alone,
     Unknown,
 }
@@ -34,16 +36,19 @@ type Sites<'a> = [Site<'a>; 2];
 
 #[derive(Clone, Debug, Default)]
 pub struct Locations {
-    /// A numeric ID for each member's node and zone, by member address. Members with equal IDs share that node or zone.
+    /// A numeric ID for each member's node and zone, by member address. Members with equal IDs
+    /// share that node or zone.
     numbers: BTreeMap<String, [u32; 2]>,
-    /// The kinds of failure domain (node, zone) that replicas might come to share because a member's location is unknown.
+    /// The kinds of failure domain (node, zone) that replicas might come to share because a
+    /// member's location is unknown.
     pub unknown: BTreeSet<FailureDomain>,
     /// The unscheduled pods whose future node or zone could affect how far apart replicas are.
     pub unscheduled: Vec<String>,
 }
 
 impl Locations {
-    /// Returns the locations of the members that a database lists, and of the members that will join its storage pools.
+    /// Returns the locations of the members that a database lists, and of the members that will
+    /// join its storage pools.
     pub fn new(
         input: &PlanInput<'_>,
         name: &str,
@@ -84,13 +89,15 @@ impl Locations {
         Self { numbers: sites.into_keys().cloned().zip(numbers).collect(), unknown, unscheduled }
     }
 
-    /// Returns numeric IDs for a member's node and zone. Members with equal IDs share that node or zone.
+    /// Returns numeric IDs for a member's node and zone. Members with equal IDs share that node or
+    /// zone.
     pub fn numbers(&self, address: &str) -> Option<[u32; 2]> {
         self.numbers.get(address).copied()
     }
 }
 
-/// Counts the distinct known nodes (`at` = 0) or zones (`at` = 1). A node without a zone label adds no zone: it may be in any.
+/// Counts the distinct known nodes (`at` = 0) or zones (`at` = 1). A node without a zone label adds
+/// no zone: it may be in any.
 fn count_domains(sites: &[Sites<'_>], at: usize) -> usize {
     let named =
         sites.iter().filter(|sites| matches!(sites[at], Site::Named(name) if !name.is_empty()));
@@ -98,7 +105,8 @@ fn count_domains(sites: &[Sites<'_>], at: usize) -> usize {
     named.len() + sites.iter().filter(|sites| sites[at] == Site::Alone).count()
 }
 
-/// Gives each member's node or zone a numeric ID. Unnamed locations get unique IDs, except that all unknown zones share one.
+/// Gives each member's node or zone a numeric ID. Unnamed locations get unique IDs, except that all
+/// unknown zones share one.
 fn number_sites<'a>(sites: &[Sites<'a>], at: usize) -> Vec<u32> {
     let mut first: BTreeMap<Site<'_>, u32> = BTreeMap::new();
     let number = |(place, sites): (u32, &Sites<'a>)| match sites[at] {
@@ -109,7 +117,8 @@ fn number_sites<'a>(sites: &[Sites<'a>], at: usize) -> Vec<u32> {
     (0..).zip(sites).map(number).collect()
 }
 
-/// Returns the node and zone of a member that the database lists. For a failed member, returns where its replicas were.
+/// Returns the node and zone of a member that the database lists. For a failed member, returns
+/// where its replicas were.
 fn listed_member_sites<'a>(input: &PlanInput<'a>, cluster: &str, address: &str) -> Sites<'a> {
     let pod = ObjectKey::namespaced(Kind::Pod, &input.stack.namespace, host(address));
     let pool = names::set_of_pod(&pod)
@@ -142,7 +151,8 @@ fn listed_member_sites<'a>(input: &PlanInput<'a>, cluster: &str, address: &str) 
     [found.map_or_else(|| or_alone(only), |[node, _]| node), zone]
 }
 
-/// Adds to `sites` the node and zone of each member that will join a storage pool. Returns the members that are unscheduled.
+/// Adds to `sites` the node and zone of each member that will join a storage pool. Returns the
+/// members that are unscheduled.
 fn add_joining<'a>(
     input: &PlanInput<'a>,
     name: &str,
@@ -198,8 +208,9 @@ fn add_joining<'a>(
     waiting.into_iter().flat_map(|(_, _, addresses)| addresses).collect()
 }
 
-/// Returns the nodes that a pool's new pods cannot use because they already run a pod of the pool. `None` unless the topology
-/// spread constraint is `DoNotSchedule` and enough unoccupied nodes exist.
+/// Returns the nodes that a pool's new pods cannot use because they already run a pod of the pool.
+/// `None` unless the topology spread constraint is `DoNotSchedule` and enough unoccupied nodes
+/// exist.
 fn nodes_excluded_by_spread<'a>(
     input: &PlanInput<'a>,
     pool: &DesiredPool,
@@ -220,7 +231,8 @@ fn nodes_excluded_by_spread<'a>(
     (is_required && free.take(new).count() == new).then_some(taken)
 }
 
-/// Returns the nodes that match a pool's node selector and have a volume of its tier, possibly with duplicates.
+/// Returns the nodes that match a pool's node selector and have a volume of its tier, possibly with
+/// duplicates.
 fn nodes_for<'a>(
     input: &PlanInput<'a>,
     pool: &'a Pool,
@@ -240,7 +252,8 @@ fn nodes_for<'a>(
     })
 }
 
-/// Returns the node and the zone that all candidate `nodes` have in common, or `Unknown`. A zone in the node selector wins.
+/// Returns the node and the zone that all candidate `nodes` have in common, or `Unknown`. A zone in
+/// the node selector wins.
 fn common_sites<'a>(
     pool: &'a Pool,
     nodes: impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)>,

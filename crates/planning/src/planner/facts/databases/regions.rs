@@ -41,10 +41,12 @@ use crate::planner::facts::membership::members::pool_bytes;
 use crate::planner::facts::membership::{residents, retired_pools};
 use crate::planner::input::PlanInput;
 
-/// How far a member's data may deviate from its fair share and still count as balanced, in thousandths.
+/// How far a member's data may deviate from its fair share and still count as balanced, in
+/// thousandths.
 pub const TOLERANCE: u32 = 100;
 
-/// Returns the clusters whose replica locations must be read, because regions may move or a failed member may be replaced.
+/// Returns the clusters whose replica locations must be read, because regions may move or a failed
+/// member may be replaced.
 pub fn clusters_needing_replica_map(
     stack: &Stack,
     operation: &Operation,
@@ -65,7 +67,8 @@ pub fn clusters_needing_replica_map(
     desired.clusters.iter().filter(needs_replica_map).map(|(name, _)| name.clone()).collect()
 }
 
-/// True if a cluster's regions may move, because its storage members change or must be rebalanced or emptied.
+/// True if a cluster's regions may move, because its storage members change or must be rebalanced
+/// or emptied.
 pub fn may_move(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     input.operation.vacated_node().is_some()
         || has_storage_changes(input.stack, input.desired, input.observed, cluster.name, cluster)
@@ -112,8 +115,8 @@ fn has_storage_changes(
 /// The address and data volume size of a joining storage member.
 type NewMember = (String, u64);
 
-/// Returns the joining storage members and the indexes of the leaving members. A member is leaving if its address
-/// belongs to a pool that no longer includes it.
+/// Returns the joining storage members and the indexes of the leaving members. A member is leaving
+/// if its address belongs to a pool that no longer includes it.
 fn membership_changes(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
@@ -146,7 +149,8 @@ fn membership_changes(
     (joining, departing.map(|(index, _)| index).collect())
 }
 
-/// The inputs for planning a cluster's region moves: the current replica placement and the members that will join.
+/// The inputs for planning a cluster's region moves: the current replica placement and the members
+/// that will join.
 #[derive(Clone, Copy)]
 pub struct RegionContext<'a> {
     pub input: &'a PlanInput<'a>,
@@ -157,9 +161,11 @@ pub struct RegionContext<'a> {
     pub joining: &'a [NewMember],
     /// The node and zone of each current or joining member.
     pub locations: &'a Locations,
-    /// The region groups that databases will create as more data is written. Rebalancing reserves space for these groups.
+    /// The region groups that databases will create as more data is written. Rebalancing reserves
+    /// space for these groups.
     pub future_groups: &'a [FutureGroups],
-    /// True if tsinfra chooses the member that receives each moved replica, and false if the database chooses.
+    /// True if tsinfra chooses the member that receives each moved replica, and false if the
+    /// database chooses.
     pub chooses_targets: bool,
 }
 
@@ -185,7 +191,8 @@ impl RegionContext<'_> {
         self.replica_map.members.iter().chain(coming).nth(index as usize)
     }
 
-    /// Returns a member's pod name. A joining member is called "new member N" instead if the database chooses the move targets.
+    /// Returns a member's pod name. A joining member is called "new member N" instead if the
+    /// database chooses the move targets.
     pub fn name(&self, index: u32) -> String {
         let new = (index as usize + 1).saturating_sub(self.replica_map.members.len());
         let address = self.address(index).filter(|_| new == 0 || self.chooses_targets);
@@ -193,7 +200,8 @@ impl RegionContext<'_> {
     }
 }
 
-/// Returns a `RegionImpact` with the current, joining and leaving members, but no forecast or moves.
+/// Returns a `RegionImpact` with the current, joining and leaving members, but no forecast or
+/// moves.
 pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> RegionImpact {
     let layout = &context.replica_map.layout;
     let (on_one_node, in_one_zone) = layout::count_colocated(&context.layout());
@@ -229,8 +237,8 @@ pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> Re
     }
 }
 
-/// Returns the effect of joining and leaving members on a cluster's regions, and the moves that drain the leaving
-/// members.
+/// Returns the effect of joining and leaving members on a cluster's regions, and the moves that
+/// drain the leaving members.
 pub fn impact(
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
@@ -264,8 +272,8 @@ pub fn count(number: usize) -> u64 {
     u64::try_from(number).unwrap_or(u64::MAX)
 }
 
-/// Returns the replica layout after running migrations finish, the joining members, and the indexes of the leaving
-/// members.
+/// Returns the replica layout after running migrations finish, the joining members, and the indexes
+/// of the leaving members.
 pub fn expected_layout<'a>(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,

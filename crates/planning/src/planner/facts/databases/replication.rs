@@ -1,4 +1,5 @@
-//! Facts about asynchronous replication: the lag between each pair of replicas, and the members that stopped uncleanly.
+//! Facts about asynchronous replication: the lag between each pair of replicas, and the members
+//! that stopped uncleanly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,14 +14,17 @@ use tsinfra_model::wording::summarize_names;
 /// The state of a cluster's replication at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// The largest measured replication lag, in write requests, and a description of the sender and receiver that have it.
+    /// The largest measured replication lag, in write requests, and a description of the sender and
+    /// receiver that have it.
     pub largest: Option<(u64, String)>,
     pub stalled: Vec<String>,
     /// The addresses of the members whose outgoing replication has stalled.
     pub stalled_senders: BTreeSet<String>,
-    /// A description of each sender-to-receiver replication link whose lag should be measurable but could not be read.
+    /// A description of each sender-to-receiver replication link whose lag should be measurable but
+    /// could not be read.
     pub unknown: Vec<String>,
-    /// The pods whose replication lag is unknown because they expose no metrics that tsinfra can reach.
+    /// The pods whose replication lag is unknown because they expose no metrics that tsinfra can
+    /// reach.
     pub unmetered: BTreeSet<String>,
 }
 
@@ -51,7 +55,8 @@ pub fn lag(observed: &Observed, database: &DatabaseScope) -> Option<Lag> {
     (!links.is_empty()).then_some(lag)
 }
 
-/// Returns a cluster's unclean stops by pod name: the entries in the state, updated from the pods and the database.
+/// Returns a cluster's unclean stops by pod name: the entries in the state, updated from the pods
+/// and the database.
 pub fn unclean_stops(
     observed: &Observed,
     database: &DatabaseScope,
@@ -78,7 +83,8 @@ pub fn unclean_stops(
     let holders = topology.data_groups.values().flat_map(|group| &group.holders);
     let holders: BTreeSet<&str> = holders.map(|address| host(address)).collect();
     stops.retain(|name, stop| {
-        // While the list of regions is incomplete, a member that is missing from it may still hold some.
+        // While the list of regions is incomplete, a member that is missing from it may still hold
+        // some.
         stop.is_repaired |= !holders.contains(name.as_str()) && topology.busy_reason().is_none();
         stop.member_id = stop.member_id.or(id_of(name));
         id_of(name).is_some() && stop.member_id == id_of(name)

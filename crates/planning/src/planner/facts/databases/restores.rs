@@ -17,7 +17,8 @@ pub enum ClusterRestore<'a> {
     },
 }
 
-/// True if the state records an unfinished restore of this database, or of the whole cluster for an empty name.
+/// True if the state records an unfinished restore of this database, or of the whole cluster for an
+/// empty name.
 pub fn is_recorded(input: &PlanInput<'_>, cluster: &str, database: &str) -> bool {
     let state = input.cluster_state(cluster);
     state.is_some_and(|state| state.restoring.contains(database))

@@ -23,17 +23,20 @@ use crate::planner::input::PlanInput;
 /// The minimum number of components in a version, as in `3.3.7`.
 const VERSION_PARTS: usize = 3;
 
-/// The pool name used in the ID of a step that waits for an idle database on behalf of all pools of a cluster.
+/// The pool name used in the ID of a step that waits for an idle database on behalf of all pools of
+/// a cluster.
 pub const ALL_POOLS: &str = "all";
 
-/// Returns the release that a cluster runs after the apply: the one in `image.tag`, or else `version`.
+/// Returns the release that a cluster runs after the apply: the one in `image.tag`, or else
+/// `version`.
 pub fn release<'a>(input: &PlanInput<'_>, cluster: &'a Cluster) -> &'a str {
     let is_own_number = input.has_consent(tag_consent(input, cluster));
     tagged_release(input, cluster).filter(|_| !is_own_number).unwrap_or(&cluster.version)
 }
 
-/// Returns the database release in `image.tag`, if it contradicts `version`. Returns `None` if the image appears to use its own
-/// version numbers, because the release that the database reports matches no pod's tag.
+/// Returns the database release in `image.tag`, if it contradicts `version`. Returns `None` if the
+/// image appears to use its own version numbers, because the release that the database reports
+/// matches no pod's tag.
 pub fn tagged_release<'a>(input: &PlanInput<'_>, cluster: &'a Cluster) -> Option<&'a str> {
     let tagged = tag_version(cluster.image.tag.as_deref()?)?;
     let is_same = |one: &str, other: &str| {
@@ -48,12 +51,14 @@ pub fn tagged_release<'a>(input: &PlanInput<'_>, cluster: &'a Cluster) -> Option
     (differs && !has_own_numbers).then_some(tagged)
 }
 
-/// Returns the `--consent` address with which a user confirms that the number in `image.tag` is not a database release.
+/// Returns the `--consent` address with which a user confirms that the number in `image.tag` is not
+/// a database release.
 pub fn tag_consent(input: &PlanInput<'_>, cluster: &Cluster) -> String {
     format!("{}.image-tag", input.stack.cluster_address(&cluster.name))
 }
 
-/// Returns a cluster's running and declared versions, if members on those two versions cannot work together.
+/// Returns a cluster's running and declared versions, if members on those two versions cannot work
+/// together.
 pub fn incompatible_versions<'a>(
     input: &PlanInput<'a>,
     cluster: &str,
@@ -79,7 +84,8 @@ pub fn needs_full_restart(input: &PlanInput<'_>, cluster: &str) -> bool {
     incompatible_versions(input, cluster).is_some() || is_down_after_expiry(input, cluster)
 }
 
-/// Returns the versions of the pods that an upgrade has not reached, if their image tags are versions.
+/// Returns the versions of the pods that an upgrade has not reached, if their image tags are
+/// versions.
 fn older_pod_versions<'a>(input: &PlanInput<'a>, cluster: &str, declared: &str) -> Vec<&'a str> {
     let version = |(has, wanted): (&'a str, &str)| {
         let (has, wanted) = (version_of(has)?, version_numbers(version_of(wanted)?));
@@ -89,8 +95,8 @@ fn older_pod_versions<'a>(input: &PlanInput<'a>, cluster: &str, declared: &str) 
     images(input, cluster).filter_map(version).collect()
 }
 
-/// Returns the current and the desired image of each member. Omits terminating pods and pods without a running node,
-/// which take no part in the cluster.
+/// Returns the current and the desired image of each member. Omits terminating pods and pods
+/// without a running node, which take no part in the cluster.
 pub fn images<'a>(
     input: &PlanInput<'a>,
     cluster: &str,
@@ -126,7 +132,8 @@ pub fn upgrades(
         })
 }
 
-/// Returns the newest version that any member of a cluster has started, and so may have written its data with.
+/// Returns the newest version that any member of a cluster has started, and so may have written its
+/// data with.
 pub fn newest_started<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str> {
     let started = |pod: &'a LiveObject| {
         let container = pod.as_pod().main_container()?;

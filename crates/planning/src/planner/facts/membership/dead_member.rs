@@ -74,7 +74,8 @@ impl<'a> DeadMember<'a> {
         }
         // The pod runs outside the database cluster, so deleting its data loses nothing.
         let is_unlisted = member.is_none() && is_ready && had_joined && self.joins_automatically();
-        // With new volumes, the old data is already gone, so the location of the volumes does not matter.
+        // With new volumes, the old data is already gone, so the location of the volumes does not
+        // matter.
         if is_unlisted || has_new_volumes {
             self.check_stateful_set()?;
         } else {
@@ -101,7 +102,8 @@ impl<'a> DeadMember<'a> {
         }))
     }
 
-    /// Plans the forced removal of a lost member from its database, or returns why the removal is refused.
+    /// Plans the forced removal of a lost member from its database, or returns why the removal is
+    /// refused.
     fn plan_removal(
         &self,
         input: &PlanInput<'_>,
@@ -122,26 +124,28 @@ impl<'a> DeadMember<'a> {
         self.plan_removal(input, self.cluster.topology?).err()
     }
 
-    /// Returns whether an empty member joins without a statement from tsinfra, as ConfigNodes do. Such a member can
-    /// keep running outside the cluster if it was removed, or if the cluster was busy at its first start.
+    /// Returns whether an empty member joins without a statement from tsinfra, as ConfigNodes do.
+    /// Such a member can keep running outside the cluster if it was removed, or if the cluster was
+    /// busy at its first start.
     fn joins_automatically(&self) -> bool {
         self.pool.role == Role::Control
             && driver(self.cluster.database.engine).info().seed_variable.is_some()
     }
 
-    /// True if a member has new, empty volumes while the database still expects the member that used the old volumes.
+    /// True if a member has new, empty volumes while the database still expects the member that
+    /// used the old volumes.
     pub fn has_new_volumes(&self, input: &PlanInput<'_>) -> bool {
         let Some(member) = self.member.entry else { return false };
-        // If the engine adds members by address, an empty member takes over the existing entry. An empty seed node
-        // bootstraps a second cluster.
+        // If the engine adds members by address, an empty member takes over the existing entry. An
+        // empty seed node bootstraps a second cluster.
         let gets_new_entry = self.cluster.engine.admit_member(&self.address).is_none()
             && !seed::can_rejoin_via_peer(input, self.pool.cluster, &self.address)
             || seed::empty_members_wait(input, self.pool);
         gets_new_entry && claims::has_new_volumes(input.observed, self.pool, self.ordinal, member)
     }
 
-    /// Returns the member's bound PVCs, with the data PVC last. Unbound PVCs and new, unused volumes belong to the
-    /// replacement and are omitted.
+    /// Returns the member's bound PVCs, with the data PVC last. Unbound PVCs and new, unused
+    /// volumes belong to the replacement and are omitted.
     pub fn claims(&self, input: &PlanInput<'a>) -> Vec<(ObjectKey, &'a LiveObject)> {
         if self.has_new_volumes(input) {
             return Vec::new();
@@ -151,7 +155,8 @@ impl<'a> DeadMember<'a> {
         bound.map(|(claim, live)| (claim.clone(), live)).collect()
     }
 
-    /// Checks that the pool's volumes are tied to nodes, and that the StatefulSet will re-create the member.
+    /// Checks that the pool's volumes are tied to nodes, and that the StatefulSet will re-create
+    /// the member.
     fn check_replaceable(&self, input: &PlanInput<'_>) -> Result<(), ReplacementError> {
         if !has_node_local_volumes(input, self.pool) {
             return Err(ReplacementError::VolumeSurvives);
@@ -175,7 +180,8 @@ impl<'a> DeadMember<'a> {
         self.member.storage.iter().any(|volume| volume.key == *claim)
     }
 
-    /// Returns the work that remains to replace a lost member. `None` if no work remains or the replacement is refused.
+    /// Returns the work that remains to replace a lost member. `None` if no work remains or the
+    /// replacement is refused.
     pub fn remaining_work(&self, input: &PlanInput<'a>) -> Option<ReplacementWork<'a>> {
         match self.replacement_status(input) {
             Ok(ReplacementStatus::Lost(due)) => Some(due),
@@ -183,8 +189,9 @@ impl<'a> DeadMember<'a> {
         }
     }
 
-    /// Returns whether the existing objects belong to the lost member rather than to its empty replacement. They do if
-    /// the PVC carries the member's ID, or if the node of a volume or of the pod is down.
+    /// Returns whether the existing objects belong to the lost member rather than to its empty
+    /// replacement. They do if the PVC carries the member's ID, or if the node of a volume or of
+    /// the pod is down.
     fn is_predecessor(&self, input: &PlanInput<'_>) -> bool {
         let MemberModel { entry, storage, .. } = self.member;
         let data = storage.first().and_then(|volume| volume.claim);
@@ -206,9 +213,11 @@ pub enum ReplacementError {
     MayBeJoining,
     /// The pod is ready, but the database does not list its member as running.
     NotListedAsRunning,
-    /// The pod template is from an older tsinfra, so a member with empty volumes would bootstrap a second cluster.
+    /// The pod template is from an older tsinfra, so a member with empty volumes would bootstrap a
+    /// second cluster.
     OldTemplate,
-    /// The member's volume is not tied to a node, so the data survives a node failure and no replacement is needed.
+    /// The member's volume is not tied to a node, so the data survives a node failure and no
+    /// replacement is needed.
     VolumeSurvives,
     SetTerminating,
     SetTooSmall,
@@ -220,8 +229,8 @@ pub enum ReplacementError {
 
 /// The remaining work to replace a lost member.
 pub struct ReplacementWork<'a> {
-    /// The forced removal, the member's ID and its number of region replicas. `None` if the database no longer lists
-    /// the member.
+    /// The forced removal, the member's ID and its number of region replicas. `None` if the
+    /// database no longer lists the member.
     pub removal: Option<(ForcedRemoval, i64, u64)>,
     /// The member's bound PVCs. The data PVC is last, because it identifies the member.
     pub claims: Vec<(ObjectKey, &'a LiveObject)>,
@@ -243,7 +252,8 @@ pub fn is_force_removed(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     replaced_owner(input, claim).is_some()
 }
 
-/// Returns whether a replacement deletes this PVC. A member that already has new volumes keeps them.
+/// Returns whether a replacement deletes this PVC. A member that already has new volumes keeps
+/// them.
 pub fn is_volume_discarded(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     replaced_owner(input, claim).is_some_and(|lost| !lost.has_new_volumes(input))
 }
@@ -253,7 +263,8 @@ fn replaced_owner<'a>(input: &PlanInput<'a>, claim: &ObjectKey) -> Option<DeadMe
     owner.filter(|lost| lost.remaining_work(input).is_some())
 }
 
-/// Returns whether a member can be replaced: its volumes are tied to a node, and its StatefulSet will re-create it.
+/// Returns whether a member can be replaced: its volumes are tied to a node, and its StatefulSet
+/// will re-create it.
 pub fn may_be_lost(input: &PlanInput<'_>, pod: &ObjectKey) -> bool {
     DeadMember::from_pod(input, pod.clone())
         .is_some_and(|lost| lost.check_replaceable(input).is_ok())
@@ -272,8 +283,9 @@ pub fn member_being_replaced(input: &PlanInput<'_>, cluster: &str) -> Option<Obj
     replaced.next().map(|lost| lost.pod)
 }
 
-/// True if a member has new, empty volumes, and the only change to its pool is a scale-out. The replacement of that member may
-/// need the new members, so the scale-out runs first and does not wait for it.
+/// True if a member has new, empty volumes, and the only change to its pool is a scale-out. The
+/// replacement of that member may need the new members, so the scale-out runs first and does not
+/// wait for it.
 pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: u32) -> bool {
     let only_grows = |pool: &&PoolModel<'_>| {
         let both = input.desired.objects.get(set).zip(pool.live);
@@ -286,7 +298,8 @@ pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: 
         && lost().is_some_and(|member| member.has_new_volumes(input))
 }
 
-/// The addresses of a pool's members whose nodes are down, or that wait for their replacement on empty volumes.
+/// The addresses of a pool's members whose nodes are down, or that wait for their replacement on
+/// empty volumes.
 pub fn lost_members<'a>(
     input: &'a PlanInput<'_>,
     pool: &'a PoolModel<'a>,

@@ -1,4 +1,5 @@
-//! Partly deleted clusters: the data of some members was deleted, and the rest no longer forms a database.
+//! Partly deleted clusters: the data of some members was deleted, and the rest no longer forms a
+//! database.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,8 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 
-/// Returns, by cluster, the members whose data a plan deletes. Includes only deleted clusters in which some data is kept.
+/// Returns, by cluster, the members whose data a plan deletes. Includes only deleted clusters in
+/// which some data is kept.
 pub fn deleted_by_plan<'a>(
     input: &PlanInput<'a>,
     plan: &Plan,
@@ -45,19 +47,22 @@ fn purged_claim(step: &Step) -> Option<&ObjectKey> {
     claim.filter(|_| matches!(step.action, Action::Purge { .. }))
 }
 
-/// True if a cluster needs the data on a PVC. Also true if the stack no longer declares the PVC's pool.
+/// True if a cluster needs the data on a PVC. Also true if the stack no longer declares the PVC's
+/// pool.
 fn holds_needed_data(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     let pool = input.stack.names.set_of_claim(claim).and_then(|set| input.desired.pool_of(&set));
     pool.is_none_or(|(_, _, pool)| pool.role.stores_data() || pool.role == Role::Control)
 }
 
-/// True if deleting a cluster deleted only some members' data. The remaining data is not a database and need not be restored.
+/// True if deleting a cluster deleted only some members' data. The remaining data is not a database
+/// and need not be restored.
 pub fn is_partly_deleted(input: &PlanInput<'_>, cluster: &str) -> bool {
     let cluster_state = input.cluster_state(cluster);
     cluster_state.is_some_and(|cluster_state| !cluster_state.deleted_members.is_empty())
 }
 
-/// Returns the members whose data was deleted, if the cluster's other members would start with their old data.
+/// Returns the members whose data was deleted, if the cluster's other members would start with
+/// their old data.
 pub fn missing_members<'a>(input: &PlanInput<'_>, cluster: &ClusterModel<'a>) -> Vec<&'a str> {
     let mut claims = cluster.pools.iter().flat_map(|pool| claims::mounted(input, pool));
     if cluster.pools.iter().any(|pool| pool.live.is_some()) || claims.next().is_none() {

@@ -34,8 +34,9 @@ pub struct ShrinkingPool<'a> {
 }
 
 impl<'a> ShrinkingPool<'a> {
-    /// Returns the scale-in of a pool, or `None` if the pool has no members to remove. Pods without a StatefulSet count only if
-    /// the stack no longer declares the pool, because a declared pool first gets its StatefulSet back.
+    /// Returns the scale-in of a pool, or `None` if the pool has no members to remove. Pods without
+    /// a StatefulSet count only if the stack no longer declares the pool, because a declared pool
+    /// first gets its StatefulSet back.
     pub fn new(
         input: &PlanInput<'a>,
         cluster: &'a ClusterModel<'a>,
@@ -69,8 +70,9 @@ impl<'a> ShrinkingPool<'a> {
         Self { cluster, desired, live, current_replicas, size }
     }
 
-    /// Returns the members to remove, highest ordinal first, or the reason to refuse. Ordinals above the StatefulSet's
-    /// size are members that rejoined the database during the scale-in and hold no data.
+    /// Returns the members to remove, highest ordinal first, or the reason to refuse. Ordinals
+    /// above the StatefulSet's size are members that rejoined the database during the scale-in and
+    /// hold no data.
     pub fn departing_members(
         &self,
         input: &PlanInput<'_>,
@@ -104,8 +106,8 @@ impl<'a> ShrinkingPool<'a> {
         Ok(departing_members)
     }
 
-    /// Returns whether a member is not Ready and will not recover: it lost its node, the user declared it lost, or it was
-    /// decommissioned before a member with a higher ordinal.
+    /// Returns whether a member is not Ready and will not recover: it lost its node, the user
+    /// declared it lost, or it was decommissioned before a member with a higher ordinal.
     fn is_lost(&self, input: &PlanInput<'_>, ordinal: u32) -> bool {
         let pod = self.pod(ordinal);
         let was_decommissioned_early = || {
@@ -122,7 +124,8 @@ impl<'a> ShrinkingPool<'a> {
                 || was_decommissioned_early())
     }
 
-    /// Returns whether the database lists all current members, so that the remaining members will become Ready.
+    /// Returns whether the database lists all current members, so that the remaining members will
+    /// become Ready.
     pub fn lists_all_members(&self, input: &PlanInput<'_>) -> bool {
         let Some(topology) = self.cluster.topology else { return false };
         let set = &self.desired.stateful_set.name;
@@ -131,7 +134,8 @@ impl<'a> ShrinkingPool<'a> {
         addresses.into_iter().all(|address| topology.members.contains_key(&address))
     }
 
-    /// Returns the ordinals of members that the database still lists, but that are beyond the StatefulSet's replica count.
+    /// Returns the ordinals of members that the database still lists, but that are beyond the
+    /// StatefulSet's replica count.
     fn listed_surplus_ordinals(&self, input: &PlanInput<'_>, topology: &Topology) -> BTreeSet<u32> {
         let set = &self.desired.stateful_set;
         let ordinals = topology.members.keys().filter_map(|address| {
@@ -142,8 +146,9 @@ impl<'a> ShrinkingPool<'a> {
         ordinals.collect()
     }
 
-    /// Plans the removal of a member that the database lists beyond the StatefulSet's replica count. Fails if the member's pod
-    /// still exists, or if the database still reports the member as running.
+    /// Plans the removal of a member that the database lists beyond the StatefulSet's replica
+    /// count. Fails if the member's pod still exists, or if the database still reports the member
+    /// as running.
     fn stopped_member(
         &self,
         input: &PlanInput<'_>,
@@ -186,7 +191,8 @@ impl<'a> ShrinkingPool<'a> {
         Ok(DepartingMember { ordinal, pod, address, is_lost, listed })
     }
 
-    /// Returns the statements that remove a member. A member that is down is force-removed if the user consents.
+    /// Returns the statements that remove a member. A member that is down is force-removed if the
+    /// user consents.
     fn removal(
         &self,
         input: &PlanInput<'_>,
@@ -225,16 +231,17 @@ impl<'a> ShrinkingPool<'a> {
         names::pod(&self.desired.stateful_set, ordinal)
     }
 
-    /// Returns the timeout in seconds for draining one member. It is based on the stored data if that is known, and
-    /// never exceeds the timeout for a full PVC.
+    /// Returns the timeout in seconds for draining one member. It is based on the stored data if
+    /// that is known, and never exceeds the timeout for a full PVC.
     pub fn drain_seconds(&self, input: &PlanInput<'_>) -> u64 {
         let when_full = durations::drain_seconds(self.size);
         let known = durations::stored_data_drain_seconds(input, self.cluster.name);
         known.map_or(when_full, |known| if self.size == 0 { known } else { known.min(when_full) })
     }
 
-    /// Returns the completion condition for scaling the StatefulSet down by one removed member. `will_be_ready` is whether
-    /// the remaining members will be Ready by then. A separate step deletes a pod on a failed node.
+    /// Returns the completion condition for scaling the StatefulSet down by one removed member.
+    /// `will_be_ready` is whether the remaining members will be Ready by then. A separate step
+    /// deletes a pod on a failed node.
     pub fn scale_down_condition(
         &self,
         input: &PlanInput<'_>,
@@ -265,7 +272,8 @@ impl<'a> ShrinkingPool<'a> {
         (0..below).filter(|ordinal| !is_lost(ordinal)).collect()
     }
 
-    /// Returns the precondition that a member has left the database. Every step after the member's drain requires it.
+    /// Returns the precondition that a member has left the database. Every step after the member's
+    /// drain requires it.
     pub fn expect_removed(&self, departing: &DepartingMember) -> Expect {
         Expect::MemberRemoved {
             object: departing.pod.clone(),
@@ -276,8 +284,9 @@ impl<'a> ShrinkingPool<'a> {
 }
 
 impl ShrinkingPool<'_> {
-    /// Predicts the database's member list at the moment when a shrinking pool loses its first member. If the whole pool is
-    /// removed, members that are still starting count as running, because the removal waits for them.
+    /// Predicts the database's member list at the moment when a shrinking pool loses its first
+    /// member. If the whole pool is removed, members that are still starting count as running,
+    /// because the removal waits for them.
     pub(crate) fn predicted_topology(
         &self,
         input: &PlanInput<'_>,
@@ -325,7 +334,8 @@ impl ShrinkingPool<'_> {
         topology
     }
 
-    /// Predicts how a removed member's regions spread over the members with room, filling the members that stay first.
+    /// Predicts how a removed member's regions spread over the members with room, filling the
+    /// members that stay first.
     pub(crate) fn redistribute_regions(
         &self,
         input: &PlanInput<'_>,

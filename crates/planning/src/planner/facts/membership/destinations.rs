@@ -1,5 +1,5 @@
-//! Predicts the nodes on which Kubernetes can schedule the members of a vacated node. Free CPU and memory are not considered,
-//! because tsinfra cannot read the pods of other namespaces.
+//! Predicts the nodes on which Kubernetes can schedule the members of a vacated node. Free CPU and
+//! memory are not considered, because tsinfra cannot read the pods of other namespaces.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +48,8 @@ impl<'a> Destinations<'a> {
         self.placed.get(pod).copied().or_else(current)
     }
 
-    /// Returns the nodes that the scheduler may choose for a member, and assumes the first one for later calls.
+    /// Returns the nodes that the scheduler may choose for a member, and assumes the first one for
+    /// later calls.
     pub fn place(&mut self, resident: &Resident<'a>) -> Result<Vec<&'a LiveObject>, NoDestination> {
         let Resident { cluster, pool, member, is_pinned } = *resident;
         let set = pool.live.map_or(pool.manifest, |live| &live.value);
@@ -69,7 +70,8 @@ impl<'a> Destinations<'a> {
             _ => keep(NoDestination::FreeVolumes, &|node| volumes(node).is_some())?,
         }
         keep(NoDestination::Spread, &|node| layout.broken_rule(node).is_none())?;
-        // The scheduler prefers the emptiest node, and the emptiest zone if the template has that preference.
+        // The scheduler prefers the emptiest node, and the emptiest zone if the template has that
+        // preference.
         let prefers_zones = layout.template.preferred_anti_affinity().next().is_some();
         let crowd = |node: &LiveObject| {
             (
@@ -86,8 +88,9 @@ impl<'a> Destinations<'a> {
         Ok(nodes)
     }
 
-    /// Returns a function that finds the existing free volumes that a member would take on a node. The function returns an empty
-    /// list if the stack does not declare the member's volumes, and `None` if the node lacks a volume.
+    /// Returns a function that finds the existing free volumes that a member would take on a node.
+    /// The function returns an empty list if the stack does not declare the member's volumes, and
+    /// `None` if the node lacks a volume.
     fn free_volumes(
         &self,
         resident: &Resident<'a>,

@@ -8,10 +8,12 @@ use crate::planner::timeouts::{DRAIN_BYTES_PER_SECOND, STOP_TIMEOUT_SECONDS_MIN}
 
 const DRAIN_SECONDS_MIN: u64 = 1800;
 
-/// The fixed time to move one replica, in seconds. In a recorded run, IoTDB took 25 seconds to move two nearly empty replicas.
+/// The fixed time to move one replica, in seconds. In a recorded run, IoTDB took 25 seconds to move
+/// two nearly empty replicas.
 const REPLICA_SECONDS: u64 = 13;
 
-/// The seconds that a pod may take to stop beyond its grace period, because some nodes report the stop late.
+/// The seconds that a pod may take to stop beyond its grace period, because some nodes report the
+/// stop late.
 const STOP_MARGIN_SECONDS: u64 = 300;
 
 /// Returns the timeout in seconds for draining a full PVC of `size` bytes.
@@ -36,8 +38,9 @@ fn padded_timeout(seconds: u64) -> u64 {
     DRAIN_SECONDS_MIN.saturating_add(seconds).next_multiple_of(60)
 }
 
-/// Returns the timeout in seconds for draining all surplus members of a cluster, if the database reports sizes. It
-/// covers their combined data, because one member may drain onto another that is removed later.
+/// Returns the timeout in seconds for draining all surplus members of a cluster, if the database
+/// reports sizes. It covers their combined data, because one member may drain onto another that is
+/// removed later.
 pub fn stored_data_drain_seconds(input: &PlanInput<'_>, cluster: &str) -> Option<u64> {
     let replica_map = input
         .observed

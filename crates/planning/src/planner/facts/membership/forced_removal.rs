@@ -57,7 +57,8 @@ pub fn database_consent(stack: &Stack, cluster: &str, database: &str) -> String 
     format!("{}.database.{database}", stack.cluster_address(cluster))
 }
 
-/// True if a `--consent` address names a database that has a region group whose only replica is on a failed member.
+/// True if a `--consent` address names a database that has a region group whose only replica is on
+/// a failed member.
 pub fn is_data_loss_consent(input: &PlanInput<'_>, consent: &str) -> bool {
     input.observed.databases.keys().any(|cluster| {
         let Some(topology) = input.observed.topology(cluster) else { return false };

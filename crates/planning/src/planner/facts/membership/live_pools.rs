@@ -1,4 +1,5 @@
-//! A cluster's StatefulSets as they exist, whatever the stack declares. `stop` and `start` work on these.
+//! A cluster's StatefulSets as they exist, whatever the stack declares. `stop` and `start` work on
+//! these.
 
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::{LiveObject, Member};

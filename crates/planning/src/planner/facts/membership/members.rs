@@ -38,8 +38,8 @@ pub fn future_member(pool: &DesiredPool) -> TopologyMember {
     }
 }
 
-/// Returns the topology at the start of a scale-in. By then, every member that the plan creates, or restores with its
-/// StatefulSet, is running.
+/// Returns the topology at the start of a scale-in. By then, every member that the plan creates, or
+/// restores with its StatefulSet, is running.
 pub fn with_future_members<'a>(
     input: &PlanInput<'_>,
     pools: impl IntoIterator<Item = &'a DesiredPool>,
@@ -106,19 +106,21 @@ fn must_move(input: &PlanInput<'_>, pod: &LiveObject) -> bool {
     *input.operation == Operation::Apply && input.desired.pods_to_move.contains(pod.uid())
 }
 
-/// True if `current` members of a pool are a majority of the metadata quorum. Always true for a pool without voters.
+/// True if `current` members of a pool are a majority of the metadata quorum. Always true for a
+/// pool without voters.
 pub fn is_majority(pool: &PoolModel<'_>, current: i64) -> bool {
     let voters = if pool.cluster.voters > 0 { pool.cluster.voters } else { pool.replicas() };
     !pool.is_seed || 2 * current > i64::from(voters)
 }
 
-/// True if a pool's desired StatefulSet is unchanged since the last apply, so that any difference from the live one is drift.
+/// True if a pool's desired StatefulSet is unchanged since the last apply, so that any difference
+/// from the live one is drift.
 pub fn was_applied(pool: &PoolModel<'_>) -> bool {
     pool.item.is_some_and(|item| item.is_last_applied(pool.manifest))
 }
 
-/// Returns the live and desired replica counts of a StatefulSet that was scaled down outside tsinfra, if every missing
-/// member still has PVCs that carry its ID.
+/// Returns the live and desired replica counts of a StatefulSet that was scaled down outside
+/// tsinfra, if every missing member still has PVCs that carry its ID.
 pub fn external_scale_down(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<(u32, u32)> {
     let current = u32::try_from(pool.live_replicas())
         .ok()
@@ -139,20 +141,22 @@ pub fn has_known_member_id(input: &PlanInput<'_>, cluster: &str, claim: &LiveObj
         && claim.annotation(ANNOTATION_MEMBER).is_some()
 }
 
-/// Returns whether a StatefulSet's replica count was last set outside tsinfra. If so, members above that count were
-/// stopped without being decommissioned.
+/// Returns whether a StatefulSet's replica count was last set outside tsinfra. If so, members above
+/// that count were stopped without being decommissioned.
 pub fn was_scaled_externally(pool: &PoolModel<'_>) -> bool {
     pool.live.is_some_and(|live| !live.owned_by(FIELD_MANAGER).contains(".spec.replicas"))
 }
 
-/// Returns the configured maximum of region replicas per member of a pool, or `None` if the engine chooses it.
+/// Returns the configured maximum of region replicas per member of a pool, or `None` if the engine
+/// chooses it.
 pub fn max_regions(declared: &Cluster, pool: &str) -> Option<u64> {
     let name = driver(declared.engine).info().region_limit_setting?;
     let own = declared.pools.get(pool).and_then(|pool| pool.settings.get(name));
     own.or_else(|| declared.settings.get(name))?.parse().ok()
 }
 
-/// Removes from `topology` the quorum voters that the stack does not want, and ensures that a remaining voter is the leader.
+/// Removes from `topology` the quorum voters that the stack does not want, and ensures that a
+/// remaining voter is the leader.
 pub fn retain_desired_voters(cluster: &DesiredCluster, voters: u32, topology: &mut Topology) {
     let Some(pool) = cluster.seed_pool().filter(|_| voters > 0) else { return };
     let votes = |address: &String| {
@@ -167,15 +171,17 @@ pub fn retain_desired_voters(cluster: &DesiredCluster, voters: u32, topology: &m
     }
 }
 
-/// Returns the pod key for a member's address. `pool` is any pool of the member's cluster, and supplies the namespace.
+/// Returns the pod key for a member's address. `pool` is any pool of the member's cluster, and
+/// supplies the namespace.
 pub fn pod_at(pool: &DesiredPool, address: &str) -> ObjectKey {
     ObjectKey { name: host(address).to_owned(), ..names::pod(&pool.stateful_set, 0) }
 }
 
-/// Returns whether a pod must restart to match the stack. `changes` is whether the plan changes the pod template.
+/// Returns whether a pod must restart to match the stack. `changes` is whether the plan changes the
+/// pod template.
 ///
-/// The next revision of a changing or deleted StatefulSet is not known yet, so the pod is compared with the desired
-/// template. This spares a pod that a reverted change never reached.
+/// The next revision of a changing or deleted StatefulSet is not known yet, so the pod is compared
+/// with the desired template. This spares a pod that a reverted change never reached.
 pub fn has_old_template(
     input: &PlanInput<'_>,
     pool: &DesiredPool,
@@ -232,8 +238,8 @@ pub fn decommissioning<'a>(input: &PlanInput<'_>, pool: &PoolModel<'a>) -> BTree
 
 /// Returns a cluster's pools in the order in which to change them.
 ///
-/// Shrinking pools come last, so that their data can move to new members. Among those, a pool with a decommission in
-/// progress comes first, because the database drains one member at a time.
+/// Shrinking pools come last, so that their data can move to new members. Among those, a pool with
+/// a decommission in progress comes first, because the database drains one member at a time.
 pub fn pools_in_change_order<'a>(
     input: &PlanInput<'_>,
     cluster: &'a ClusterModel<'a>,
@@ -254,8 +260,8 @@ pub fn pool_bytes(input: &PlanInput<'_>, pool: &DesiredPool) -> u64 {
     set.map_or(0, |set| expansion::data_bytes(input, &set.manifest))
 }
 
-/// Returns whether the database lists members of a pool that were stopped by deleting or scaling down its StatefulSet.
-/// The plan starts them again.
+/// Returns whether the database lists members of a pool that were stopped by deleting or scaling
+/// down its StatefulSet. The plan starts them again.
 pub fn has_stopped_members(pool: &PoolModel<'_>) -> bool {
     let mut stopped = pool.members.iter().skip(usize::try_from(pool.live_replicas()).unwrap_or(0));
     stopped.any(|member| member.entry.is_some() && !member.pod.is_some_and(LiveObject::is_ready))

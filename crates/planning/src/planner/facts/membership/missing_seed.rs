@@ -1,5 +1,5 @@
-//! Detects a first ConfigNode whose PVC is missing. If it started empty, it would bootstrap a second cluster next to
-//! the other members' data.
+//! Detects a first ConfigNode whose PVC is missing. If it started empty, it would bootstrap a
+//! second cluster next to the other members' data.
 
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
@@ -21,7 +21,8 @@ pub fn has_other_voters(input: &PlanInput<'_>, cluster: &str, except: Option<&Ob
     })
 }
 
-/// Returns the missing PVC of the first ConfigNode, and the names of the cluster's PVCs that still have data.
+/// Returns the missing PVC of the first ConfigNode, and the names of the cluster's PVCs that still
+/// have data.
 pub fn missing_seed_claim<'a>(
     input: &PlanInput<'a>,
     cluster: &ClusterModel<'_>,
@@ -51,7 +52,8 @@ pub fn missing_seed_claim<'a>(
     (!kept.is_empty()).then_some((claim, kept))
 }
 
-/// True if `claim` is the missing PVC of a cluster's first ConfigNode, which would bootstrap a second cluster without it.
+/// True if `claim` is the missing PVC of a cluster's first ConfigNode, which would bootstrap a
+/// second cluster without it.
 pub fn is_missing_seed_claim(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     let set = input.stack.names.set_of_claim(claim).filter(|_| names::ordinal(claim) == Some(0));
     let cluster = set.and_then(|set| input.desired.pool_of(&set)).map(|(_, cluster, _)| cluster);

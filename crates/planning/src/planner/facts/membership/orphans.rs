@@ -1,5 +1,5 @@
-//! Pods that keep running after their StatefulSet was deleted, either by `kubectl delete --cascade=orphan` or by an
-//! apply that was interrupted before it re-created the StatefulSet.
+//! Pods that keep running after their StatefulSet was deleted, either by `kubectl delete
+//! --cascade=orphan` or by an apply that was interrupted before it re-created the StatefulSet.
 
 use std::collections::BTreeSet;
 
@@ -14,12 +14,12 @@ use tsinfra_model::observed::LiveObject;
 use crate::desired::DesiredPool;
 use crate::planner::input::PlanInput;
 
-/// The pod spec fields that Kubernetes extends at creation, with tolerations for unhealthy nodes and with PVC and token
-/// volumes.
+/// The pod spec fields that Kubernetes extends at creation, with tolerations for unhealthy nodes
+/// and with PVC and token volumes.
 const SERVER_EXTENDED_FIELDS: [&str; 2] = ["tolerations", "volumes"];
 
-/// Returns whether a pod has no owner and is not terminating. A pod that is deleted with its StatefulSet keeps its
-/// owner reference.
+/// Returns whether a pod has no owner and is not terminating. A pod that is deleted with its
+/// StatefulSet keeps its owner reference.
 pub fn is_orphaned(pod: &LiveObject) -> bool {
     pod.metadata().owners().next().is_none() && !pod.is_terminating()
 }
@@ -51,7 +51,8 @@ pub fn has_any(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
     !for_stateful_set(input, &pool.stateful_set).is_empty()
 }
 
-/// Returns the name of a pod's StatefulSet, from its labels. `None` if the pod belongs to another stack.
+/// Returns the name of a pod's StatefulSet, from its labels. `None` if the pod belongs to another
+/// stack.
 pub fn stateful_set_name(input: &PlanInput<'_>, pod: &LiveObject) -> Option<String> {
     let (cluster, pool) = (pod.label(LABEL_CLUSTER)?, pod.label(LABEL_POOL)?);
     let ours = pod.label(LABEL_STACK) == Some(&input.stack.name);
@@ -62,7 +63,8 @@ pub fn replicas_needed(pods: &[(&ObjectKey, &LiveObject)]) -> u32 {
     pods.iter().filter_map(|(key, _)| names::ordinal(key)).max().map_or(0, |highest| highest + 1)
 }
 
-/// Returns whether the database no longer lists a non-control member, so that its pod may be deleted.
+/// Returns whether the database no longer lists a non-control member, so that its pod may be
+/// deleted.
 pub fn is_decommissioned(
     input: &PlanInput<'_>,
     cluster: &str,

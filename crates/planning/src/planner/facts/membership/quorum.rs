@@ -1,4 +1,5 @@
-//! Finds the members that are down before a restart, within a quorum domain: a set of pools that restart one member at a time.
+//! Finds the members that are down before a restart, within a quorum domain: a set of pools that
+//! restart one member at a time.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +14,8 @@ use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::membership::orphans;
 use crate::planner::input::PlanInput;
 
-/// Returns the pods that the database does not report as running, in a pool and in the pools that share its quorum. `None` if the
-/// database did not respond.
+/// Returns the pods that the database does not report as running, in a pool and in the pools that
+/// share its quorum. `None` if the database did not respond.
 pub fn not_running(cluster: &ClusterModel<'_>, pool: &DesiredPool) -> Option<BTreeSet<String>> {
     let topology = cluster.topology?;
     let is_down = |address: &&String| {
@@ -24,8 +25,8 @@ pub fn not_running(cluster: &ClusterModel<'_>, pool: &DesiredPool) -> Option<BTr
     Some(addresses.filter(is_down).map(|address| host(address).to_owned()).collect())
 }
 
-/// Returns the pod names of a pool's members that are down only because their StatefulSet was deleted or manually
-/// scaled down. Every plan restores them.
+/// Returns the pod names of a pool's members that are down only because their StatefulSet was
+/// deleted or manually scaled down. Every plan restores them.
 pub fn members_to_restore(
     input: &PlanInput<'_>,
     cluster: &str,
@@ -41,8 +42,9 @@ pub fn members_to_restore(
     scaled_down.filter(is_down).map(|address| host(address).to_owned()).collect()
 }
 
-/// True if no member is Ready in a pool or in the pools that share its quorum. A restart then causes no additional downtime, and
-/// may fix the members. The same holds if expired certificates have taken the database down.
+/// True if no member is Ready in a pool or in the pools that share its quorum. A restart then
+/// causes no additional downtime, and may fix the members. The same holds if expired certificates
+/// have taken the database down.
 pub fn is_domain_down(input: &PlanInput<'_>, cluster: &DesiredCluster, pool: &DesiredPool) -> bool {
     if is_down_after_expiry(input, &cluster.database.cluster) {
         return true;
@@ -59,8 +61,9 @@ pub fn is_domain_down(input: &PlanInput<'_>, cluster: &DesiredCluster, pool: &De
     })
 }
 
-/// Returns the StatefulSets that share a quorum with `set` and must be fully Ready before `set` restarts. Omits `set` itself if
-/// it has unready members, because the restart is meant to fix them.
+/// Returns the StatefulSets that share a quorum with `set` and must be fully Ready before `set`
+/// restarts. Omits `set` itself if it has unready members, because the restart is meant to fix
+/// them.
 pub fn ready_before_restart(input: &PlanInput<'_>, set: &ObjectKey) -> Vec<ObjectKey> {
     let Some((_, cluster, pool)) = input.desired.pool_of(set) else { return Vec::new() };
     if is_domain_down(input, cluster, pool) {
@@ -87,13 +90,14 @@ pub fn not_ready(input: &PlanInput<'_>, pool: &DesiredPool, live: &LiveObject) -
     pods.filter(|pod| !is_ready(pod)).map(|pod| pod.name).collect()
 }
 
-/// True if all pods in `down` belong to `pool`. A rolling restart of the pool begins with its pods that are down.
+/// True if all pods in `down` belong to `pool`. A rolling restart of the pool begins with its pods
+/// that are down.
 pub fn all_in_pool(pool: &DesiredPool, down: &BTreeSet<String>) -> bool {
     down.iter().all(|pod| names::ordinal_in(&pool.stateful_set, pod).is_some())
 }
 
-/// True if stopping the member at `address` takes the database down: no other member serves clients, or the other voters have no
-/// majority.
+/// True if stopping the member at `address` takes the database down: no other member serves
+/// clients, or the other voters have no majority.
 pub fn is_indispensable(
     cluster: &ClusterModel<'_>,
     pool: &DesiredPool,

@@ -17,7 +17,8 @@ pub struct DepartingMember {
     pub ordinal: u32,
     pub pod: ObjectKey,
     pub(crate) address: String,
-    /// True if the member is down and will not recover, for example because its node failed. No step waits for a lost member.
+    /// True if the member is down and will not recover, for example because its node failed. No
+    /// step waits for a lost member.
     pub is_lost: bool,
     /// The member's entry in the database, if it is still listed.
     pub listed: Option<ListedMember>,
@@ -28,7 +29,8 @@ pub struct ListedMember {
     pub(crate) regions: u64,
     /// The status that the database reports, if the member is not running.
     pub down_status: Option<String>,
-    /// The statements that remove the member from the database, or `None` if the removal is already in progress.
+    /// The statements that remove the member from the database, or `None` if the removal is already
+    /// in progress.
     pub removal: Option<Removal>,
 }
 
@@ -40,14 +42,17 @@ pub struct Removal {
     pub forced: Option<ForcedRemoval>,
 }
 
-/// The reason that a scale-in cannot remove a member. The `ObjectKey` in a variant is the member's pod.
+/// The reason that a scale-in cannot remove a member. The `ObjectKey` in a variant is the member's
+/// pod.
 pub enum DepartureError {
-    /// The member votes in the metadata quorum, and the database engine cannot remove voting members.
+    /// The member votes in the metadata quorum, and the database engine cannot remove voting
+    /// members.
     PermanentVoters,
     Unreachable,
     /// The member was stopped before it was decommissioned.
     StoppedEarly(ObjectKey),
-    /// A stopped member cannot be removed, and no apply restarts it because its pool is undeclared. The field is the cause.
+    /// A stopped member cannot be removed, and no apply restarts it because its pool is undeclared.
+    /// The field is the cause.
     RetiredAndStopped(Box<Self>),
     Engine(Unsupported),
     /// The member is down, and only a forced removal is possible.

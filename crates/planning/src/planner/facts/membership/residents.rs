@@ -9,8 +9,8 @@ use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::input::PlanInput;
 
-/// The value of [`LABEL_FORCE_REMOVED`] on the PVCs of a member that `vacate` drains. Sharing the label with `replace` lets either
-/// command finish the member's re-creation.
+/// The value of [`LABEL_FORCE_REMOVED`] on the PVCs of a member that `vacate` drains. Sharing the
+/// label with `replace` lets either command finish the member's re-creation.
 pub const VACATING: &str = "vacating";
 
 /// The node that the user asked to vacate.
@@ -27,7 +27,8 @@ pub struct Resident<'a> {
     pub cluster: &'a ClusterModel<'a>,
     pub pool: &'a PoolModel<'a>,
     pub member: &'a MemberModel<'a>,
-    /// True if a volume of the member is tied to the node, so that a restart cannot move the member.
+    /// True if a volume of the member is tied to the node, so that a restart cannot move the
+    /// member.
     pub is_pinned: bool,
 }
 
@@ -51,7 +52,8 @@ impl<'a> VacatedNode<'a> {
         })
     }
 
-    /// The members of a cluster that are on the node. A member that no StatefulSet runs, or will start again, does not count.
+    /// The members of a cluster that are on the node. A member that no StatefulSet runs, or will
+    /// start again, does not count.
     pub fn residents(&self, cluster: &'a ClusterModel<'a>) -> Vec<Resident<'a>> {
         let mut residents = Vec::new();
         for pool in &cluster.pools {
@@ -76,7 +78,8 @@ impl Resident<'_> {
     }
 }
 
-/// The member on local volumes that this plan moves. A plan moves one, because the scheduler decides which free volume it takes.
+/// The member on local volumes that this plan moves. A plan moves one, because the scheduler
+/// decides which free volume it takes.
 pub fn next_move<'a>(input: &PlanInput<'a>) -> Option<Resident<'a>> {
     let (node, model) = (VacatedNode::requested(input)?, input.model);
     let all = model.clusters.iter().flat_map(|cluster| node.residents(cluster));

@@ -20,12 +20,14 @@ use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 use crate::planner::timeouts::STOP_TIMEOUT_SECONDS_MIN;
 
-/// True if the stack no longer declares a pool. Such a pool has no desired members, whereas a declared pool always has some.
+/// True if the stack no longer declares a pool. Such a pool has no desired members, whereas a
+/// declared pool always has some.
 pub fn is_retired(pool: &DesiredPool) -> bool {
     pool.addresses.is_empty()
 }
 
-/// Returns a cluster's undeclared pools that still have a StatefulSet, PVCs or volumes, each with zero desired members.
+/// Returns a cluster's undeclared pools that still have a StatefulSet, PVCs or volumes, each with
+/// zero desired members.
 pub fn pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<DesiredPool> {
     let is_pool_object = |key: &ObjectKey, live: &LiveObject| match key.kind {
         Kind::StatefulSet | Kind::PersistentVolumeClaim => true,
@@ -89,13 +91,15 @@ pub fn exists(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
     input.observed.objects.contains_key(set) || !orphans::for_stateful_set(input, set).is_empty()
 }
 
-/// True if a Service belongs to an undeclared pool that still exists. The Service is then deleted with the pool's members.
+/// True if a Service belongs to an undeclared pool that still exists. The Service is then deleted
+/// with the pool's members.
 pub fn is_retired_pool_service(input: &PlanInput<'_>, service: &ObjectKey) -> bool {
     input.stack.names.set_of_service(service).is_some_and(|set| exists(input, &set))
 }
 
-/// Returns the new pods that must be scheduled before an undeclared pool is drained. The pool's replicas can be kept in separate
-/// nodes and zones only if the location of each receiving pod is known.
+/// Returns the new pods that must be scheduled before an undeclared pool is drained. The pool's
+/// replicas can be kept in separate nodes and zones only if the location of each receiving pod is
+/// known.
 pub fn awaited_pods(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<String> {
     let Some(ReplicaMapView::Available(replica_map)) =
         input.observed.replica_maps.get(cluster.name)
@@ -114,13 +118,14 @@ pub fn awaited_pods(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<St
     }
 }
 
-/// True if draining an undeclared pool must wait until the plan has restarted stopped members of other pools.
+/// True if draining an undeclared pool must wait until the plan has restarted stopped members of
+/// other pools.
 pub fn awaits_members(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     cluster.pools.iter().any(|pool| has_stopped_members(pool)) && !pools(input, cluster).is_empty()
 }
 
-/// True if the removal of a cluster's undeclared pools is left to the next plan, because members of other pools must start again
-/// or new pods must be scheduled first.
+/// True if the removal of a cluster's undeclared pools is left to the next plan, because members of
+/// other pools must start again or new pods must be scheduled first.
 pub fn is_deferred(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     let all_ready = |pool: &PoolModel<'_>| {
         let live = input.observed.objects.get(&pool.stateful_set);
@@ -133,7 +138,8 @@ pub fn is_deferred(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
         || !awaited_pods(input, cluster).is_empty()
 }
 
-/// Returns the ordinal of a pool's PVC, if it is beyond both the live and the desired replica count.
+/// Returns the ordinal of a pool's PVC, if it is beyond both the live and the desired replica
+/// count.
 pub fn ordinal_above(input: &PlanInput<'_>, pool: &DesiredPool, claim: &ObjectKey) -> Option<u32> {
     let replicas = match input.observed.objects.get(&pool.stateful_set) {
         Some(set) => u32::try_from(set.as_set().replicas()?).ok()?,

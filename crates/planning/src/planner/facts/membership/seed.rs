@@ -12,7 +12,8 @@ use crate::planner::facts::databases::database;
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
 
-/// Returns whether a pool temporarily uses a different seed address, because the database does not list its seed node.
+/// Returns whether a pool temporarily uses a different seed address, because the database does not
+/// list its seed node.
 pub fn uses_temporary_seed(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     seed::temporary_seed_address(
         input.stack,
@@ -30,8 +31,9 @@ pub fn can_rejoin_via_peer(input: &PlanInput<'_>, cluster: &Cluster, address: &s
         && members::spec(input.stack, cluster).seed_host == address
 }
 
-/// True if a pool's member that starts with empty volumes waits until the database drops the old member, and never bootstraps a
-/// cluster. This needs the cluster ID variable in the live pod template, which templates from an older tsinfra lack.
+/// True if a pool's member that starts with empty volumes waits until the database drops the old
+/// member, and never bootstraps a cluster. This needs the cluster ID variable in the live pod
+/// template, which templates from an older tsinfra lack.
 pub fn empty_members_wait(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     let variable = driver(pool.cluster.engine).info().cluster_id_variable;
     variable
@@ -40,14 +42,16 @@ pub fn empty_members_wait(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
         && input.observed.stored_cluster_id(&pool.cluster.name).is_some()
 }
 
-/// True if the member at `address` is the seed node, and needs the cluster ID variable to avoid bootstrapping a second cluster.
+/// True if the member at `address` is the seed node, and needs the cluster ID variable to avoid
+/// bootstrapping a second cluster.
 pub fn needs_cluster_id(input: &PlanInput<'_>, cluster: &Cluster, address: &str) -> bool {
     driver(cluster.engine).info().cluster_id_variable.is_some()
         && members::spec(input.stack, cluster).seed_host == address
 }
 
-/// Returns the bootstrap statement, unless the state, a PVC or the database shows that the cluster already exists. A
-/// member that lost its data must rejoin instead, because the statement would create a second cluster.
+/// Returns the bootstrap statement, unless the state, a PVC or the database shows that the cluster
+/// already exists. A member that lost its data must rejoin instead, because the statement would
+/// create a second cluster.
 pub fn bootstrap_statement(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Option<Statement> {
     let statement = cluster.engine.info().bootstrap_statement.clone()?;
     let mut claims = ownership::owned_by_cluster(input, cluster.name).map(|(_, live)| live);
@@ -58,8 +62,8 @@ pub fn bootstrap_statement(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
     (!is_bootstrapped).then_some(statement)
 }
 
-/// True if the pool that bootstrapped a cluster still has its data but has no pods. New members report that they are
-/// uninitialized until that pool runs again.
+/// True if the pool that bootstrapped a cluster still has its data but has no pods. New members
+/// report that they are uninitialized until that pool runs again.
 pub fn seeds_are_stopped(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     let has_data = |pool: &&PoolModel<'_>| {
         pool.members.iter().any(|member| member.claim_with_member_id().is_some())

@@ -18,8 +18,8 @@ use crate::desired::{Desired, DesiredObject};
 use crate::planner::facts::objects::{ownership, recreation};
 use crate::planner::input::{PlanInput, Previewed};
 
-/// Fields that the API server allocates if a manifest omits them. A dry run returns plausible but wrong values for them
-/// (observed on Kubernetes 1.36.3).
+/// Fields that the API server allocates if a manifest omits them. A dry run returns plausible but
+/// wrong values for them (observed on Kubernetes 1.36.3).
 const SERVER_ALLOCATED: [&str; 4] =
     [".nodePort", ".clusterIP", ".clusterIPs", ".healthCheckNodePort"];
 
@@ -44,8 +44,9 @@ pub fn dry_run_requests(
     dry_run_requests
 }
 
-/// Returns the dry-run request for one object. Immutable fields that require re-creation keep their live values,
-/// because the API server would otherwise reject the request and report nothing about the other fields.
+/// Returns the dry-run request for one object. Immutable fields that require re-creation keep their
+/// live values, because the API server would otherwise reject the request and report nothing about
+/// the other fields.
 pub fn dry_run_request(
     key: &ObjectKey,
     object: &DesiredObject,
@@ -60,7 +61,8 @@ pub fn dry_run_request(
     DryRunRequest { object: key.clone(), manifest, uid, force: false }
 }
 
-/// Returns the fields in which a live object differs from what Kubernetes would store for the desired object.
+/// Returns the fields in which a live object differs from what Kubernetes would store for the
+/// desired object.
 pub fn changed_fields(
     object: &DesiredObject,
     live: &LiveObject,
@@ -76,7 +78,8 @@ pub fn changed_fields(
         Some(after) => {
             // The dry run left the immutable fields unchanged.
             let after = recreation::with_immutable_fields_from(&object.manifest, after);
-            // The dry run keeps the fields of a restored object, because tsinfra takes them back only during the update.
+            // The dry run keeps the fields of a restored object, because tsinfra takes them back
+            // only during the update.
             let dropped = restored::dropped(&object.manifest, &live.value, &live.managers);
             let after = if dropped.is_empty() {
                 after
@@ -92,7 +95,8 @@ pub fn changed_fields(
         }
     };
     if stored.is_none() {
-        // Without a dry run, a field that a list element loses may be a default that the server restores.
+        // Without a dry run, a field that a list element loses may be a default that the server
+        // restores.
         fields.retain(|field| field.after.is_some() || !is_in_list_element(&field.path));
     }
     let declared = fields::names(&object.manifest);
@@ -100,7 +104,8 @@ pub fn changed_fields(
     fields
 }
 
-/// Returns the fields that differ between two versions of an object, with the manager of each conflicting field.
+/// Returns the fields that differ between two versions of an object, with the manager of each
+/// conflicting field.
 fn differences(before: &Value, after: &Value, conflicts: &[(String, String)]) -> Vec<FieldChange> {
     let differing_leaves = fields::differing_leaves;
     let (before, after) = (differing_leaves(before, after), differing_leaves(after, before));
@@ -125,7 +130,8 @@ fn differences(before: &Value, after: &Value, conflicts: &[(String, String)]) ->
     found
 }
 
-/// Reports each path at which two JSON values differ. Descends into lists of objects, so that users see single fields.
+/// Reports each path at which two JSON values differ. Descends into lists of objects, so that users
+/// see single fields.
 fn diff_values(
     path: String,
     before: Option<&Value>,

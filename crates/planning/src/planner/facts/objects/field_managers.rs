@@ -1,7 +1,7 @@
 //! Other field managers, and whether tsinfra may take over their fields.
 
-/// The field manager prefixes of interactive tools. A manual edit is drift, which tsinfra reverts. A controller's edit
-/// is a conflict, which tsinfra does not force.
+/// The field manager prefixes of interactive tools. A manual edit is drift, which tsinfra reverts.
+/// A controller's edit is a conflict, which tsinfra does not force.
 const INTERACTIVE_TOOLS: [&str; 7] =
     ["kubectl", "k9s", "lens", "openlens", "headlamp", "rancher", "mozilla"];
 
@@ -11,7 +11,8 @@ pub fn is_interactive(manager: &str) -> bool {
     INTERACTIVE_TOOLS.iter().any(|name| lower.starts_with(name))
 }
 
-/// True if tsinfra may take over fields from other field managers: all were edited manually, or the user passed `--consent`.
+/// True if tsinfra may take over fields from other field managers: all were edited manually, or the
+/// user passed `--consent`.
 pub fn can_take_over(conflicts: &[(String, String)], consented: bool) -> bool {
     consented || conflicts.iter().all(|(manager, _)| is_interactive(manager))
 }

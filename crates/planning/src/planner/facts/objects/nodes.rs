@@ -19,7 +19,8 @@ pub fn accepts_pods(node: &LiveObject, pod: &PodOptions) -> bool {
         && !is_cordoned(node, pod)
 }
 
-/// True if a node is cordoned and the pods do not tolerate that. Checks the cordon itself, because its taint appears later.
+/// True if a node is cordoned and the pods do not tolerate that. Checks the cordon itself, because
+/// its taint appears later.
 fn is_cordoned(node: &LiveObject, pod: &PodOptions) -> bool {
     if !node.as_node().is_cordoned() {
         return false;
@@ -124,8 +125,8 @@ pub fn is_volume_on_down_node(input: &PlanInput<'_>, volume: &Value) -> bool {
     node_name.is_some_and(|node_name| is_node_down(input, node_name))
 }
 
-/// Returns whether a member is lost with the node of its pod or of one of its volumes. A member whose volumes are not
-/// tied to a node is not lost, because it can start on another node.
+/// Returns whether a member is lost with the node of its pod or of one of its volumes. A member
+/// whose volumes are not tied to a node is not lost, because it can start on another node.
 pub fn is_lost_with_node(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32) -> bool {
     let claims = claims::for_member(input, &pool.stateful_set, ordinal);
     if claims.iter().any(|(claim, _)| is_claim_on_down_node(input, claim)) {
@@ -138,15 +139,16 @@ pub fn is_lost_with_node(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32
             || input.model.pool(&pool.stateful_set).is_none_or(|pool| has_local_tier(input, pool)))
 }
 
-/// True if a pool's data volumes are tied to nodes. A pool's other volumes are tied to nodes exactly if its data volumes are.
+/// True if a pool's data volumes are tied to nodes. A pool's other volumes are tied to nodes
+/// exactly if its data volumes are.
 pub fn has_node_local_volumes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     let mut claims = pool.members.iter().flat_map(|member| &member.claims);
     has_local_tier(input, pool)
         || claims.any(|(claim, _)| storage::node_of_claim(input.observed, claim).is_some())
 }
 
-/// Returns whether a control pool has a running majority, and its other members are down only because of failed nodes.
-/// Waiting would not restore those members, and nothing else needs them.
+/// Returns whether a control pool has a running majority, and its other members are down only
+/// because of failed nodes. Waiting would not restore those members, and nothing else needs them.
 pub fn has_quorum_despite_failed_nodes(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
     let members = input.model.pool(&pool.stateful_set).into_iter().flat_map(|pool| &pool.members);
     let (ready, down): (Vec<_>, Vec<_>) = members.partition(|member| member.is_serving());

@@ -7,7 +7,8 @@ use tsinfra_model::stack::Stack;
 use crate::desired::protection;
 use crate::planner::input::PlanInput;
 
-/// Returns whether the stack owns a live object, according to the state or else the object's labels.
+/// Returns whether the stack owns a live object, according to the state or else the object's
+/// labels.
 pub fn is_managed(stack: &Stack, observed: &Observed, key: &ObjectKey, live: &LiveObject) -> bool {
     let item = observed.inventory.as_ref().and_then(|inventory| inventory.items.get(key));
     match item.filter(|item| !item.uid.is_empty() && item.uid == live.uid()) {
@@ -19,14 +20,16 @@ pub fn is_managed(stack: &Stack, observed: &Observed, key: &ObjectKey, live: &Li
     }
 }
 
-/// True if a PVC belongs to an existing StatefulSet that the stack does not own. The PVC's labels are unreliable then: after
-/// `tsinfra forget`, a StatefulSet keeps creating PVCs with the stack's labels.
+/// True if a PVC belongs to an existing StatefulSet that the stack does not own. The PVC's labels
+/// are unreliable then: after `tsinfra forget`, a StatefulSet keeps creating PVCs with the stack's
+/// labels.
 fn belongs_to_foreign_set(stack: &Stack, observed: &Observed, key: &ObjectKey) -> bool {
     let Some(set) = stack.names.set_of_claim(key) else { return false };
     observed.objects.get(&set).is_some_and(|live| !is_managed(stack, observed, &set, live))
 }
 
-/// True if the stack owns a live object, or if the object still has the stack's labels, as it may after `tsinfra forget`.
+/// True if the stack owns a live object, or if the object still has the stack's labels, as it may
+/// after `tsinfra forget`.
 pub fn is_managed_or_labeled(
     stack: &Stack,
     observed: &Observed,
@@ -42,7 +45,8 @@ pub fn can_modify(stack: &Stack, observed: &Observed, key: &ObjectKey, live: &Li
     is_managed(stack, observed, key, live) && !live.is_terminating()
 }
 
-/// Returns the stack's live objects of the kinds that the state tracks. This excludes temporary helper Jobs.
+/// Returns the stack's live objects of the kinds that the state tracks. This excludes temporary
+/// helper Jobs.
 pub fn owned<'a>(
     input: &PlanInput<'a>,
 ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
@@ -82,7 +86,8 @@ pub fn pods_of_cluster<'a>(
     all.filter(move |(key, pod)| key.kind == Kind::Pod && pod.label(LABEL_STACK) == Some(stack))
 }
 
-/// Returns the objects for `tsinfra forget` to release: those that the stack owns, and those left labeled by an interrupted run.
+/// Returns the objects for `tsinfra forget` to release: those that the stack owns, and those left
+/// labeled by an interrupted run.
 pub fn releasable<'a>(
     input: &PlanInput<'a>,
 ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
@@ -99,8 +104,8 @@ pub fn releasable<'a>(
     })
 }
 
-/// True if the stack file, the live cluster or the state enables deletion protection. Removing a cluster from the stack file
-/// therefore does not remove its protection.
+/// True if the stack file, the live cluster or the state enables deletion protection. Removing a
+/// cluster from the stack file therefore does not remove its protection.
 pub fn is_protected(input: &PlanInput<'_>, cluster: &str) -> bool {
     input.stack.clusters.get(cluster).is_some_and(|cluster| cluster.protect == Some(true))
         || protection::is_set(input.stack, input.observed, cluster)

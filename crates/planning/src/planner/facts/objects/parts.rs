@@ -9,8 +9,8 @@ use tsinfra_model::stack::addresses::ResourceAddress;
 use crate::desired::{Desired, preparation};
 use crate::planner::facts::objects::ownership;
 
-/// Returns the cluster, pool and tier of every object that a plan may affect. The labels of a desired object and of the
-/// live object with the same name are combined.
+/// Returns the cluster, pool and tier of every object that a plan may affect. The labels of a
+/// desired object and of the live object with the same name are combined.
 pub fn parts(stack: &Stack, desired: &Desired, observed: &Observed) -> ObjectOwners {
     let mut parts = ObjectOwners::new();
     for (key, object) in &desired.objects {
@@ -50,7 +50,8 @@ fn add_unowned_pvcs(parts: &mut ObjectOwners, observed: &Observed) {
     }
 }
 
-/// Reads an object's cluster, pool and tier from its labels, and translates any that were renamed to their current names.
+/// Reads an object's cluster, pool and tier from its labels, and translates any that were renamed
+/// to their current names.
 fn from_labels<'a>(stack: &Stack, label: impl Fn(&str) -> Option<&'a str>) -> ObjectOwner {
     let cluster = label(LABEL_CLUSTER);
     let pool = cluster.zip(label(LABEL_POOL)).map(|(of, pool)| stack.pool_address(of, pool));
@@ -68,7 +69,8 @@ fn fill_missing(part: &mut ObjectOwner, more: ObjectOwner) {
     part.tier = part.tier.take().or(more.tier);
 }
 
-/// Records the cluster and pool of a pod's StatefulSet. A step may wait for a StatefulSet that has only terminating pods left.
+/// Records the cluster and pool of a pod's StatefulSet. A step may wait for a StatefulSet that has
+/// only terminating pods left.
 fn add_pod_stateful_set(
     stack: &Stack,
     parts: &mut ObjectOwners,
@@ -82,7 +84,8 @@ fn add_pod_stateful_set(
     }
 }
 
-/// Gives each bound volume the cluster, pool and tier of its PVC, because dynamically provisioned volumes lack stack labels.
+/// Gives each bound volume the cluster, pool and tier of its PVC, because dynamically provisioned
+/// volumes lack stack labels.
 fn add_bound_volumes(parts: &mut ObjectOwners, observed: &Observed) {
     let bound: Vec<(ObjectKey, ObjectOwner)> = observed
         .of_kind(Kind::PersistentVolumeClaim)

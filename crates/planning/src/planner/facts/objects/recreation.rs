@@ -1,4 +1,5 @@
-//! Immutable fields that tsinfra changes by re-creating a StorageClass, or a StatefulSet while its pods keep running.
+//! Immutable fields that tsinfra changes by re-creating a StorageClass, or a StatefulSet while its
+//! pods keep running.
 
 use serde_json::Value;
 use tsinfra_model::k8s::fields::path::covers;
@@ -15,8 +16,8 @@ use crate::planner::facts::storage::expansion::{
 
 pub const POD_MANAGEMENT_POLICY_FIELD: &str = ".spec.podManagementPolicy";
 
-/// The field path of a StatefulSet's rolling update settings. Server-side apply cannot remove the field if another
-/// manager set it, and the API server rejects it together with `OnDelete`.
+/// The field path of a StatefulSet's rolling update settings. Server-side apply cannot remove the
+/// field if another manager set it, and the API server rejects it together with `OnDelete`.
 const ROLLING_FIELD: &str = ".spec.updateStrategy.rollingUpdate";
 
 /// The reclaim policy of a StorageClass. Kubernetes reads it only when it provisions a volume.
@@ -31,7 +32,8 @@ fn is_ordering_field(path: &str) -> bool {
     path == POD_MANAGEMENT_POLICY_FIELD || covers(ROLLING_FIELD, path)
 }
 
-/// Returns the field changes that re-creating an object does not handle: those to mutable fields or to permanently fixed ones.
+/// Returns the field changes that re-creating an object does not handle: those to mutable fields or
+/// to permanently fixed ones.
 pub fn without_recreated(fields: &[FieldChange]) -> Vec<FieldChange> {
     fields.iter().filter(|field| !needs_recreation(&field.path)).cloned().collect()
 }
@@ -47,7 +49,8 @@ pub fn is_required(key: &ObjectKey, fields: &[FieldChange]) -> bool {
     }
 }
 
-/// Returns `manifest` with the fields that require re-creation copied from `other`, so that a dry run accepts it.
+/// Returns `manifest` with the fields that require re-creation copied from `other`, so that a dry
+/// run accepts it.
 pub fn with_immutable_fields_from(other: &Value, manifest: &Value) -> Value {
     let mut manifest = manifest.clone();
     copy_immutable_policies(other, &mut manifest);

@@ -79,7 +79,8 @@ pub fn is_local(input: &PlanInput<'_>, object: &LiveObject) -> bool {
 }
 
 pub fn deletion_effect<'a>(input: &PlanInput<'a>, claim: &LiveObject) -> DeletionEffect<'a> {
-    // A drill's provisioned volumes hold only a copy, so they are deleted whatever their reclaim policy.
+    // A drill's provisioned volumes hold only a copy, so they are deleted whatever their reclaim
+    // policy.
     let is_scratch = input.operation.is_drill() && !is_local(input, claim);
     if reclaim_policy(input, claim) == Reclaim::Retain && !is_scratch {
         return DeletionEffect::Kept(KeepReason::TierRetains);
@@ -111,7 +112,8 @@ pub fn volume_bytes(volume: &LiveObject) -> u64 {
     size.parse::<Quantity>().map_or(0, |size| size.bytes())
 }
 
-/// For a volume that tsinfra has marked for deletion, returns the key and UID of its PVC, if `claimRef` still names that PVC.
+/// For a volume that tsinfra has marked for deletion, returns the key and UID of its PVC, if
+/// `claimRef` still names that PVC.
 pub fn released_claim(volume: &LiveObject) -> Option<(ObjectKey, &str)> {
     let uid = held_claim_uid(&volume.value)?;
     if volume.as_volume().claim_uid() != Some(uid) {
@@ -120,13 +122,15 @@ pub fn released_claim(volume: &LiveObject) -> Option<(ObjectKey, &str)> {
     Some((volume.claim_ref()?, uid))
 }
 
-/// True if tsinfra has marked a volume for deletion together with its PVC. Such a volume belongs to the PVC, not to a tier.
+/// True if tsinfra has marked a volume for deletion together with its PVC. Such a volume belongs to
+/// the PVC, not to a tier.
 pub fn is_held_for_claim(key: &ObjectKey, live: &LiveObject) -> bool {
     key.kind == Kind::PersistentVolume && held_claim_uid(&live.value).is_some()
 }
 
-/// True if a member has new, empty volumes while the database still expects the member that used the old ones. The new PVCs carry
-/// no member ID, and the state has a different UID for at least one of them.
+/// True if a member has new, empty volumes while the database still expects the member that used
+/// the old ones. The new PVCs carry no member ID, and the state has a different UID for at least
+/// one of them.
 pub fn has_new_volumes(
     observed: &Observed,
     pool: &DesiredPool,
@@ -151,8 +155,9 @@ pub fn has_new_volumes(
         && existing.iter().any(has_new_uid)
 }
 
-/// True if a re-created PVC has a different volume than its predecessor: the volume is newer than the PVC, or the old volume also
-/// exists. False for a manually rebound volume, which is older than the PVC and is its only volume.
+/// True if a re-created PVC has a different volume than its predecessor: the volume is newer than
+/// the PVC, or the old volume also exists. False for a manually rebound volume, which is older than
+/// the PVC and is its only volume.
 fn has_different_volume(observed: &Observed, key: &ObjectKey, claim: &LiveObject) -> bool {
     let Some(name) = claim.as_claim().volume_name() else { return false };
     let created_at = |live: &LiveObject| live.metadata().created_at().map(str::to_owned);

@@ -12,7 +12,8 @@ use crate::planner::facts::objects::nodes::{
 };
 use crate::planner::input::PlanInput;
 
-/// Returns the node of a member's volumes if the pool's pods cannot run on it, and whether that node is down.
+/// Returns the node of a member's volumes if the pool's pods cannot run on it, and whether that
+/// node is down.
 pub fn unschedulable_node(
     input: &PlanInput<'_>,
     options: &PodOptions,
@@ -28,7 +29,8 @@ pub fn unschedulable_node(
     })
 }
 
-/// A local volume's directory, and the nodes on which the volume is available. An empty node list means every node.
+/// A local volume's directory, and the nodes on which the volume is available. An empty node list
+/// means every node.
 pub struct VolumeDirectory<'a> {
     pub(crate) path: &'a str,
     pub(crate) nodes: Vec<&'a str>,

@@ -70,7 +70,8 @@ pub fn claim_sizes<'a>(
         })
 }
 
-/// Returns the field change to show for a PVC expansion: the storage request, or the capacity if the request is already raised.
+/// Returns the field change to show for a PVC expansion: the storage request, or the capacity if
+/// the request is already raised.
 pub fn fields(claim: &ClaimExpansion<'_>) -> Vec<FieldChange> {
     let capacity = claim.live.as_claim().capacity().unwrap_or_default();
     let (path, before) = if claim.needs_larger_request() {
@@ -98,7 +99,8 @@ pub fn expand_id(claim: &ObjectKey) -> StepId {
     StepName::Expand(claim).into()
 }
 
-/// Whether a StatefulSet's desired volume size is equal to, larger than or smaller than its live volume size.
+/// Whether a StatefulSet's desired volume size is equal to, larger than or smaller than its live
+/// volume size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SizeChange {
     Unchanged,

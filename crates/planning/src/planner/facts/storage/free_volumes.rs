@@ -50,14 +50,16 @@ pub fn recyclable<'a>(input: &PlanInput<'a>, tier: &Tier) -> Vec<&'a ObjectKey> 
     TierVolumes::new(input, tier).recyclable(input, tier)
 }
 
-/// True if a PVC is missing, is unbound, or will lose its volume because the plan replaces its member.
+/// True if a PVC is missing, is unbound, or will lose its volume because the plan replaces its
+/// member.
 pub fn is_without_volume(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     let live = input.observed.objects.get(claim);
     let is_bound = live.is_some_and(|claim| claim.as_claim().volume_name().is_some());
     !is_bound || dead_member::is_volume_discarded(input, claim)
 }
 
-/// Returns whether a PVC needs a free volume. A PVC whose original volume must be restored does not.
+/// Returns whether a PVC needs a free volume. A PVC whose original volume must be restored does
+/// not.
 pub fn needs_volume(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     is_without_volume(input, claim)
         && !missing_volumes::is_missing(input, claim)
@@ -111,8 +113,8 @@ pub fn local_storage<'a>(
     pool.storage().filter_map(with_tier).filter(|(_, tier)| tier.is_local())
 }
 
-/// Returns the planned volumes that a member with a missing PVC would bind as soon as they exist. If the member has
-/// kept other volumes, only volumes on the same node count.
+/// Returns the planned volumes that a member with a missing PVC would bind as soon as they exist.
+/// If the member has kept other volumes, only volumes on the same node count.
 pub fn awaited_volumes(
     input: &PlanInput<'_>,
     pool: &DesiredPool,

@@ -1,5 +1,5 @@
-//! Members that have lost some of their volumes and would start with incomplete data (safety rule 7). Kubernetes
-//! silently re-creates a missing PVC, so an empty PVC counts as missing.
+//! Members that have lost some of their volumes and would start with incomplete data (safety rule
+//! 7). Kubernetes silently re-creates a missing PVC, so an empty PVC counts as missing.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,8 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::retained_data;
 use crate::planner::input::PlanInput;
 
-/// True if a member needs a PVC that is missing or empty, and the plan does not replace that member.
+/// True if a member needs a PVC that is missing or empty, and the plan does not replace that
+/// member.
 pub fn is_missing(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     incomplete_member(input, claim)
         .is_some_and(|member| member.missing.contains(claim) && !member.is_replaced(input))
@@ -40,7 +41,8 @@ pub struct IncompleteMember {
     pub missing: Vec<ObjectKey>,
     /// The PVCs that have data, but that the member would not mount.
     pub unmounted: Vec<ObjectKey>,
-    /// The PVCs that the member mounts, but that may have been re-created without the original data.
+    /// The PVCs that the member mounts, but that may have been re-created without the original
+    /// data.
     pub recreated: Vec<ObjectKey>,
     /// Two of the member's PVCs that are annotated with different member IDs, if any.
     pub mismatched_claims: Option<(ObjectKey, ObjectKey)>,
@@ -71,8 +73,8 @@ impl IncompleteMember {
             (claim, live)
         };
         let all = VolumeContent::ESSENTIAL.map(existing);
-        // Before a pod has run, only the bound volume shows that a PVC is a member's. If no PVC carries a member ID,
-        // as after `adopt`, use the database's member list.
+        // Before a pod has run, only the bound volume shows that a PVC is a member's. If no PVC
+        // carries a member ID, as after `adopt`, use the database's member list.
         let is_known = all.iter().any(|(_, live)| live.is_some_and(has_member_id));
         let cluster = input.desired.pool_of(&pool.stateful_set).map(|(cluster, _, _)| cluster);
         let is_listed = cluster.is_some_and(|cluster| {
@@ -152,7 +154,8 @@ impl IncompleteMember {
         claims.any(|claim| dead_member::is_force_removed(input, claim))
     }
 
-    /// Returns a predicate that accepts a volume manifest if the volume is on the same node as the member's remaining volumes.
+    /// Returns a predicate that accepts a volume manifest if the volume is on the same node as the
+    /// member's remaining volumes.
     pub fn volume_filter<'a>(
         &'a self,
         input: &'a PlanInput<'_>,
@@ -177,7 +180,8 @@ pub fn mounted(pod: &LiveObject, pool: &DesiredPool) -> BTreeSet<VolumeContent> 
     pod.as_pod().claim_names().filter_map(content).collect()
 }
 
-/// Returns whether a PVC is bound. Also checks the volumes, which record a binding shortly before the PVC does.
+/// Returns whether a PVC is bound. Also checks the volumes, which record a binding shortly before
+/// the PVC does.
 pub fn is_bound(input: &PlanInput<'_>, claim: &LiveObject) -> bool {
     let is_named = || {
         let (namespace, name) = (claim.metadata().namespace()?, claim.metadata().name()?);

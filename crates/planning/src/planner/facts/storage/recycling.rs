@@ -9,7 +9,8 @@ use crate::desired::preparation;
 use crate::planner::facts::objects::{nodes, ownership};
 use crate::planner::input::PlanInput;
 
-/// The reason that a released volume must not be wiped. The `String` in a variant names the member that used the volume.
+/// The reason that a released volume must not be wiped. The `String` in a variant names the member
+/// that used the volume.
 pub enum WipeObstacle {
     NoClaimRef,
     ManualTier,
@@ -56,8 +57,8 @@ pub fn why_not_wipeable(
     }
 }
 
-/// Returns why the data of a deleted PVC may still be needed: a pod mounts the PVC, the database lists its member, or
-/// the cluster still exists but cannot be queried.
+/// Returns why the data of a deleted PVC may still be needed: a pod mounts the PVC, the database
+/// lists its member, or the cluster still exists but cannot be queried.
 fn why_in_use(input: &PlanInput<'_>, claim: &ObjectKey) -> Option<WipeObstacle> {
     let mounts = |pod: &LiveObject| pod.as_pod().claim_names().any(|name| name == claim.name);
     let mut pods = input.observed.of_kind(Kind::Pod);

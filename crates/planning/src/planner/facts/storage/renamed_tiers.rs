@@ -15,8 +15,8 @@ use crate::planner::input::PlanInput;
 /// The fields that must match for two StorageClasses to provide the same storage.
 const CLASS_FIELDS: [&str; 4] = ["provisioner", "parameters", "reclaimPolicy", "volumeBindingMode"];
 
-/// Returns whether two PVC templates get the same storage: they use the same or equivalent StorageClasses. Local tiers
-/// must also share at least one directory.
+/// Returns whether two PVC templates get the same storage: they use the same or equivalent
+/// StorageClasses. Local tiers must also share at least one directory.
 fn is_same_storage(
     input: &PlanInput<'_>,
     old_tier: &str,
@@ -48,7 +48,8 @@ fn is_same_storage(
         && (declared.is_empty() || declared.iter().any(|directory| existing.contains(directory)))
 }
 
-/// Detects probable storage tier renames. Maps each new tier name to its old name and the StatefulSets that use the tier.
+/// Detects probable storage tier renames. Maps each new tier name to its old name and the
+/// StatefulSets that use the tier.
 pub fn probable_renames<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, (&'a str, Vec<ObjectKey>)> {
     renames_in(input, input.model.pools())
 }

@@ -11,8 +11,9 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::recycling;
 use crate::planner::input::PlanInput;
 
-/// Returns whether a member of an unreachable database has lost a PVC, but not its data: the state lists the PVC, and
-/// its volume still exists. The state does not list the PVCs of a drained member.
+/// Returns whether a member of an unreachable database has lost a PVC, but not its data: the state
+/// lists the PVC, and its volume still exists. The state does not list the PVCs of a drained
+/// member.
 pub fn has_leftover_data(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32) -> bool {
     let cluster = input.desired.pool_of(&pool.stateful_set).map(|(cluster, _, _)| cluster);
     if cluster.is_some_and(|cluster| input.observed.topology(cluster).is_some())
@@ -29,9 +30,9 @@ pub fn has_leftover_data(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32
     })
 }
 
-/// True if a PVC that was deleted outside tsinfra must stay in the state, so that its member does not start without the data on
-/// the remaining volume. False if nothing else of the cluster remains: the cluster then counts as deleted, and the next cluster
-/// with that name is new.
+/// True if a PVC that was deleted outside tsinfra must stay in the state, so that its member does
+/// not start without the data on the remaining volume. False if nothing else of the cluster
+/// remains: the cluster then counts as deleted, and the next cluster with that name is new.
 pub fn stays_in_state(input: &PlanInput<'_>, claim: &ObjectKey, item: &InventoryItem) -> bool {
     if leftover_volume(input, claim, item).is_none() {
         return false;

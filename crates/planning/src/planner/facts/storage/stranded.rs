@@ -1,7 +1,9 @@
-//! Stranded volumes: volumes whose PVCs were deleted together with the stack's state, as when the namespace is deleted.
+//! Stranded volumes: volumes whose PVCs were deleted together with the stack's state, as when the
+//! namespace is deleted.
 //!
-//! Only a volume's `claimRef` and its release time show which member used it. A scale-in and a replacement also release volumes,
-//! so a volume counts as current only if it was released together with the others.
+//! Only a volume's `claimRef` and its release time show which member used it. A scale-in and a
+//! replacement also release volumes, so a volume counts as current only if it was released together
+//! with the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +19,8 @@ use crate::model::cluster::ClusterModel;
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
 
-/// The longest time between the releases that one namespace deletion causes, in seconds. Each PVC waits for its pod to stop.
+/// The longest time between the releases that one namespace deletion causes, in seconds. Each PVC
+/// waits for its pod to stop.
 const SAME_DELETION_SECONDS: i64 = 600;
 
 /// A volume, and the deleted PVC that its `claimRef` names.
@@ -29,12 +32,14 @@ pub struct StrandedVolume<'a> {
 }
 
 impl StrandedVolume<'_> {
-    /// True if the volume is reserved for the next PVC with its name, manually or by an interrupted apply.
+    /// True if the volume is reserved for the next PVC with its name, manually or by an interrupted
+    /// apply.
     pub fn is_reserved(&self) -> bool {
         self.live.as_volume().claim_uid().is_none()
     }
 
-    /// True if the volume is known to have been used. An administrator can also reserve a new volume for a new cluster.
+    /// True if the volume is known to have been used. An administrator can also reserve a new
+    /// volume for a new cluster.
     pub fn has_data(&self, input: &PlanInput<'_>) -> bool {
         let state = input.observed.inventory.as_ref();
         !self.is_reserved()
@@ -48,8 +53,8 @@ impl StrandedVolume<'_> {
     }
 }
 
-/// Returns the stranded volumes of the stack's namespace. Once a state exists again, only the volumes that it lists count, so
-/// that volumes which the stack releases later are never offered.
+/// Returns the stranded volumes of the stack's namespace. Once a state exists again, only the
+/// volumes that it lists count, so that volumes which the stack releases later are never offered.
 pub fn volumes<'a>(input: &PlanInput<'a>) -> Vec<StrandedVolume<'a>> {
     let observed = input.observed;
     let listed = observed.inventory.as_ref().map(|state| &state.stranded_volumes);
@@ -95,7 +100,8 @@ pub struct StrandedCluster<'a> {
     pub is_partly_rebound: bool,
 }
 
-/// Returns the clusters that would start empty although their volumes remain, and the volumes of no declared cluster.
+/// Returns the clusters that would start empty although their volumes remain, and the volumes of no
+/// declared cluster.
 pub fn clusters<'a>(input: &PlanInput<'a>) -> (Vec<StrandedCluster<'a>>, Vec<StrandedVolume<'a>>) {
     let (mut by_cluster, mut unknown) = (BTreeMap::<&str, Vec<_>>::new(), Vec::new());
     // The user has agreed to wipe the consented volumes.
@@ -116,7 +122,8 @@ pub fn clusters<'a>(input: &PlanInput<'a>) -> (Vec<StrandedCluster<'a>>, Vec<Str
     (found.collect(), unknown)
 }
 
-/// Returns the `--consent` address of one choice about a stranded cluster, such as `cluster.db.rebind`.
+/// Returns the `--consent` address of one choice about a stranded cluster, such as
+/// `cluster.db.rebind`.
 pub fn consent(cluster: &ClusterModel<'_>, choice: &str) -> String {
     format!("{}.{choice}", cluster.address)
 }
@@ -187,7 +194,8 @@ impl<'a> StrandedCluster<'a> {
     }
 }
 
-/// Chooses the current volume among those that name one PVC. `last` is the time of the cluster's last release.
+/// Chooses the current volume among those that name one PVC. `last` is the time of the cluster's
+/// last release.
 fn pick<'a>(
     input: &PlanInput<'_>,
     model: &ClusterModel<'_>,

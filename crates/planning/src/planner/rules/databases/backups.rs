@@ -124,14 +124,16 @@ fn safety_backup_members(
         return Err(RefusalDraft::new(
             format!("{required}, and the restore would then select that backup as the newest"),
             format!(
-                "name the backup to restore with `--at {id}`. `tsinfra backups STACK` lists the IDs. To {skip}"
+                "name the backup to restore with `--at {id}`. `tsinfra backups STACK` lists the \
+                 IDs. To {skip}"
             ),
         ));
     }
     Ok(members)
 }
 
-/// True if the members run different images, and the database cannot list its databases until the upgrade has finished.
+/// True if the members run different images, and the database cannot list its databases until the
+/// upgrade has finished.
 fn is_upgrade_blocking_backup(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     let pods = cluster.pools.iter().flat_map(|pool| input.observed.pods_of(&pool.stateful_set));
     let images: BTreeSet<&str> =
@@ -150,11 +152,13 @@ fn describe_age(input: &PlanInput<'_>, backup: &BackupSpec) -> String {
     let drill = format!("To verify it, run `tsinfra drill STACK {}`.", backup.name);
     match (backups.last(), backups.iter().rfind(|backup| backup.verified.is_some())) {
         (None, _) => format!(
-            "Warning: {address} has no backup of {cluster}. To take one, run `tsinfra backup STACK {}`.",
+            "Warning: {address} has no backup of {cluster}. To take one, run `tsinfra backup \
+             STACK {}`.",
             backup.name
         ),
         (Some(newest), None) => format!(
-            "Warning: no backup of {cluster} in {address} is verified. The age of the newest is {}. {drill}",
+            "Warning: no backup of {cluster} in {address} is verified. The age of the newest is \
+             {}. {drill}",
             age(newest)
         ),
         (Some(newest), Some(verified)) if newest == verified => format!(
@@ -163,7 +167,8 @@ fn describe_age(input: &PlanInput<'_>, backup: &BackupSpec) -> String {
             age(verified)
         ),
         (Some(newest), Some(verified)) => format!(
-            "The last verified backup of {cluster} is {}. Its age is {}. The age of the newest backup is {}. {drill}",
+            "The last verified backup of {cluster} is {}. Its age is {}. The age of the newest \
+             backup is {}. {drill}",
             verified.id,
             age(verified),
             age(newest)
@@ -222,7 +227,8 @@ fn loader_and_target(
     part: &DatabaseRestore,
 ) -> Result<(String, RestoreTarget), RefusalDraft> {
     let target = &part.target;
-    let help = "restore the backup into a new cluster with the `restore` key, and copy the rows from there";
+    let help = "restore the backup into a new cluster with the `restore` key, and copy the rows \
+                from there";
     let engine = cluster.engine.info().backups.filter(|_| cluster.database.url.is_none());
     let engine = engine.ok_or_else(|| {
         RefusalDraft::new("the cluster's engine or its `connect.url` rules out a restore", help)
@@ -255,8 +261,9 @@ fn loader_and_target(
     {
         (true, _) => {
             found.note(format!(
-                "Warning: data loss. The backup's rows overwrite the rows of `{target}` that have the same series and timestamp. \
-                 Other rows stay, so the restore checks only that no row is missing."
+                "Warning: data loss. The backup's rows overwrite the rows of `{target}` that have \
+                 the same series and timestamp. Other rows stay, so the restore checks only that \
+                 no row is missing."
             ));
             Ok((loader, RestoreTarget::Existing))
         }
@@ -267,7 +274,8 @@ fn loader_and_target(
         )),
         (false, false) => {
             let help = format!(
-                "{beside}. To overwrite its rows with those of the backup, confirm with --consent {consent}"
+                "{beside}. To overwrite its rows with those of the backup, confirm with --consent \
+                 {consent}"
             );
             Err(RefusalDraft::new(exists, help).with_consents([consent]))
         }

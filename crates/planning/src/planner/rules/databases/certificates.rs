@@ -1,4 +1,5 @@
-//! TLS rules. A cluster cannot mix members with and without certificates, and running members trust only their existing CA.
+//! TLS rules. A cluster cannot mix members with and without certificates, and running members trust
+//! only their existing CA.
 
 use std::collections::BTreeSet;
 
@@ -30,26 +31,26 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
         Some(_) if !has_tls => found.block(
             address,
             Rule::Immutable,
-            "cannot enable TLS on an existing cluster. The existing members run without certificates and would \
-             reject members that use them",
+            "cannot enable TLS on an existing cluster. The existing members run without \
+             certificates and would reject members that use them",
             format!("restore `{key} = true`, or declare a new cluster and migrate the data"),
         ),
         None if has_tls => found.block(
             address,
             Rule::Immutable,
-            "cannot disable TLS on an existing cluster. The existing members use certificates and would reject \
-             members without them",
+            "cannot disable TLS on an existing cluster. The existing members use certificates and \
+             would reject members without them",
             format!("remove `{key}`, or declare a new cluster and migrate the data"),
         ),
         Some(secret) if !input.observed.objects.contains_key(&secret) => found.block(
             &secret,
             Rule::Credentials,
-            "the Secret does not exist, and the running members trust only certificates signed by the CA key that \
-             it contained",
+            "the Secret does not exist, and the running members trust only certificates signed by \
+             the CA key that it contained",
             format!(
-                "restore the Secret from a backup. If you have no backup, run `kubectl -n {} delete statefulset \
-                 {}` and apply again. Deleting the StatefulSets causes downtime until all members have \
-                 restarted on their volumes with new certificates",
+                "restore the Secret from a backup. If you have no backup, run `kubectl -n {} \
+                 delete statefulset {}` and apply again. Deleting the StatefulSets causes \
+                 downtime until all members have restarted on their volumes with new certificates",
                 input.stack.namespace,
                 sets.join(" ")
             ),
@@ -80,8 +81,8 @@ pub fn warn_deleted(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let both: Vec<String> = deleted.intersection(&kept).map(|name| (*name).to_owned()).collect();
     for cluster in both {
         found.note(format!(
-            "This plan deletes the certificates of {} but keeps its data. If you create the cluster again, its clients \
-             will need the new `ca.crt`.",
+            "This plan deletes the certificates of {} but keeps its data. If you create the \
+             cluster again, its clients will need the new `ca.crt`.",
             input.stack.cluster_address(&cluster)
         ));
     }
@@ -94,26 +95,30 @@ pub fn report_renewal(input: &PlanInput<'_>) -> Findings {
         let Some(key) = desired::key(input.stack, cluster.declared) else { continue };
         if is_down_after_expiry(input, cluster.name) {
             found.merge(refuse_upgrade(cluster));
-            found.note_for(cluster.sets(), format!(
-                "Warning: the members of {} have expired certificates, and the database does not respond. This plan restarts \
-                 all those members at once with new certificates. The downtime lasts until a majority has recovered.",
-                cluster.address
-            ));
+            found.note_for(
+                cluster.sets(),
+                format!(
+                    "Warning: the members of {} have expired certificates, and the database does \
+                     not respond. This plan restarts all those members at once with new \
+                     certificates. The downtime lasts until a majority has recovered.",
+                    cluster.address
+                ),
+            );
         } else if let Some(expiry) = input.observed.expiring.get(&key) {
             let has_expired = ownership::pods_of_cluster(input, cluster.name)
                 .any(|(pod, _)| input.observed.expired.contains(pod));
             let verb = if has_expired { "expired" } else { "expire" };
             found.note(format!(
-                "The certificates in {key} {verb} at {expiry}. This plan renews the certificates and performs a rolling \
-                 restart."
+                "The certificates in {key} {verb} at {expiry}. This plan renews the certificates \
+                 and performs a rolling restart."
             ));
         }
     }
     found
 }
 
-/// Refuses a change of the image tag during the renewal of expired certificates. The checks before an upgrade need a response from
-/// the database.
+/// Refuses a change of the image tag during the renewal of expired certificates. The checks before
+/// an upgrade need a response from the database.
 fn refuse_upgrade(cluster: &ClusterModel<'_>) -> Findings {
     fn tag(set: &Value) -> Option<&str> {
         Some(StatefulSetView(set).template().main_container()?.image()?.rsplit_once(':')?.1)

@@ -1,4 +1,5 @@
-//! Rules for TLS between clients and members: unusable Secrets, the effect on clients, and settings that only appear to enable TLS.
+//! Rules for TLS between clients and members: unusable Secrets, the effect on clients, and settings
+//! that only appear to enable TLS.
 
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::PodView;
@@ -38,8 +39,9 @@ fn check_secret(
 ) -> Findings {
     let mut found = Findings::default();
     if let Some(Err(reason)) = input.observed.supplied_certificates.get(secret) {
-        let help = "store a valid certificate chain, its private key and its CA certificate in the Secret, as `tls.crt`, \
-                    `tls.key` and `ca.crt`. If cert-manager issues the certificate, wait until the Certificate is Ready";
+        let help = "store a valid certificate chain, its private key and its CA certificate in \
+                    the Secret, as `tls.crt`, `tls.key` and `ca.crt`. If cert-manager issues the \
+                    certificate, wait until the Certificate is Ready";
         found.block(&cluster.address, Rule::Credentials, reason, help);
     }
     let is_served = served.iter().flatten().any(|certificate| certificate.secret == secret.name);
@@ -52,18 +54,21 @@ fn check_secret(
         };
         let sets: Vec<&str> = cluster.sets().filter(mounts).map(|set| set.name.as_str()).collect();
         let help = format!(
-            "restore the Secret from a backup. If you have no backup, run `kubectl -n {} delete statefulset {}` and apply \
-             again. Deleting the StatefulSets causes downtime, and clients then need the new `ca.crt`",
+            "restore the Secret from a backup. If you have no backup, run `kubectl -n {} delete \
+             statefulset {}` and apply again. Deleting the StatefulSets causes downtime, and \
+             clients then need the new `ca.crt`",
             input.stack.namespace,
             sets.join(" ")
         );
-        let reason = "the Secret does not exist, and tsinfra cannot verify the running members without its CA certificate";
+        let reason = "the Secret does not exist, and tsinfra cannot verify the running members \
+                      without its CA certificate";
         found.block(secret, Rule::Credentials, reason, help);
     }
     found
 }
 
-/// Describes what clients must change. Compares with running pods, so a warning remains until the last member has restarted.
+/// Describes what clients must change. Compares with running pods, so a warning remains until the
+/// last member has restarted.
 fn client_notes(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
@@ -76,11 +81,14 @@ fn client_notes(
     let Some(secret) = mount::mounted_key(input.stack, cluster.declared) else {
         if served.iter().any(Option::is_some) {
             notes.push(format!(
-                "Warning: this plan disables TLS for {address}. Each restarted member rejects clients that use TLS, which \
-                 causes downtime for those clients. Passwords and data then cross the network unencrypted."
+                "Warning: this plan disables TLS for {address}. Each restarted member rejects \
+                 clients that use TLS, which causes downtime for those clients. Passwords and \
+                 data then cross the network unencrypted."
             ));
             notes.extend(is_https.then(|| {
-                "If `connect.url` leads directly to the members, change it to `http://` before you apply.".to_owned()
+                "If `connect.url` leads directly to the members, change it to `http://` before you \
+                 apply."
+                    .to_owned()
             }));
         }
         return notes;
@@ -90,25 +98,29 @@ fn client_notes(
         notes.push(format!("{address} rejects clients without TLS. Clients must {trust}."));
     } else if served.contains(&None) {
         notes.push(format!(
-            "Warning: this plan enables TLS for {address}. Each restarted member rejects clients without TLS on its client \
-             port and its REST port, which causes downtime for those clients. Clients must enable TLS and {trust}."
+            "Warning: this plan enables TLS for {address}. Each restarted member rejects clients \
+             without TLS on its client port and its REST port, which causes downtime for those \
+             clients. Clients must enable TLS and {trust}."
         ));
         notes.extend((is_https && cluster.outage.is_some()).then(|| {
-            "tsinfra sends nothing unencrypted to an `https://` URL, and reaches members without TLS through port \
-             forwarding. If you cannot forward ports, keep `http://` in `connect.url` until this apply is complete."
+            "tsinfra sends nothing unencrypted to an `https://` URL, and reaches members without \
+             TLS through port forwarding. If you cannot forward ports, keep `http://` in \
+             `connect.url` until this apply is complete."
                 .to_owned()
         }));
     } else if served.iter().flatten().any(|certificate| certificate.secret != secret.name) {
         notes.push(format!(
-            "Warning: this plan moves {address} to the certificate in a different Secret. To avoid downtime, clients must \
-             {trust}, and keep trusting the previous CA until the last member has restarted."
+            "Warning: this plan moves {address} to the certificate in a different Secret. To \
+             avoid downtime, clients must {trust}, and keep trusting the previous CA until the \
+             last member has restarted."
         ));
     }
     notes
 }
 
-/// Refuses settings that promise TLS although the vendor's image has none. Earlier releases accepted such settings, so a cluster
-/// that already has one gets only a warning. The same applies to a custom image, which may be the vendor's enterprise edition.
+/// Refuses settings that promise TLS although the vendor's image has none. Earlier releases
+/// accepted such settings, so a cluster that already has one gets only a warning. The same applies
+/// to a custom image, which may be the vendor's enterprise edition.
 fn check_settings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let (declared, engine, address) = (cluster.declared, cluster.engine, &cluster.address);
@@ -134,9 +146,13 @@ fn check_settings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings
             || templates.is_empty() && input.observed.stored_cluster_id(cluster.name).is_some();
         let reason = format!("setting `{name}` does not encrypt traffic: {}", unsupported.reason);
         if is_existing || declared.image.repository.is_some() {
-            found.note_for(cluster.sets(), format!(
-                "Warning: {address}: {reason}. Remove the setting, unless your image is an edition that supports TLS."
-            ));
+            found.note_for(
+                cluster.sets(),
+                format!(
+                    "Warning: {address}: {reason}. Remove the setting, unless your image is an \
+                     edition that supports TLS."
+                ),
+            );
         } else {
             let help =
                 "remove the setting, and terminate TLS in a gateway in front of the database";

@@ -30,8 +30,8 @@ pub fn note_unexposed(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
             let service = services::client_key(input.stack, declared);
             let (address, word) = (&cluster.address, protocol.as_str());
             let note = format!(
-                "{address} sets `{name}`, but {service} has no `{word}` port, so clients cannot reach that protocol \
-                 through the Service. Add \"{word}\" to `expose.ports`."
+                "{address} sets `{name}`, but {service} has no `{word}` port, so clients cannot \
+                 reach that protocol through the Service. Add \"{word}\" to `expose.ports`."
             );
             found.note_for([&service], note);
         }
@@ -39,7 +39,8 @@ pub fn note_unexposed(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
     found
 }
 
-/// Notes a new node port outside the default range. A dry run does not check the range (observed on Kubernetes 1.36.3).
+/// Notes a new node port outside the default range. A dry run does not check the range (observed on
+/// Kubernetes 1.36.3).
 pub fn note_node_port(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let ExposeKind::NodePort(Some(port)) = cluster.declared.expose.kind else { return found };
@@ -53,8 +54,8 @@ pub fn note_node_port(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
     if !NODE_PORTS.contains(&port) && !held.any(|held| held.node_port() == Some(port.into())) {
         let (first, last) = NODE_PORTS.into_inner();
         let note = format!(
-            "Node port {port} of {} is outside the default range, {first} to {last}. The apply fails unless the API \
-             server's `--service-node-port-range` includes the port.",
+            "Node port {port} of {} is outside the default range, {first} to {last}. The apply \
+             fails unless the API server's `--service-node-port-range` includes the port.",
             cluster.address
         );
         found.note_for([&service], note);
@@ -62,8 +63,9 @@ pub fn note_node_port(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
     found
 }
 
-/// Warns if a module output has a different host than the cluster's Service. Expressions are evaluated when the stack is read,
-/// before `--namespace` applies and before the state reveals a cluster's original name.
+/// Warns if a module output has a different host than the cluster's Service. Expressions are
+/// evaluated when the stack is read, before `--namespace` applies and before the state reveals a
+/// cluster's original name.
 pub fn warn_outputs(input: &PlanInput<'_>) -> Findings {
     let (mut found, stack) = (Findings::default(), input.stack);
     for (name, output) in &stack.output_hosts {
@@ -72,8 +74,9 @@ pub fn warn_outputs(input: &PlanInput<'_>) -> Findings {
         let host = names::client_host(original.name(), &stack.namespace, &stack.cluster_domain);
         if host != *output {
             found.note(format!(
-                "Warning: a module outputs {output} as the host of {address}, but the cluster's Service is {host}. \
-                 Outputs do not follow a rename or --namespace. Replace the output with that host."
+                "Warning: a module outputs {output} as the host of {address}, but the cluster's \
+                 Service is {host}. Outputs do not follow a rename or --namespace. Replace the \
+                 output with that host."
             ));
         }
     }
@@ -87,8 +90,8 @@ pub fn warn_new_network_policy(input: &PlanInput<'_>, cluster: &ClusterModel<'_>
         && cluster.pools.iter().any(|pool| pool.live.is_some())
     {
         let warning = format!(
-            "Warning: the new NetworkPolicy causes downtime for every client of {} that `network_policy.clients` does not \
-             list. Check the list before you apply.",
+            "Warning: the new NetworkPolicy causes downtime for every client of {} that \
+             `network_policy.clients` does not list. Check the list before you apply.",
             cluster.address
         );
         found.note_for([&key], warning);

@@ -1,4 +1,5 @@
-//! Safety rule 16: no step puts a region group's replicas on fewer Kubernetes nodes or in fewer zones without `--consent`.
+//! Safety rule 16: no step puts a region group's replicas on fewer Kubernetes nodes or in fewer
+//! zones without `--consent`.
 
 use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
 use tsinfra_model::plan::rule::Rule;
@@ -25,21 +26,26 @@ fn domain_name(domain: FailureDomain) -> &'static str {
 /// Why a plan would, or might, put a region group's replicas on fewer nodes or in fewer zones.
 #[derive(Clone, Debug)]
 pub enum ColocationCause {
-    /// tsinfra chooses where replicas move, but no member on another node or in another zone can accept them.
+    /// tsinfra chooses where replicas move, but no member on another node or in another zone can
+    /// accept them.
     NoTarget,
-    /// The database chooses where to re-create the replicas of failed members. The string names those members.
+    /// The database chooses where to re-create the replicas of failed members. The string names
+    /// those members.
     Failed(String),
-    /// The database chooses where drained replicas go. The fields are the members, and why tsinfra cannot empty them first.
+    /// The database chooses where drained replicas go. The fields are the members, and why tsinfra
+    /// cannot empty them first.
     NotEmptied(String, String),
     /// The database chooses where the halves of a split group go.
     Split,
-    /// Pods that may receive replicas are not scheduled yet, so their nodes are unknown. The string names the pods.
+    /// Pods that may receive replicas are not scheduled yet, so their nodes are unknown. The string
+    /// names the pods.
     Unscheduled(String),
     NoNodes,
 }
 
 impl ColocationCause {
-    /// Returns why planned moves may put replicas in one node or zone: a location is unknown, or no better target exists.
+    /// Returns why planned moves may put replicas in one node or zone: a location is unknown, or no
+    /// better target exists.
     pub fn for_moves(locations: &Locations) -> Self {
         let pods: Vec<&str> = locations.unscheduled.iter().map(String::as_str).collect();
         match (locations.unknown.is_empty(), pods.is_empty()) {
@@ -49,7 +55,8 @@ impl ColocationCause {
         }
     }
 
-    /// Returns the cause as a clause to print after "because", and advice on how to avoid the cause.
+    /// Returns the cause as a clause to print after "because", and advice on how to avoid the
+    /// cause.
     fn describe(&self) -> (String, &'static str) {
         const CHOOSES: &str = "the database ignores nodes and zones when it";
         match self {
@@ -83,16 +90,19 @@ impl ColocationCause {
     }
 }
 
-/// The region groups of one cluster whose replicas would, or might, end up on fewer nodes or in fewer zones.
+/// The region groups of one cluster whose replicas would, or might, end up on fewer nodes or in
+/// fewer zones.
 pub struct Colocation<'a> {
     cluster: &'a ClusterModel<'a>,
-    /// Each affected kind of failure domain (node or zone), with the number of affected region groups if that is known.
+    /// Each affected kind of failure domain (node or zone), with the number of affected region
+    /// groups if that is known.
     groups: Vec<(FailureDomain, Option<usize>)>,
     cause: ColocationCause,
 }
 
 impl<'a> Colocation<'a> {
-    /// Counts the region groups in `colocations` that end up on fewer nodes or in fewer zones. `colocations` may be empty.
+    /// Counts the region groups in `colocations` that end up on fewer nodes or in fewer zones.
+    /// `colocations` may be empty.
     pub fn new(
         cluster: &'a ClusterModel<'a>,
         colocations: &SeparationLoss,
@@ -112,7 +122,8 @@ impl<'a> Colocation<'a> {
         Self { cluster, groups: domains.map(|domain| (domain, None)).collect(), cause }
     }
 
-    /// Refuses the plan if replicas end up on fewer nodes or zones without `--consent`. Use this for mandatory steps.
+    /// Refuses the plan if replicas end up on fewer nodes or zones without `--consent`. Use this
+    /// for mandatory steps.
     pub fn require_consent(&self, input: &PlanInput<'_>) -> Findings {
         let mut found = Findings::default();
         if let Err(refusal) = self.check(input, &mut found) {
@@ -121,7 +132,8 @@ impl<'a> Colocation<'a> {
         found
     }
 
-    /// True if optional moves keep replicas apart or have `--consent`. If false, a note starting with `skipped` explains why.
+    /// True if optional moves keep replicas apart or have `--consent`. If false, a note starting
+    /// with `skipped` explains why.
     pub fn allows(&self, input: &PlanInput<'_>, skipped: &str) -> (bool, Findings) {
         let mut found = Findings::default();
         let Err(RefusalDraft { reason, help, .. }) = self.check(input, &mut found) else {
@@ -135,7 +147,8 @@ impl<'a> Colocation<'a> {
         (false, found)
     }
 
-    /// Fails if replicas end up on fewer nodes or zones without `--consent`. If the user has consented, adds a warning instead.
+    /// Fails if replicas end up on fewer nodes or zones without `--consent`. If the user has
+    /// consented, adds a warning instead.
     fn check(&self, input: &PlanInput<'_>, found: &mut Findings) -> Result<(), RefusalDraft> {
         let Some((widest, _)) = self.groups.last() else { return Ok(()) };
         let consents = self
@@ -158,7 +171,8 @@ impl<'a> Colocation<'a> {
         Err(RefusalDraft::new(reason, help).with_consents(consents))
     }
 
-    /// Describes the risk, for example `the replicas of 4 region groups would end up in fewer zones`.
+    /// Describes the risk, for example `the replicas of 4 region groups would end up in fewer
+    /// zones`.
     fn effect(&self) -> String {
         let noun = self.cluster.engine.info().terms.group;
         let verb = if matches!(self.cause, ColocationCause::NoTarget) { "would" } else { "may" };

@@ -27,7 +27,8 @@ use crate::planner::input::PlanInput;
 ///
 /// - Quorum changes, while a voter is down. One more failure could lose the majority.
 /// - Quorum changes that remove a voter, while members restart. The leader is unpredictable then.
-/// - All changes, until a permanently failed member is force-removed. Its replicas will never catch up.
+/// - All changes, until a permanently failed member is force-removed. Its replicas will never catch
+///   up.
 pub fn defer_unsafe_changes(
     input: &PlanInput<'_>,
     planned: &Changes,
@@ -67,7 +68,8 @@ pub fn defer_unsafe_changes(
     let cluster_address = &cluster.address;
     if let (Some((address, _)), false) = (lost, changes.is_empty()) {
         found.note(format!(
-            "The other changes to {cluster_address} are deferred to the next plan, because {} is down and must be removed first.",
+            "The other changes to {cluster_address} are deferred to the next plan, because {} is \
+             down and must be removed first.",
             host(address)
         ));
         changes.clear();
@@ -79,7 +81,8 @@ pub fn defer_unsafe_changes(
     };
     if changes.iter().any(is_quorum_change) {
         found.note(format!(
-            "Changes to the metadata quorum of {cluster_address} are deferred to the next plan, because {why}."
+            "Changes to the metadata quorum of {cluster_address} are deferred to the next plan, \
+             because {why}."
         ));
         changes.retain(|change| !is_quorum_change(change));
     }
@@ -93,7 +96,8 @@ fn is_restarting(input: &PlanInput<'_>, planned: &Changes, pool: &DesiredPool) -
         || is_rolling(input, pool)
 }
 
-/// Predicts a database's topology once all members have joined, starting from the current or a newly bootstrapped topology.
+/// Predicts a database's topology once all members have joined, starting from the current or a
+/// newly bootstrapped topology.
 pub fn expected_topology(
     input: &PlanInput<'_>,
     planned: &Changes,
@@ -102,8 +106,8 @@ pub fn expected_topology(
 ) -> Option<Topology> {
     let mut topology = match cluster.topology {
         Some(topology) => with_future_members(input, &cluster.desired.pools, topology),
-        // The state of an existing database is unknown while it is unreachable. A database with no remaining objects counts as
-        // new.
+        // The state of an existing database is unknown while it is unreachable. A database with no
+        // remaining objects counts as new.
         _ if database::inventory_id(input, cluster.name).is_some()
             && ownership::remaining_clusters(input).any(|left| left == cluster.name) =>
         {
@@ -131,22 +135,24 @@ pub fn expected_topology(
     Some(topology)
 }
 
-/// Notes that a cluster does not respond, so changes to its declared databases and its quorum are left to the next plan.
+/// Notes that a cluster does not respond, so changes to its declared databases and its quorum are
+/// left to the next plan.
 pub fn report_unreachable(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let spec = members::spec(input.stack, cluster.declared);
     let is_stopped = input.observed.shutdown(&input.stack.name, cluster.name).is_some();
     if (spec.voters > 0 || !spec.databases.is_empty()) && !is_stopped {
         found.note(format!(
-            "{} does not respond, so tsinfra cannot check its declared databases or its metadata quorum. The next plan \
-             makes any changes that the databases or the quorum need.",
+            "{} does not respond, so tsinfra cannot check its declared databases or its metadata \
+             quorum. The next plan makes any changes that the databases or the quorum need.",
             cluster.address
         ));
     }
     found
 }
 
-/// Reports the engine's configuration warnings. Also warns about global settings in a pool, which an existing cluster ignores.
+/// Reports the engine's configuration warnings. Also warns about global settings in a pool, which
+/// an existing cluster ignores.
 pub fn warn(cluster: &ClusterModel<'_>, spec: &ClusterSpec, topology: &Topology) -> Findings {
     let mut found = Findings::default();
     let (engine, cluster_address) = (cluster.engine, &cluster.address);
@@ -162,8 +168,8 @@ pub fn warn(cluster: &ClusterModel<'_>, spec: &ClusterSpec, topology: &Topology)
             .filter(|name| engine.is_global_setting(&spec.version, name))
         {
             found.note(format!(
-                "Warning: `{name}` is a global setting, so changing it in {address} has no effect. Move the setting to \
-                 `settings` in {cluster_address}.{}.",
+                "Warning: `{name}` is a global setting, so changing it in {address} has no \
+                 effect. Move the setting to `settings` in {cluster_address}.{}.",
                 cluster.declared.engine.as_str()
             ));
         }
@@ -174,7 +180,8 @@ pub fn warn(cluster: &ClusterModel<'_>, spec: &ClusterSpec, topology: &Topology)
 /// Databases that TDengine's own tools create.
 const TOOL_DATABASES: [&str; 2] = ["log", "audit"];
 
-/// Lists undeclared databases when the plan creates a new one, because the user may have intended a rename.
+/// Lists undeclared databases when the plan creates a new one, because the user may have intended a
+/// rename.
 pub fn report_undeclared(cluster: &ClusterModel<'_>, topology: &Topology) -> Findings {
     let mut found = Findings::default();
     let mut wanted = cluster.declared.databases.keys();
@@ -196,8 +203,9 @@ pub fn report_undeclared(cluster: &ClusterModel<'_>, topology: &Topology) -> Fin
             ("one of those databases", "databases")
         };
         found.note(format!(
-            "{} also has the {noun} {}, which the stack does not declare and this plan does not change. If you renamed \
-             {renamed}, the data stays under the old name, and `{new}` starts empty.",
+            "{} also has the {noun} {}, which the stack does not declare and this plan does not \
+             change. If you renamed {renamed}, the data stays under the old name, and `{new}` \
+             starts empty.",
             cluster.address,
             summarize_names(&undeclared),
         ));

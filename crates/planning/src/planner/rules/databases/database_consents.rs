@@ -13,8 +13,9 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
-/// Refuses to shorten a database's retention or reduce its replicas without `--consent`. Include in `changes` those deferred to
-/// the next plan, because `apply` runs that plan with the same consents.
+/// Refuses to shorten a database's retention or reduce its replicas without `--consent`. Include in
+/// `changes` those deferred to the next plan, because `apply` runs that plan with the same
+/// consents.
 pub fn check(
     input: &PlanInput<'_>,
     cluster: &Cluster,
@@ -27,7 +28,8 @@ pub fn check(
             let address = forced_removal::database_consent(input.stack, &cluster.name, database);
             let (current, ttl) = (format_period(current), format_period(ttl));
             let loss = format!(
-                "this plan shortens the TTL from {current} to {ttl}, so older data that the TTL covers is permanently deleted"
+                "this plan shortens the TTL from {current} to {ttl}, so older data that the TTL \
+                 covers is permanently deleted"
             );
             require_consent(input, &mut found, cluster, &address, TTL, &loss);
         }
@@ -83,7 +85,8 @@ pub fn deletes_rows(
     current.is_some_and(|current| current.keep_days.is_none_or(|was| was > *days))
 }
 
-/// Returns the database and its current and new TTL in milliseconds, if a change shortens the TTL of an existing database.
+/// Returns the database and its current and new TTL in milliseconds, if a change shortens the TTL
+/// of an existing database.
 fn shorter_ttl<'a>(
     topology: &Topology,
     condition: &'a DatabaseCondition,
@@ -102,7 +105,8 @@ fn require_consent(
     key: &str,
     loss: &str,
 ) {
-    // While a failed member has the only replica of a vgroup, the database's address confirms that loss and nothing else.
+    // While a failed member has the only replica of a vgroup, the database's address confirms that
+    // loss and nothing else.
     let specific = format!("{address}.{key}");
     let is_taken = forced_removal::is_data_loss_consent(input, address);
     let consent = if is_taken || input.has_consent(&specific) { &specific } else { address };

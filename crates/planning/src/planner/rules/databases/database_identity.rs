@@ -10,15 +10,19 @@ use crate::planner::facts::storage::claims;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
-const FOREIGN_CLAIM_HELP: &str = "if the PVC's tsinfra.dev/database-id annotation is wrong, correct it. Otherwise, \
-    rename the pool, or delete the PVC if you do not need its data";
+const FOREIGN_CLAIM_HELP: &str = "if the PVC's tsinfra.dev/database-id annotation is wrong, \
+                                  correct it. Otherwise, rename the pool, or delete the PVC if \
+                                  you do not need its data";
 
-/// Without an ID in the state, only the PVCs show that the seed node has bootstrapped a second cluster.
-const SUSPECT_DATABASE_HELP: &str = "do not delete any PVC. The state has no cluster ID, and a different database may be \
-    responding. If the seed node lost its data, restore that volume. If the tsinfra.dev/database-id annotation is wrong, \
-    correct it";
+/// Without an ID in the state, only the PVCs show that the seed node has bootstrapped a second
+/// cluster.
+const SUSPECT_DATABASE_HELP: &str = "do not delete any PVC. The state has no cluster ID, and a \
+                                     different database may be responding. If the seed node lost \
+                                     its data, restore that volume. If the \
+                                     tsinfra.dev/database-id annotation is wrong, correct it";
 
-/// Refuses PVCs that are annotated with another database's ID. A member that started on such a PVC would load foreign data.
+/// Refuses PVCs that are annotated with another database's ID. A member that started on such a PVC
+/// would load foreign data.
 pub fn check(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for (name, cluster) in &input.desired.clusters {
@@ -50,8 +54,10 @@ fn refuse_foreign_claim(
         found.block(
             claim,
             Rule::StaleClaim,
-            format!("the PVC is annotated as member {member} of database {other}, but this cluster's database ID is \
-                 {known}"),
+            format!(
+                "the PVC is annotated as member {member} of database {other}, but this cluster's \
+                 database ID is {known}"
+            ),
             help,
         );
     }

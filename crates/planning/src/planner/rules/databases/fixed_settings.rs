@@ -1,4 +1,5 @@
-//! Settings that cannot change after a cluster's first start. Members that start on retained data need the original values.
+//! Settings that cannot change after a cluster's first start. Members that start on retained data
+//! need the original values.
 
 use std::collections::BTreeMap;
 
@@ -46,8 +47,8 @@ pub fn check_fixed_settings(
             &cluster.address,
             Rule::Immutable,
             format!(
-                "`{setting}` was {} when the retained data was written, but is now {}. The setting cannot change: \
-                 {reason}",
+                "`{setting}` was {} when the retained data was written, but is now {}. The \
+                 setting cannot change: {reason}",
                 value(old),
                 value(new)
             ),
@@ -57,8 +58,9 @@ pub fn check_fixed_settings(
     found
 }
 
-/// Returns a pool's values for the settings that cannot change after the first start. Skips values that are not literals, such as
-/// those derived from the pod name, because they do not come from the stack.
+/// Returns a pool's values for the settings that cannot change after the first start. Skips values
+/// that are not literals, such as those derived from the pod name, because they do not come from
+/// the stack.
 fn fixed_settings(pool: &PoolModel<'_>) -> BTreeMap<String, String> {
     let container = StatefulSetView(pool.manifest).template().main_container();
     let is_fixed = |name: &str| {
@@ -76,7 +78,8 @@ fn fixed_settings(pool: &PoolModel<'_>) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Saves a cluster's version, engine and immutable settings in the state, to check a later apply that reuses retained data.
+/// Saves a cluster's version, engine and immutable settings in the state, to check a later apply
+/// that reuses retained data.
 pub fn store_in_inventory(input: &PlanInput<'_>, name: &str, entry: &mut ClusterState) {
     let Some(cluster) = input.model.cluster(name) else { return };
     versions::release(input, cluster.declared).clone_into(&mut entry.version);

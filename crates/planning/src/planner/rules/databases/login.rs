@@ -18,7 +18,8 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 
-/// Refuses invalid credentials. A cluster bootstrapped with them would reject both tsinfra and its own members.
+/// Refuses invalid credentials. A cluster bootstrapped with them would reject both tsinfra and its
+/// own members.
 pub fn check(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for (name, invalid) in &input.observed.invalid_credentials {
@@ -40,8 +41,8 @@ pub fn warn_insecure(input: &PlanInput<'_>) -> Findings {
     for cluster in clusters.filter(|cluster| !has_certificates(cluster)) {
         let address = input.stack.cluster_address(&cluster.name);
         found.note(format!(
-            "{address} runs without certificates. Any client that can reach the database can read, change and delete \
-             all its data."
+            "{address} runs without certificates. Any client that can reach the database can \
+             read, change and delete all its data."
         ));
     }
     found
@@ -53,9 +54,9 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
     for cluster in input.stack.clusters.values() {
         for (name, _) in cluster.literal_secrets() {
             found.note(format!(
-                "Warning: setting `{name}` in {} appears to be a secret. The setting's value is stored as plain text \
-                 in saved plans and in Kubernetes objects. Store the value in a Secret, and use `{{ secret = \
-                 \"NAME\", key = \"KEY\" }}` instead.",
+                "Warning: setting `{name}` in {} appears to be a secret. The setting's value is \
+                 stored as plain text in saved plans and in Kubernetes objects. Store the value \
+                 in a Secret, and use `{{ secret = \"NAME\", key = \"KEY\" }}` instead.",
                 input.stack.cluster_address(&cluster.name)
             ));
         }
@@ -74,8 +75,8 @@ pub fn exposed_default_passwords(stack: &Stack) -> impl Iterator<Item = String> 
             ExposeKind::LoadBalancer => "LoadBalancer",
         };
         Some(format!(
-            "{} is exposed through a {service} Service with the vendor's default password. Any client that can reach \
-             the Service can read and delete all data. {}",
+            "{} is exposed through a {service} Service with the vendor's default password. Any \
+             client that can reach the Service can read and delete all data. {}",
             stack.cluster_address(&cluster.name),
             fix(cluster)
         ))
@@ -105,7 +106,8 @@ fn fix(cluster: &Cluster) -> String {
     format!("Set `credentials = {{ secret = \"{name}-root\", generate = true }}` in the cluster.")
 }
 
-/// Refuses to generate a password for a database that may already have one: the new password would not work.
+/// Refuses to generate a password for a database that may already have one: the new password would
+/// not work.
 pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let secret = password::key(input.stack, cluster.declared);
@@ -118,18 +120,20 @@ pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
         .any(|(key, _)| matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim));
     if has_members && !has_default {
         let reason = format!(
-            "the Secret does not exist, and tsinfra cannot log in to {} with the vendor's default password. A new \
-             password would not match the existing database",
+            "the Secret does not exist, and tsinfra cannot log in to {} with the vendor's default \
+             password. A new password would not match the existing database",
             cluster.address
         );
-        let help = "restore the Secret from a backup, or create it with the keys `user` and `password` and the current \
-             password. If the database is down and has the default password, apply once without `credentials`";
+        let help = "restore the Secret from a backup, or create it with the keys `user` and \
+                    `password` and the current password. If the database is down and has the \
+                    default password, apply once without `credentials`";
         found.block(secret, Rule::Credentials, reason, help);
     }
     found
 }
 
-/// Warns if members go on accepting the old password from their login cache after this plan changes the password.
+/// Warns if members go on accepting the old password from their login cache after this plan changes
+/// the password.
 pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
     for cluster in &input.model.clusters {
@@ -153,9 +157,9 @@ pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
         if let Some(longest) = longest.filter(|longest| *longest > cache.short_seconds) {
             let address = &cluster.address;
             found.note(format!(
-                "Warning: the REST service of {address} accepts the old password for up to {longest} seconds after the \
-                 change (`{}`). To reject the old password sooner, run `tsinfra restart STACK {address}` after this \
-                 apply.",
+                "Warning: the REST service of {address} accepts the old password for up to \
+                 {longest} seconds after the change (`{}`). To reject the old password sooner, \
+                 run `tsinfra restart STACK {address}` after this apply.",
                 cache.name
             ));
         }

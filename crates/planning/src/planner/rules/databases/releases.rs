@@ -14,7 +14,8 @@ use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules;
 
-/// Refuses database releases that cannot work. Warns about releases newer than tsinfra supports, and risky env var changes.
+/// Refuses database releases that cannot work. Warns about releases newer than tsinfra supports,
+/// and risky env var changes.
 pub fn check(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
     for cluster in &input.model.clusters {
@@ -27,7 +28,8 @@ pub fn check(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     found
 }
 
-/// Refuses a release that is too old or known not to work, unless the database already responds on it (e.g. a patched image).
+/// Refuses a release that is too old or known not to work, unless the database already responds on
+/// it (e.g. a patched image).
 fn refuse_unusable(input: &PlanInput<'_>, found: &mut Findings, model: &ClusterModel<'_>) {
     let cluster = model.declared;
     let (engine, release) = (model.engine, versions::release(input, cluster));
@@ -49,8 +51,8 @@ fn refuse_unusable(input: &PlanInput<'_>, found: &mut Findings, model: &ClusterM
         let mut sets: Vec<&str> = model.sets().map(|set| set.name.as_str()).collect();
         sets.sort_unstable();
         let help = format!(
-            "{}. If the pods already exist, also run `kubectl -n {} delete statefulset {}`, which causes downtime and \
-             keeps the PVCs",
+            "{}. If the pods already exist, also run `kubectl -n {} delete statefulset {}`, which \
+             causes downtime and keeps the PVCs",
             unsupported.help,
             input.stack.namespace,
             sets.join(" ")
@@ -64,7 +66,8 @@ fn refuse_unusable(input: &PlanInput<'_>, found: &mut Findings, model: &ClusterM
     }
 }
 
-/// Returns a warning if a cluster's release is newer than tsinfra supports, but only in the plan that changes the image.
+/// Returns a warning if a cluster's release is newer than tsinfra supports, but only in the plan
+/// that changes the image.
 fn newer_than_table(
     input: &PlanInput<'_>,
     changes: &Changes,
@@ -77,15 +80,16 @@ fn newer_than_table(
     let is_newer = version_numbers(release) > version_numbers(newest);
     (is_newer && fields.any(|field| field.path.ends_with(".image"))).then(|| {
         format!(
-            "{} {release} is newer than {newest}, the newest release that this version of tsinfra supports. The newer \
-             release may have changed its container image or its SQL syntax, so pods may not start or steps may \
-             fail. Try the release on a test cluster first.",
+            "{} {release} is newer than {newest}, the newest release that this version of tsinfra \
+             supports. The newer release may have changed its container image or its SQL syntax, \
+             so pods may not start or steps may fail. Try the release on a test cluster first.",
             cluster.declared.engine.title(),
         )
     })
 }
 
-/// Warns about risky environment variable changes. Compares with running pods, so a warning remains until the pods restart.
+/// Warns about risky environment variable changes. Compares with running pods, so a warning remains
+/// until the pods restart.
 fn variable_warnings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
     for pool in &cluster.pools {

@@ -20,13 +20,15 @@ use crate::planner::facts::membership::members::pool_bytes;
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
-/// Warns about or refuses steps that could lose rows, in every cluster that replicates asynchronously.
+/// Warns about or refuses steps that could lose rows, in every cluster that replicates
+/// asynchronously.
 pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     let mut found = Findings::default();
     for cluster in &input.model.clusters {
         let Some(engine) = cluster.engine.info().replication else { continue };
         let (address, mut notes) = (&cluster.address, Vec::new());
-        // A task reports only what concerns its own steps. `vacate` moves replicas, as an apply does.
+        // A task reports only what concerns its own steps. `vacate` moves replicas, as an apply
+        // does.
         let reports_cluster = draft.converges(input) || input.operation.vacated_node().is_some();
         if reports_cluster {
             let warnings =
@@ -56,7 +58,8 @@ pub fn steps_of<'a>(
     plan.steps.about(sets.chain([cluster.name]))
 }
 
-/// Returns a data loss warning if an existing cluster uses asynchronous durability and the stack does not set that explicitly.
+/// Returns a data loss warning if an existing cluster uses asynchronous durability and the stack
+/// does not set that explicitly.
 fn implicit_async_warning(cluster: &ClusterModel<'_>) -> Option<String> {
     let setting = cluster.engine.info().durability_setting?;
     let declared = cluster.declared;
@@ -72,15 +75,16 @@ fn implicit_async_warning(cluster: &ClusterModel<'_>) -> Option<String> {
     });
     is_async.then(|| {
         format!(
-            "Warning: possible data loss. {} acknowledges writes before they are on disk, so a power failure or a \
-             killed process can lose rows. Set `durability = \"sync\"`, which restarts its DataNodes, or set \
-             `durability = \"async\"` to accept the risk.",
+            "Warning: possible data loss. {} acknowledges writes before they are on disk, so a \
+             power failure or a killed process can lose rows. Set `durability = \"sync\"`, which \
+             restarts its DataNodes, or set `durability = \"async\"` to accept the risk.",
             cluster.address
         )
     })
 }
 
-/// Returns a note if steps will wait a fixed time for replication, because tsinfra cannot read the lag of some pods.
+/// Returns a note if steps will wait a fixed time for replication, because tsinfra cannot read the
+/// lag of some pods.
 fn unmetered_note(
     input: &PlanInput<'_>,
     plan: &PlanDraft,
@@ -92,15 +96,17 @@ fn unmetered_note(
         && steps_of(input, plan, cluster).iter().any(|(_, step)| step.waits_for_replicas());
     is_affected.then(|| {
         format!(
-            "tsinfra cannot read the replication lag of {}. Steps that depend on those members wait {} s for replication \
-             instead. That wait may be too short under heavy load, and does not detect stalled replication.",
+            "tsinfra cannot read the replication lag of {}. Steps that depend on those members \
+             wait {} s for replication instead. That wait may be too short under heavy load, and \
+             does not detect stalled replication.",
             summarize_names(&pods.iter().map(String::as_str).collect::<Vec<_>>()),
             UNMETERED_WAIT.as_secs()
         )
     })
 }
 
-/// Refuses to copy a replica from an uncleanly stopped member and delete the other replica. May return a warning instead.
+/// Refuses to copy a replica from an uncleanly stopped member and delete the other replica. May
+/// return a warning instead.
 fn check_unclean_stops(
     input: &PlanInput<'_>,
     found: &mut Findings,
@@ -195,7 +201,8 @@ fn repair<'a>(
 /// Returns a database's topology, or a refusal if a repair cannot send statements to every member.
 fn reachable_topology<'a>(cluster: &ClusterModel<'a>) -> Result<&'a Topology, RefusalDraft> {
     if cluster.database.url.is_some() {
-        let reason = "a repair sends statements to individual members, which is not possible with `connect.url`";
+        let reason = "a repair sends statements to individual members, which is not possible with \
+                      `connect.url`";
         return Err(RefusalDraft::new(reason, "remove `connect` from the stack for this command"));
     }
     let help = "recover all members first. Run `tsinfra status STACK` to see what is wrong";

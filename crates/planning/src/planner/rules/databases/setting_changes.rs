@@ -37,8 +37,8 @@ pub fn report(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
                 }
                 0 => "no restart".to_owned(),
                 _ if effect.is_online => format!(
-                    "restarts {members}. This setting needs no restart if all members are running and nothing else \
-                     restarts them"
+                    "restarts {members}. This setting needs no restart if all members are running \
+                     and nothing else restarts them"
                 ),
                 _ => format!("restarts {members}"),
             };
@@ -90,7 +90,8 @@ fn effects(
     effects
 }
 
-/// Returns the settings whose variables a change adds, alters or removes, each with one of its fields.
+/// Returns the settings whose variables a change adds, alters or removes, each with one of its
+/// fields.
 fn changed_settings<'a>(
     declared: &'a Cluster,
     pool: &DesiredPool,

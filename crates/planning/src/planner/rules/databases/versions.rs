@@ -14,7 +14,8 @@ use crate::planner::facts::membership::retired_pools;
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
-/// Checks an upgrade that restarts all members at once. The downtime requires consent, and no members may be added or removed.
+/// Checks an upgrade that restarts all members at once. The downtime requires consent, and no
+/// members may be added or removed.
 pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let is_newer = |(from, to): &(&str, &str)| version_numbers(to) >= version_numbers(from);
@@ -24,7 +25,8 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     };
     let address = &cluster.address;
     let title = cluster.pools.first().map_or("member", |pool| pool.title);
-    // A member whose StatefulSet was deleted or scaled down does not join: it restarts with the others.
+    // A member whose StatefulSet was deleted or scaled down does not join: it restarts with the
+    // others.
     let changes_members = |pool: &PoolModel<'_>| {
         let live = input
             .observed
@@ -48,17 +50,18 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
             address,
             Rule::Upgrade,
             format!("cannot add or remove members during the upgrade from {from} to {to}"),
-            "revert the pools and their `nodes` to match Kubernetes, and apply only the new version. Change the pools \
-             after the upgrade",
+            "revert the pools and their `nodes` to match Kubernetes, and apply only the new \
+             version. Change the pools after the upgrade",
         );
     }
     let downtime = format!(
-        "{title}s of versions {from} and {to} are incompatible, so all members restart at once. The database is down \
-         until a majority of the members are running again"
+        "{title}s of versions {from} and {to} are incompatible, so all members restart at once. \
+         The database is down until a majority of the members are running again"
     );
 
     let help = format!(
-        "confirm with --consent {address} during a maintenance window, or stay within the current release series"
+        "confirm with --consent {address} during a maintenance window, or stay within the current \
+         release series"
     );
     let refusal = RefusalDraft::new(format!("downtime: {downtime}"), help);
     if found.require_consent(input, &address.to_string(), address, Rule::Upgrade, refusal) {
@@ -67,8 +70,8 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     found
 }
 
-/// Refuses a downgrade of an unresponsive database, judged by the version in its pods' images. With `--consent`, the user can
-/// revert from a version that never started successfully.
+/// Refuses a downgrade of an unresponsive database, judged by the version in its pods' images. With
+/// `--consent`, the user can revert from a version that never started successfully.
 fn check_offline_downgrade(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluster) {
     let release = versions::release(input, cluster);
     let is_older = |ran: &&str| version_numbers(release) < version_numbers(ran);
@@ -76,17 +79,19 @@ fn check_offline_downgrade(input: &PlanInput<'_>, found: &mut Findings, cluster:
     let address = input.stack.cluster_address(&cluster.name).to_string();
 
     let why = format!(
-        "the members were started with version {ran} and do not respond. Version {release} may not be able to read the \
-         data that they wrote"
+        "the members were started with version {ran} and do not respond. Version {release} may \
+         not be able to read the data that they wrote"
     );
     let help = format!(
-        "set version = \"{ran}\" or later. If {ran} never worked, confirm the downgrade with --consent {address}"
+        "set version = \"{ran}\" or later. If {ran} never worked, confirm the downgrade with \
+         --consent {address}"
     );
     let refusal = with_tag_help(input, cluster, RefusalDraft::new(why, help));
     found.require_consent(input, &address, &address, Rule::Downgrade, refusal);
 }
 
-/// Checks a cluster's version change. A downgrade is refused, because the older version may not read the existing data.
+/// Checks a cluster's version change. A downgrade is refused, because the older version may not
+/// read the existing data.
 pub fn check_version_changes(input: &PlanInput<'_>, model: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let cluster = model.declared;
@@ -105,7 +110,8 @@ pub fn check_version_changes(input: &PlanInput<'_>, model: &ClusterModel<'_>) ->
     found
 }
 
-/// Refuses an upgrade that cannot read the stored data. An upgrade that needs manual preparation requires consent.
+/// Refuses an upgrade that cannot read the stored data. An upgrade that needs manual preparation
+/// requires consent.
 pub fn check_upgrade(input: &PlanInput<'_>, cluster: &Cluster, from: &str) -> Findings {
     let mut found = Findings::default();
     let to = versions::release(input, cluster);
@@ -151,15 +157,16 @@ fn warn_tag_mismatch(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
         return;
     }
     found.note(format!(
-        "Warning: `image.tag` in {} selects release {tagged}, but `version` is {}. The pods run {tagged} with a \
-         configuration for {}. Set `image.tag` and `version` to the same release.",
+        "Warning: `image.tag` in {} selects release {tagged}, but `version` is {}. The pods run \
+         {tagged} with a configuration for {}. Set `image.tag` and `version` to the same release.",
         input.stack.cluster_address(&cluster.name),
         cluster.version,
         cluster.version,
     ));
 }
 
-/// If a refused release comes from `image.tag` rather than `version`, adds advice about that key to the refusal's help text.
+/// If a refused release comes from `image.tag` rather than `version`, adds advice about that key to
+/// the refusal's help text.
 pub fn with_tag_help(
     input: &PlanInput<'_>,
     cluster: &Cluster,
@@ -169,8 +176,9 @@ pub fn with_tag_help(
     if release != cluster.version {
         let consent = versions::tag_consent(input, cluster);
         refusal.help = format!(
-            "`image.tag` selects {release}, so correct that key first. Then {}. If {release} is only your image's own \
-             version number and the image contains {}, confirm with --consent {consent}",
+            "`image.tag` selects {release}, so correct that key first. Then {}. If {release} is \
+             only your image's own version number and the image contains {}, confirm with \
+             --consent {consent}",
             refusal.help, cluster.version
         );
         refusal.consents.push(consent);

@@ -78,7 +78,8 @@ fn fix(
             cordon_command(input, "uncordon", node.name)
         ),
         (false, _) => format!(
-            "recover the member first (see `tsinfra status STACK`). If its disk has failed, {replace}"
+            "recover the member first (see `tsinfra status STACK`). If its disk has failed, \
+             {replace}"
         ),
     }
 }

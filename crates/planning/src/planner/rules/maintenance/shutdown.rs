@@ -30,7 +30,10 @@ pub fn check_stop(
             found.block(
                 claim,
                 Rule::LeavingClaim,
-                format!("data loss: the PVC is being deleted. Stopping {name} would complete the deletion"),
+                format!(
+                    "data loss: the PVC is being deleted. Stopping {name} would complete the \
+                     deletion"
+                ),
                 "back up the member's data, then follow the advice from `tsinfra status STACK`",
             );
         }
@@ -51,7 +54,8 @@ pub fn check_stop(
     found
 }
 
-/// Explains why a cluster's replicas cannot catch up before a stop. `None` if every member of the running pools serves.
+/// Explains why a cluster's replicas cannot catch up before a stop. `None` if every member of the
+/// running pools serves.
 pub fn why_degraded(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
@@ -88,12 +92,13 @@ pub fn require_consent(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, why: &
     let (mut found, address) = (Findings::default(), &cluster.address);
     let consent = format!("{address}.degraded");
     let problem = format!(
-        "{why}, so tsinfra cannot wait for the replicas to catch up. Some rows may be on only one volume until the \
-         cluster runs again"
+        "{why}, so tsinfra cannot wait for the replicas to catch up. Some rows may be on only one \
+         volume until the cluster runs again"
     );
 
     let help = format!(
-        "recover the cluster first (see `tsinfra status STACK`), or stop it anyway with --consent {consent}"
+        "recover the cluster first (see `tsinfra status STACK`), or stop it anyway with --consent \
+         {consent}"
     );
     let refusal = RefusalDraft::new(&problem, help);
     if found.require_consent(input, &consent, address, Rule::Stopped, refusal) {
@@ -102,7 +107,8 @@ pub fn require_consent(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, why: &
     found
 }
 
-/// Refuses to start members that have lost a PVC. Such a member would start empty, and a seed node would bootstrap a new cluster.
+/// Refuses to start members that have lost a PVC. Such a member would start empty, and a seed node
+/// would bootstrap a new cluster.
 pub fn check_start(input: &PlanInput<'_>, pool: &LivePool<'_>) -> Findings {
     let (mut found, names) = (Findings::default(), &input.stack.names);
     let claims = pool.members.iter().flat_map(|member| names.claims(pool.key, member.ordinal));
@@ -124,8 +130,9 @@ pub fn check_start(input: &PlanInput<'_>, pool: &LivePool<'_>) -> Findings {
             lost_claims::join_names(&missing)
         ),
         format!(
-            "{restore}. If the data is lost, run `kubectl -n {} label statefulset -l {LABEL_CLUSTER}={} \
-             {LABEL_STOPPED}-`, then run `tsinfra plan STACK` for the recovery options",
+            "{restore}. If the data is lost, run `kubectl -n {} label statefulset -l \
+             {LABEL_CLUSTER}={} {LABEL_STOPPED}-`, then run `tsinfra plan STACK` for the recovery \
+             options",
             input.stack.namespace, pool.cluster.name
         ),
     );

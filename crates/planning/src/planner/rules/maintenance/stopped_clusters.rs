@@ -1,4 +1,5 @@
-//! Keeps an apply away from stopped clusters. Only `tsinfra start` starts them, and changes to them are refused until then.
+//! Keeps an apply away from stopped clusters. Only `tsinfra start` starts them, and changes to them
+//! are refused until then.
 
 use std::collections::BTreeSet;
 
@@ -30,13 +31,14 @@ pub fn describe(address: &ResourceAddress, shutdown: Shutdown) -> String {
     match shutdown {
         Shutdown::Complete => format!("{address} is stopped. To start it, run {start}."),
         Shutdown::Partial => format!(
-            "{address} is partly stopped. To finish the stop, run `tsinfra stop STACK {address}`. To start the cluster, \
-             run {start}."
+            "{address} is partly stopped. To finish the stop, run `tsinfra stop STACK {address}`. \
+             To start the cluster, run {start}."
         ),
     }
 }
 
-/// Removes the steps for stopped clusters from the plan of an apply. Refuses the plan if the stack changes such a cluster.
+/// Removes the steps for stopped clusters from the plan of an apply. Refuses the plan if the stack
+/// changes such a cluster.
 pub fn hold_back(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     let clusters = input.model.clusters.iter().filter(|_| plan.purpose == PlanPurpose::Apply);
     let stopped: Vec<(&ClusterModel<'_>, Shutdown)> = clusters
@@ -81,7 +83,8 @@ pub fn hold_back(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     Plan { refusals, selection: None, ..plan }
 }
 
-/// True if a change would only start a stopped StatefulSet, or revise its pod template without a change in the stack.
+/// True if a change would only start a stopped StatefulSet, or revise its pod template without a
+/// change in the stack.
 fn is_unchanged(input: &PlanInput<'_>, key: &ObjectKey, change: &Change) -> bool {
     let Some(live) = input.observed.objects.get(key) else { return false };
     let mut rest = change.clone();
@@ -89,23 +92,26 @@ fn is_unchanged(input: &PlanInput<'_>, key: &ObjectKey, change: &Change) -> bool
     is_template_revision(input, key, &rest)
 }
 
-/// True if the stack removes a pool of the cluster, or scales in a pool that keeps its members for now.
+/// True if the stack removes a pool of the cluster, or scales in a pool that keeps its members for
+/// now.
 fn has_other_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     database::live_sets_of(input, cluster.name)
         .any(|(set, _)| input.model.pool(set).is_none() || input.desired.deferred.contains_key(set))
 }
 
-/// The refusal of an apply that changes a stopped cluster, or of a requested restart or replacement in that cluster.
+/// The refusal of an apply that changes a stopped cluster, or of a requested restart or replacement
+/// in that cluster.
 fn refusal(address: &ResourceAddress, is_requested: bool) -> Refusal {
     let start = format!("run `tsinfra start STACK {address}` first");
     let (reason, help) = if is_requested {
         ("the cluster is stopped", start)
     } else {
         (
-            "the cluster is stopped, and the stack has changes for it. tsinfra can check and apply those changes only \
-             while the database runs",
+            "the cluster is stopped, and the stack has changes for it. tsinfra can check and \
+             apply those changes only while the database runs",
             format!(
-                "{start}, which starts the cluster as it was. To apply only the rest of the stack, add --exclude {address}"
+                "{start}, which starts the cluster as it was. To apply only the rest of the \
+                 stack, add --exclude {address}"
             ),
         )
     };

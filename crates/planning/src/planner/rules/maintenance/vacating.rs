@@ -31,7 +31,8 @@ pub fn cordon_command(input: &PlanInput<'_>, verb: &str, node: &str) -> String {
     }
 }
 
-/// Checks all members of the node before the first one moves, including those that only a later plan moves.
+/// Checks all members of the node before the first one moves, including those that only a later
+/// plan moves.
 pub fn check<'a>(
     input: &'a PlanInput<'a>,
     node: VacatedNode<'a>,
@@ -70,8 +71,8 @@ pub fn check<'a>(
         }
         if is_pinned && node_capacity::local_volumes(input, pool.declared).is_empty() {
             found.note(format!(
-                "tsinfra cannot check that the StorageClass can provide a volume for {} on another node. Without one, \
-                 the drained member stays Pending.",
+                "tsinfra cannot check that the StorageClass can provide a volume for {} on \
+                 another node. Without one, the drained member stays Pending.",
                 member.key.name
             ));
         }
@@ -79,7 +80,8 @@ pub fn check<'a>(
     found
 }
 
-/// tsinfra does not cordon the node itself. That needs the permission to patch every Node, and affects all workloads.
+/// tsinfra does not cordon the node itself. That needs the permission to patch every Node, and
+/// affects all workloads.
 fn check_cordon(
     input: &PlanInput<'_>,
     node: VacatedNode<'_>,
@@ -97,7 +99,9 @@ fn check_cordon(
     let (reason, help) = if live.as_node().is_cordoned() {
         (
             format!("{} tolerates the cordon", resident.pool.address),
-            "add a NoSchedule taint that the pool does not tolerate, or remove the toleration from `pod` and apply".to_owned(),
+            "add a NoSchedule taint that the pool does not tolerate, or remove the toleration \
+             from `pod` and apply"
+                .to_owned(),
         )
     } else {
         (
@@ -110,7 +114,8 @@ fn check_cordon(
     found
 }
 
-/// Refuses pods on the node that the stack owns but does not declare, or that have no StatefulSet to re-create them.
+/// Refuses pods on the node that the stack owns but does not declare, or that have no StatefulSet
+/// to re-create them.
 fn check_undeclared(
     input: &PlanInput<'_>,
     node: VacatedNode<'_>,
@@ -123,7 +128,8 @@ fn check_undeclared(
         let is_member =
             pod.label(LABEL_STACK) == Some(&input.stack.name) && pod.label(LABEL_TASK).is_none();
         if is_member && !known.contains(key) {
-            let reason = "the pod is on the node, but the stack no longer declares it or its StatefulSet is missing";
+            let reason = "the pod is on the node, but the stack no longer declares it or its \
+                          StatefulSet is missing";
             found.block(key, Rule::Unapplied, reason, APPLY_FIRST);
         }
     }
@@ -132,7 +138,8 @@ fn check_undeclared(
 
 const APPLY_FIRST: &str = "run `tsinfra apply STACK` first, or revert the change";
 
-/// Refuses to move a member of a stopped cluster, or of a cluster with an unfinished scaling or rollout.
+/// Refuses to move a member of a stopped cluster, or of a cluster with an unfinished scaling or
+/// rollout.
 fn check_cluster(input: &PlanInput<'_>, resident: &Resident<'_>) -> Findings {
     let (mut found, cluster) = (Findings::default(), resident.cluster);
     let address = &cluster.address;
@@ -158,7 +165,8 @@ fn check_cluster(input: &PlanInput<'_>, resident: &Resident<'_>) -> Findings {
             APPLY_FIRST,
         );
     } else if has_unfinished_rollout(input, resident) {
-        let reason = "a rolling restart of the pool is unfinished, so a moved member would start with different settings";
+        let reason = "a rolling restart of the pool is unfinished, so a moved member would start \
+                      with different settings";
         found.block(
             &resident.pool.address,
             Rule::Unapplied,
@@ -174,30 +182,33 @@ fn has_unfinished_rollout(input: &PlanInput<'_>, resident: &Resident<'_>) -> boo
     pod.is_some_and(|pod| members::has_old_template(input, resident.pool, pod, false))
 }
 
-/// True if a member is a ConfigNode, or one of the first members of the seed pool, which have the mnodes.
+/// True if a member is a ConfigNode, or one of the first members of the seed pool, which have the
+/// mnodes.
 pub fn is_voter(resident: &Resident<'_>) -> bool {
     let Resident { cluster, pool, member, .. } = *resident;
     pool.role == Role::Control || pool.is_seed && member.ordinal < cluster.declared.voters
 }
 
-/// Refuses to re-create a voter, because the quorum would be smaller until the new member has joined (safety rule 3).
+/// Refuses to re-create a voter, because the quorum would be smaller until the new member has
+/// joined (safety rule 3).
 fn voter_refusal(resident: &Resident<'_>) -> RefusalDraft {
     let Resident { cluster, pool, member, .. } = *resident;
     let (name, voter) = (&member.key.name, cluster.engine.info().terms.voter);
     let fix = match pool.role {
         Role::Control => format!(
-            "replace [{}] with a new pool whose tier has no volume on this node, and apply. The new {voter}s join before \
-             the old ones leave",
+            "replace [{}] with a new pool whose tier has no volume on this node, and apply. The \
+             new {voter}s join before the old ones leave",
             pool.address
         ),
         _ => format!(
-            "to remove the node permanently, switch it off and run `tsinfra replace STACK {name}`, which lowers the \
-             redundancy until the member is rebuilt"
+            "to remove the node permanently, switch it off and run `tsinfra replace STACK \
+             {name}`, which lowers the redundancy until the member is rebuilt"
         ),
     };
     RefusalDraft::new(
         format!(
-            "{name} has a local volume on the node and is a voting {voter}. Re-creating it would shrink the quorum"
+            "{name} has a local volume on the node and is a voting {voter}. Re-creating it would \
+             shrink the quorum"
         ),
         format!("{fix}. For a reboot, no member has to move: use `kubectl drain`"),
     )
@@ -249,7 +260,8 @@ fn no_destination(
     )
 }
 
-/// The kinds of failure domain that a member has to itself now, and may share with a peer on one of `nodes`.
+/// The kinds of failure domain that a member has to itself now, and may share with a peer on one of
+/// `nodes`.
 fn shared_domains(
     vacated: VacatedNode<'_>,
     resident: &Resident<'_>,
@@ -288,12 +300,14 @@ fn require_consent(
         FailureDomain::Zone => (
             "zone",
             format!(
-                "keep {name} in its zone with a `pod.node_selector` or `spread`, and a spare node there"
+                "keep {name} in its zone with a `pod.node_selector` or `spread`, and a spare node \
+                 there"
             ),
         ),
     };
     let reason = format!(
-        "risk of data loss or downtime if one {place} fails. Kubernetes may make {name} share a {place} with another {title}"
+        "risk of data loss or downtime if one {place} fails. Kubernetes may make {name} share a \
+         {place} with another {title}"
     );
 
     let help = format!("{fix}, or accept the risk with --consent {consent}");
@@ -345,7 +359,8 @@ fn describe_volume(input: &PlanInput<'_>, key: &ObjectKey, volume: &LiveObject) 
     let is_bound = bound.is_some_and(|claim| claim.as_claim().volume_name() == Some(&key.name));
     match claim {
         Some(claim) if is_bound => format!(
-            "Warning: {key} holds the retained data of {claim}. Removing the node causes data loss if you still need that data."
+            "Warning: {key} holds the retained data of {claim}. Removing the node causes data \
+             loss if you still need that data."
         ),
         Some(claim) => format!(
             "{key} is released. It keeps the old data of {}, which no member uses.",

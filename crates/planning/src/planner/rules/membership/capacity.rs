@@ -1,5 +1,5 @@
-//! Warns about pods that fit on no Kubernetes node. This is not a refusal, because a cluster autoscaler may add a larger node
-//! once the pods are Pending.
+//! Warns about pods that fit on no Kubernetes node. This is not a refusal, because a cluster
+//! autoscaler may add a larger node once the pods are Pending.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,9 @@ use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::objects::admission::pools_with_new_pods;
 
-/// True if the Nodes have not been listed yet (as with a stack without local volumes) but are needed: to check that new pods fit
-/// on a node, to find members that share a node or a zone, or to place replicas by zone.
+/// True if the Nodes have not been listed yet (as with a stack without local volumes) but are
+/// needed: to check that new pods fit on a node, to find members that share a node or a zone, or to
+/// place replicas by zone.
 pub fn needs_node_list(
     stack: &Stack,
     operation: &Operation,
@@ -51,11 +52,15 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
         if let Some(why) =
             why_too_large(pool.declared, eligible.filter_map(NodeAllocatable::from_node))
         {
-            found.note_for([&pool.stateful_set], format!(
-                "No Kubernetes node is large enough for the pods of {}: {why}. The pods stay Pending until a larger \
-                 node is added. To avoid this, reduce the pool's `resources`.",
-                pool.address
-            ));
+            found.note_for(
+                [&pool.stateful_set],
+                format!(
+                    "No Kubernetes node is large enough for the pods of {}: {why}. The pods stay \
+                     Pending until a larger node is added. To avoid this, reduce the pool's \
+                     `resources`.",
+                    pool.address
+                ),
+            );
         }
     }
     found
@@ -74,7 +79,8 @@ impl NodeAllocatable {
     }
 }
 
-/// Explains why a pool's pod is too large for all of `nodes`. `None` if the pod fits on a node, or if `nodes` is empty.
+/// Explains why a pool's pod is too large for all of `nodes`. `None` if the pod fits on a node, or
+/// if `nodes` is empty.
 fn why_too_large(pool: &Pool, nodes: impl Iterator<Item = NodeAllocatable>) -> Option<String> {
     let (cpu, memory) = pool.pod_requests();
     let too_small =

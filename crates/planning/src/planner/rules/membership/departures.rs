@@ -21,7 +21,8 @@ pub fn refusal(
     let address = input.stack.pool_address(cluster, &pool.name);
     let cancel_help = if retired_pools::is_retired(pool) {
         format!(
-            "put [{address}] back into the stack (if you renamed the pool, add a [[moved]] block instead)"
+            "put [{address}] back into the stack (if you renamed the pool, add a [[moved]] block \
+             instead)"
         )
     } else {
         format!("set nodes = {}", shrinking.current_replicas)
@@ -41,7 +42,8 @@ pub fn refusal(
         DepartureError::StoppedEarly(pod) => RefusalDraft::new(
             format!("{} was stopped before it was decommissioned", pod.name),
             format!(
-                "scale its StatefulSet back up, or {cancel_help}, or wait until the database reports the member as down"
+                "scale its StatefulSet back up, or {cancel_help}, or wait until the database \
+                 reports the member as down"
             ),
         ),
         DepartureError::RetiredAndStopped(error) => {
@@ -50,12 +52,14 @@ pub fn refusal(
                 String::new()
             } else {
                 format!(
-                    ". If the member's data cannot be recovered, force-remove the member with {} instead",
+                    ". If the member's data cannot be recovered, force-remove the member with {} \
+                     instead",
                     consent_flags(&refusal.consents)
                 )
             };
             let help = format!(
-                "put [{address}] back into the stack and apply to start its members, then remove the pool again{lost}"
+                "put [{address}] back into the stack and apply to start its members, then remove \
+                 the pool again{lost}"
             );
             RefusalDraft { help, ..refusal }
         }

@@ -1,5 +1,5 @@
-//! Finds members that are down and that the plan neither recovers nor waits for. While any exist, the stack must not be reported
-//! as up to date.
+//! Finds members that are down and that the plan neither recovers nor waits for. While any exist,
+//! the stack must not be reported as up to date.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,8 @@ use tsinfra_model::plan::step::{Step, Until};
 use crate::model::pool::PoolModel;
 use crate::planner::input::PlanInput;
 
-/// Returns the pod names of members that are down and that the plan does not recover, including members no longer declared.
+/// Returns the pod names of members that are down and that the plan does not recover, including
+/// members no longer declared.
 pub fn find(
     input: &PlanInput<'_>,
     plan: &Plan,
@@ -51,7 +52,8 @@ pub fn find(
 #[derive(Default)]
 struct StepTargets<'a> {
     objects: BTreeSet<&'a ObjectKey>,
-    /// The names of the objects that steps change or wait for, and the pod names of joining members.
+    /// The names of the objects that steps change or wait for, and the pod names of joining
+    /// members.
     names: BTreeSet<&'a str>,
 }
 

@@ -32,8 +32,8 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
 use crate::planner::rules::membership::replacements;
 
-/// Refuses to replace a member that holds the last replica of some data, or several members at once. A running member is not
-/// replaced.
+/// Refuses to replace a member that holds the last replica of some data, or several members at
+/// once. A running member is not replaced.
 pub fn check(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     check_empty_volumes(input, &mut found);
@@ -46,9 +46,9 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
             }
             Ok(ReplacementStatus::Starting) => {
                 found.note(format!(
-                    "The old {} no longer exists, and an empty member is starting in its place. Run `tsinfra status \
-                     STACK` to see what the pod is waiting for. If this pod is in fact the failed member, label \
-                     its PVC {LABEL_FORCE_REMOVED}=true.",
+                    "The old {} no longer exists, and an empty member is starting in its place. \
+                     Run `tsinfra status STACK` to see what the pod is waiting for. If this pod \
+                     is in fact the failed member, label its PVC {LABEL_FORCE_REMOVED}=true.",
                     lost.pod.name
                 ));
                 None
@@ -56,7 +56,8 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
             Ok(ReplacementStatus::Lost(_)) if std::mem::replace(&mut is_first, false) => None,
             Ok(ReplacementStatus::Lost(_)) => Some(RefusalDraft::new(
                 "only one member can be replaced at a time",
-                "replace this member in the next run, after the first member's replicas have been re-created",
+                "replace this member in the next run, after the first member's replicas have been \
+                 re-created",
             )),
             Err(error) => Some(replacements::refusal(input, lost, error)),
         };
@@ -67,7 +68,8 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
     found
 }
 
-/// Reports members whose node appears to be down and members whose replacement is unfinished, each with a fix.
+/// Reports members whose node appears to be down and members whose replacement is unfinished, each
+/// with a fix.
 pub fn report(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     for member in pool.members.iter().filter(|_| pool.topology.is_some()) {
@@ -104,8 +106,8 @@ fn report_member(
     let name = &pod.name;
     if is_started {
         let text = format!(
-            "{name} is marked as failed, but its replacement has not finished. Run `tsinfra replace STACK {name}` to \
-             continue."
+            "{name} is marked as failed, but its replacement has not finished. Run `tsinfra \
+             replace STACK {name}` to continue."
         );
         found.note_remedy(name, MemberFix::Replace, text);
     } else if is_node_down && member.entry.is_some() {
@@ -118,21 +120,22 @@ fn report_member(
                 None => (
                     true,
                     format!(
-                        "run `tsinfra replace STACK {name}` to replace the member with an empty one"
+                        "run `tsinfra replace STACK {name}` to replace the member with an empty \
+                         one"
                     ),
                 ),
                 Some(RefusalDraft { reason, help, .. }) => (
                     false,
                     format!(
-                        "the member must be replaced. tsinfra cannot replace the member yet, because {reason}. To \
-                         resolve this, {help}"
+                        "the member must be replaced. tsinfra cannot replace the member yet, \
+                         because {reason}. To resolve this, {help}"
                     ),
                 ),
             },
         };
         let text = format!(
-            "The Kubernetes node of {name} is down, and the database cannot reach the member. If the node will not \
-             recover, {fix}."
+            "The Kubernetes node of {name} is down, and the database cannot reach the member. If \
+             the node will not recover, {fix}."
         );
         let fix =
             if can_replace { MemberFix::Replace } else { MemberFix::ResolveNote(text.clone()) };
@@ -140,16 +143,18 @@ fn report_member(
     }
 }
 
-/// Notes that a replaced voter stays out of the quorum until the next plan. Voters can change only while all other voters run.
+/// Notes that a replaced voter stays out of the quorum until the next plan. Voters can change only
+/// while all other voters run.
 pub fn note_missing_voter(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Findings {
     let mut found = Findings::default();
     let Some(topology) = lost.cluster.topology else { return found };
-    // If the engine does not choose voters by statement, an empty member joins and votes automatically.
+    // If the engine does not choose voters by statement, an empty member joins and votes
+    // automatically.
     let votes_automatically = lost.cluster.engine.info().voters_count().is_none();
     if topology.voters.contains_key(&lost.address) && !votes_automatically {
         found.note(format!(
-            "{} was a voting member of the metadata quorum of {}, together with {}. The next plan adds the member back \
-             to the quorum.",
+            "{} was a voting member of the metadata quorum of {}, together with {}. The next plan \
+             adds the member back to the quorum.",
             lost.pod.name,
             input.stack.cluster_address(lost.name),
             wording::count(topology.voters.len() - 1, "other"),
@@ -158,7 +163,8 @@ pub fn note_missing_voter(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Findi
     found
 }
 
-/// Refuses to restart other members, re-create a StatefulSet or scale in while the failed member `lost` is down.
+/// Refuses to restart other members, re-create a StatefulSet or scale in while the failed member
+/// `lost` is down.
 pub fn refuse_concurrent_changes(
     input: &PlanInput<'_>,
     changes: &Changes,
@@ -223,8 +229,9 @@ pub fn note_stuck_pods(input: &PlanInput<'_>, cluster: &str) -> Findings {
     }
     for (node, pods) in by_node {
         found.note(format!(
-            "Node {node} is NotReady, so Kubernetes cannot confirm that {} stopped. If the node will not recover, run \
-             `kubectl delete node {node}` so that Kubernetes removes its pods.",
+            "Node {node} is NotReady, so Kubernetes cannot confirm that {} stopped. If the node \
+             will not recover, run `kubectl delete node {node}` so that Kubernetes removes its \
+             pods.",
             match pods.as_slice() {
                 [pod] => format!("{pod} has"),
                 pods => format!("{} have", pods.join(", ")),
@@ -234,7 +241,8 @@ pub fn note_stuck_pods(input: &PlanInput<'_>, cluster: &str) -> Findings {
     found
 }
 
-/// Refuses to wait for members with new, empty volumes. The database rejects them because it still expects the old members.
+/// Refuses to wait for members with new, empty volumes. The database rejects them because it still
+/// expects the old members.
 fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
     for pool in input.model.pools() {
         let all = pool
@@ -247,11 +255,12 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
         for lost in all.filter(needs_replacement) {
             let name = &lost.pod.name;
             let reason = format!(
-                "{name} has a new, empty volume, but the database still expects the member that used the old volume"
+                "{name} has a new, empty volume, but the database still expects the member that \
+                 used the old volume"
             );
             let help = format!(
-                "run `tsinfra replace STACK {name}`. The pod then joins as a new member, and the lost replicas are \
-                 re-created on the other members and stay there"
+                "run `tsinfra replace STACK {name}`. The pod then joins as a new member, and the \
+                 lost replicas are re-created on the other members and stay there"
             );
             if is_skipped_by_scale_out(input, &pool.stateful_set, lost.ordinal) {
                 found.note_remedy(
@@ -288,7 +297,8 @@ pub fn refuse_running_member(input: &PlanInput<'_>, plan: Plan) -> Plan {
             "{name} is running. `replace` is only for a member whose node or disk has failed"
         ),
         help: format!(
-            "to restart the member, run `tsinfra restart STACK {name}`. To find a failed member, run `tsinfra status STACK`"
+            "to restart the member, run `tsinfra restart STACK {name}`. To find a failed member, \
+             run `tsinfra status STACK`"
         ),
         consents: Vec::new(),
     };
@@ -297,7 +307,8 @@ pub fn refuse_running_member(input: &PlanInput<'_>, plan: Plan) -> Plan {
     Plan { changes, steps, notes, selection: None, refusals: vec![refusal], ..plan }
 }
 
-/// Refuses new members while the seed member's node is down. Members that return with their data already know their peers.
+/// Refuses new members while the seed member's node is down. Members that return with their data
+/// already know their peers.
 pub fn refuse_if_seed_down(
     input: &PlanInput<'_>,
 

@@ -9,10 +9,12 @@ use crate::planner::facts::membership::forced_removal::ForcedRemoval;
 use crate::planner::findings::{RefusalDraft, consent_flags};
 
 /// The fix for a member on a failed node whose volume is not tied to that node.
-pub const FIX_RESCHEDULE: &str = "delete the failed Node object or taint it with node.kubernetes.io/out-of-service, so that Kubernetes \
-     reschedules the pod on another node with its data intact";
+pub const FIX_RESCHEDULE: &str = "delete the failed Node object or taint it with \
+                                  node.kubernetes.io/out-of-service, so that Kubernetes \
+                                  reschedules the pod on another node with its data intact";
 
-/// Describes the data that force-removing a member loses. `None` if all of the member's data has other replicas.
+/// Describes the data that force-removing a member loses. `None` if all of the member's data has
+/// other replicas.
 fn describe_loss(removal: &ForcedRemoval) -> Option<String> {
     let describe = |(database, groups): &(String, Vec<i64>)| {
         format!(
@@ -24,7 +26,8 @@ fn describe_loss(removal: &ForcedRemoval) -> Option<String> {
     removal.is_data_loss().then(|| lost.join(" and "))
 }
 
-/// Refuses a forced removal whose data loss lacks `--consent`. Pass `pod` if the removal itself also requires `--consent`.
+/// Refuses a forced removal whose data loss lacks `--consent`. Pass `pod` if the removal itself
+/// also requires `--consent`.
 pub fn data_loss_refusal(removal: &ForcedRemoval, pod: Option<&ObjectKey>) -> RefusalDraft {
     let (lost, consents) =
         (describe_loss(removal).unwrap_or_default(), consents(pod, &removal.consents));
@@ -63,7 +66,8 @@ pub fn suggestion(pod: &ObjectKey, removal: &ForcedRemoval) -> (String, Vec<Stri
     (suggestion, consents)
 }
 
-/// Returns the `--consent` addresses for a forced removal: the member's `pod`, if given, and the databases that lose data.
+/// Returns the `--consent` addresses for a forced removal: the member's `pod`, if given, and the
+/// databases that lose data.
 fn consents(pod: Option<&ObjectKey>, lost: &[String]) -> Vec<String> {
     pod.map(ToString::to_string).into_iter().chain(lost.iter().cloned()).collect()
 }

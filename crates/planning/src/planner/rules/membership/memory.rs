@@ -1,4 +1,5 @@
-//! Warns about members with too little memory for more regions. A new database would get no regions on such members.
+//! Warns about members with too little memory for more regions. A new database would get no regions
+//! on such members.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 
-/// The number of additional regions that a member needs room for. A new database adds one data region and one schema region.
+/// The number of additional regions that a member needs room for. A new database adds one data
+/// region and one schema region.
 const MIN_SPARE_REGIONS: u64 = 2;
 
 /// Warns about each pool that is low on memory, based on the region counts after the plan's moves.
@@ -27,7 +29,8 @@ pub fn warn(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     found
 }
 
-/// Returns a warning if the plan sets a pool's memory limit so low that the database can exceed it under load.
+/// Returns a warning if the plan sets a pool's memory limit so low that the database can exceed it
+/// under load.
 fn low_limit_warning(
     input: &PlanInput<'_>,
     changes: &Changes,
@@ -58,21 +61,27 @@ fn note(input: &PlanInput<'_>, plan: &PlanDraft, model: &PoolModel<'_>) -> Optio
     let terms = driver(cluster.engine).info().terms;
     (room < MIN_SPARE_REGIONS).then(|| {
         format!(
-            "{} is low on memory for {what}s. {} {} {}, and its {} of memory may {}. A member at its memory limit \
-             cannot host {what}s of new databases. Increase the pool's `resources.memory` before you create more databases.",
+            "{} is low on memory for {what}s. {} {} {}, and its {} of memory may {}. A member at \
+             its memory limit cannot host {what}s of new databases. Increase the pool's \
+             `resources.memory` before you create more databases.",
             model.address,
             host(address),
             if regions == now { "holds" } else { "will hold" },
             replica_count(regions, terms),
             pool.memory,
-            if room == 0 { "not be enough for any more".to_owned() } else { format!("be enough for only {room} more") },
+            if room == 0 {
+                "not be enough for any more".to_owned()
+            } else {
+                format!("be enough for only {room} more")
+            },
             what = terms.shard,
         )
     })
 }
 
-/// Counts the replicas that the plan moves onto and off each member, by pod name. Takes both names of a renamed cluster, because
-/// steps use the original name and region summaries use the current name.
+/// Counts the replicas that the plan moves onto and off each member, by pod name. Takes both names
+/// of a renamed cluster, because steps use the original name and region summaries use the current
+/// name.
 fn changes<'a>(
     plan: &'a PlanDraft,
     cluster: &str,

@@ -1,4 +1,5 @@
-//! Refuses a restart if no node fits both a member's new pod and its volumes (safety rules 3 and 4).
+//! Refuses a restart if no node fits both a member's new pod and its volumes (safety rules 3 and
+//! 4).
 
 use tsinfra_model::k8s::scheduling::{NodeMismatch, zone_of_volume};
 use tsinfra_model::observed::LiveObject;
@@ -12,7 +13,8 @@ use crate::planner::facts::storage::free_volumes::is_without_volume;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
-/// Plays the pool's rolling restart against the desired pod template, and refuses it if a member would stay Pending.
+/// Plays the pool's rolling restart against the desired pod template, and refuses it if a member
+/// would stay Pending.
 pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     let set = &pool.stateful_set;

@@ -16,7 +16,8 @@ use crate::planner::facts::storage::free_volumes::node_capacity::NodeCapacity;
 use crate::planner::findings::{Findings, RefusalDraft, consent_flags};
 use crate::planner::input::PlanInput;
 
-/// Refuses new members if no single node has all the local volumes that they need. Earlier checks cover the overall totals.
+/// Refuses new members if no single node has all the local volumes that they need. Earlier checks
+/// cover the overall totals.
 pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
     let mut found = Findings::default();
     let mut stocks: BTreeMap<Vec<(&str, u64)>, AvailableVolumes<'_>> = BTreeMap::new();
@@ -51,7 +52,8 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
 
 const MAX_LISTED_NODES: usize = 3;
 
-/// Returns a refusal if the nodes lack volumes for all new members. `addresses` names the storage tiers that the members use.
+/// Returns a refusal if the nodes lack volumes for all new members. `addresses` names the storage
+/// tiers that the members use.
 fn capacity_refusal(
     nodes: &NodeCapacity<'_>,
     addresses: &BTreeSet<String>,
@@ -59,27 +61,29 @@ fn capacity_refusal(
     let (members, capacity) = (nodes.stock.new_member_count(nodes.pool), nodes.capacity());
     (members > capacity).then(|| {
         let reason = reason(nodes, members, capacity, addresses);
-        let is_spread_limited = nodes.accepted.keys().any(|node| nodes.spread_limit(node).is_some());
+        let is_spread_limited =
+            nodes.accepted.keys().any(|node| nodes.spread_limit(node).is_some());
         let help = match (nodes.unschedulable.is_empty(), is_spread_limited) {
             (true, true) if spread_of(nodes) == Some(Spread::Zone) => {
-                "add volumes so that every zone has the same number, label each node with its zone, or exclude the \
-                 zones without volumes with `pod.node_selector`"
+                "add volumes so that every zone has the same number, label each node with its \
+                 zone, or exclude the zones without volumes with `pod.node_selector`"
             }
             (true, true) => "add volumes on nodes that do not already run a member of this pool",
             (true, false) => {
-                "add the missing volumes to their tiers, so that each new member finds all its volumes on one node"
+                "add the missing volumes to their tiers, so that each new member finds all its \
+                 volumes on one node"
             }
             (false, _) => {
-                "adjust `tolerations` or `node_selector` under `pod` to allow those nodes, or add volumes on nodes \
-                 where the pods can be scheduled"
+                "adjust `tolerations` or `node_selector` under `pod` to allow those nodes, or add \
+                 volumes on nodes where the pods can be scheduled"
             }
         };
         let consents = nodes.volumes_to_wipe();
         let help = match consents.as_slice() {
             [] => help.to_owned(),
             consents => format!(
-                "{help}. Alternatively, if the data on the released volumes is no longer needed, wipe and reuse \
-                 those volumes on one node with {}",
+                "{help}. Alternatively, if the data on the released volumes is no longer needed, \
+                 wipe and reuse those volumes on one node with {}",
                 consent_flags(consents)
             ),
         };
@@ -126,8 +130,8 @@ fn describe_shortages(nodes: &NodeCapacity<'_>) -> Vec<String> {
         if let Some((all, accepted)) = nodes.spread_limit(node) {
             let all = count(all, "member");
             return Some(format!(
-                "{node} has volumes for {all} but accepts {accepted}, because the pool's members are spread across \
-                 {}s",
+                "{node} has volumes for {all} but accepts {accepted}, because the pool's members \
+                 are spread across {}s",
                 spread_of(nodes).unwrap_or(Spread::Node).as_str()
             ));
         }
@@ -152,7 +156,8 @@ pub fn describe_rejection(rejection: &NodeRejection) -> String {
         NodeRejection::Taint { key, value, effect } => {
             let equals = if value.is_empty() { "" } else { "=" };
             format!(
-                "has the taint {key}{equals}{value}:{effect}, which the pool's pods do not tolerate"
+                "has the taint {key}{equals}{value}:{effect}, which the pool's pods do not \
+                 tolerate"
             )
         }
     }

@@ -26,8 +26,8 @@ use crate::planner::rules::membership::node_volumes::describe_rejection;
 use crate::planner::rules::membership::{node_fit, replacements};
 use crate::planner::rules::storage::terminating_claims;
 
-/// Refuses to re-create a StatefulSet with too few replicas for its orphaned pods, which would stop members before they are
-/// drained.
+/// Refuses to re-create a StatefulSet with too few replicas for its orphaned pods, which would stop
+/// members before they are drained.
 pub fn check_orphans(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let orphaned = input.observed.of_kind(Kind::Pod).filter(|(_, pod)| orphans::is_orphaned(pod));
@@ -42,7 +42,8 @@ pub fn check_orphans(input: &PlanInput<'_>) -> Findings {
         if pods.is_empty() {
             continue;
         }
-        // Members of an undeclared pool are removed without a StatefulSet: see `steps::scale_in::retire_pool`.
+        // Members of an undeclared pool are removed without a StatefulSet: see
+        // `steps::scale_in::retire_pool`.
         let wanted = desired.pools.iter().find(|candidate| candidate.stateful_set == set);
         let Some(replicas) = wanted.map(DesiredPool::replicas) else { continue };
         let mut undrained = pods.clone();
@@ -54,8 +55,9 @@ pub fn check_orphans(input: &PlanInput<'_>) -> Findings {
             let address = input.stack.pool_address(cluster, pool);
             let members = count(needed as usize, "member");
             let reason = format!(
-                "the pool has {members} without a StatefulSet, but the stack specifies {replicas}. A new StatefulSet \
-                 would stop the extra members before they are drained"
+                "the pool has {members} without a StatefulSet, but the stack specifies \
+                 {replicas}. A new StatefulSet would stop the extra members before they are \
+                 drained"
             );
             found.block(address, Rule::ScaleIn, reason, format!("set nodes = {needed}"));
         }
@@ -63,8 +65,9 @@ pub fn check_orphans(input: &PlanInput<'_>) -> Findings {
     found
 }
 
-/// Refuses a change that restarts members while another member that shares their quorum is down (safety rules 3 and 4). A restart
-/// that begins with the failed members is allowed, because it can repair them.
+/// Refuses a change that restarts members while another member that shares their quorum is down
+/// (safety rules 3 and 4). A restart that begins with the failed members is allowed, because it can
+/// repair them.
 pub fn refuse_unsafe_restart(
     input: &PlanInput<'_>,
 
@@ -90,8 +93,8 @@ pub fn refuse_unsafe_restart(
         down.extend(not_running);
     } else if !is_down_after_expiry(input, cluster) && live.stopped_replicas().is_none() {
         found.note(format!(
-            "The database of cluster `{}` did not report which members are running. Each restart still waits until the \
-             previous member is ready.",
+            "The database of cluster `{}` did not report which members are running. Each restart \
+             still waits until the previous member is ready.",
             desired.address.name()
         ));
     }
@@ -118,8 +121,8 @@ pub fn refuse_unsafe_restart(
     found
 }
 
-/// The reason that no member of an unchanged pool may restart: a terminating PVC would be deleted, or a member could not start
-/// again.
+/// The reason that no member of an unchanged pool may restart: a terminating PVC would be deleted,
+/// or a member could not start again.
 pub fn restart_blocker(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<String> {
     let first = restart_refusals(input, pool).refusals.pop_first()?;
     Some(format!("{}: {} ({})", first.address, first.reason, first.help))
@@ -131,8 +134,8 @@ pub fn restart_refusals(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
     if found.is_refused() { found } else { refuse_unschedulable(input, pool) }
 }
 
-/// Refuses a restart that would interrupt a member's decommissioning (safety rules 2 and 3). Returns true if the restart was
-/// refused.
+/// Refuses a restart that would interrupt a member's decommissioning (safety rules 2 and 3).
+/// Returns true if the restart was refused.
 fn refuse_during_drain(found: &mut Findings, pool: &PoolModel<'_>) -> bool {
     let Some(topology) = pool.topology else { return false };
     let mut members = topology.members.iter();
@@ -142,18 +145,20 @@ fn refuse_during_drain(found: &mut Findings, pool: &PoolModel<'_>) -> bool {
             &pool.stateful_set,
             Rule::Quorum,
             format!(
-                "a restart would interrupt the decommissioning of {}, which is moving its data to other members \
-                 (status: {})",
+                "a restart would interrupt the decommissioning of {}, which is moving its data to \
+                 other members (status: {})",
                 host(address),
                 member.status
             ),
-            "wait until the member is removed from the database (see `tsinfra status STACK`), then plan again",
+            "wait until the member is removed from the database (see `tsinfra status STACK`), \
+             then plan again",
         );
     }
     draining.is_some()
 }
 
-/// Refuses to restart a pool if a member's volume is on a node that is down or unschedulable (safety rules 3 and 4).
+/// Refuses to restart a pool if a member's volume is on a node that is down or unschedulable
+/// (safety rules 3 and 4).
 fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     let options = &pool.declared.pod;
@@ -170,13 +175,15 @@ fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
         let lost = DeadMember::from_pod(input, pod.clone());
         let help = match lost.and_then(|lost| replacements::removal_refusal(input, &lost)) {
             Some(why) => format!(
-                "recover the node first. {name} cannot be replaced yet, because {}. To resolve that, {}",
+                "recover the node first. {name} cannot be replaced yet, because {}. To resolve \
+                 that, {}",
                 why.reason, why.help
             ),
             None => {
                 can_replace = true;
                 format!(
-                    "recover the node first. If the node will not recover, run `tsinfra replace STACK {name}`"
+                    "recover the node first. If the node will not recover, run `tsinfra replace \
+                     STACK {name}`"
                 )
             }
         };
@@ -191,14 +198,16 @@ fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
             None => (
                 "is unschedulable".to_owned(),
                 format!(
-                    "check `kubectl describe node {node_name}`, then uncordon the node or remove its taint"
+                    "check `kubectl describe node {node_name}`, then uncordon the node or remove \
+                     its taint"
                 ),
             ),
         }
     };
     let name = &pod.name;
     let reason = format!(
-        "{name} could not start again after a restart. The member's volume is on node {node_name}, and that node {why}"
+        "{name} could not start again after a restart. The member's volume is on node \
+         {node_name}, and that node {why}"
     );
     let refusal = if can_replace {
         RefusalDraft::new(reason, help).with_remedy(name, MemberFix::Replace)
@@ -209,7 +218,8 @@ fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
     found
 }
 
-/// Refuses a restart while a member is stopped by a scale-down without a drain, because that member's replicas are unavailable.
+/// Refuses a restart while a member is stopped by a scale-down without a drain, because that
+/// member's replicas are unavailable.
 pub fn check_stopped_members(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
@@ -234,12 +244,13 @@ pub fn check_stopped_members(
     if let Some((address, _)) = topology.members.iter().find(is_stopped) {
         let (name, pod) = (host(address), members::pod_at(pool, address));
         let reason = format!(
-            "a rolling restart would stop another member while {name} is down. {name} was stopped without being \
-             decommissioned"
+            "a rolling restart would stop another member while {name} is down. {name} was stopped \
+             without being decommissioned"
         );
         let help = format!(
-            "increase `nodes` to start {name} again, with no other changes, and then lower `nodes`. Alternatively, \
-             accept the loss of {name} with --consent {pod} and then retry the restart"
+            "increase `nodes` to start {name} again, with no other changes, and then lower \
+             `nodes`. Alternatively, accept the loss of {name} with --consent {pod} and then \
+             retry the restart"
         );
         let fix = MemberFix::Consent(vec![pod.to_string()]);
         let refusal =

@@ -33,8 +33,8 @@ pub fn report_unready_members(departing_members: &[DepartingMember]) -> Findings
     };
     for DepartingMember { pod, .. } in departing_members.iter().filter(|member| is_down(member)) {
         let text = format!(
-            "{} is not ready, so `apply` waits for it. If the member has failed permanently, force-remove it with \
-             `--consent {pod}`.",
+            "{} is not ready, so `apply` waits for it. If the member has failed permanently, \
+             force-remove it with `--consent {pod}`.",
             pod.name
         );
         found.note_remedy(&pod.name, MemberFix::Consent(vec![pod.to_string()]), text);
@@ -56,10 +56,14 @@ pub fn warn_unknown_placement(cluster: &ClusterModel<'_>, why: &str) -> Findings
     let Some(topology) = cluster.topology else { return found };
     if let Some(holder) = topology.members.values().find(|member| member.regions > 0) {
         let (address, held) = (&cluster.address, terms_for_member(&holder.kind).shard);
-        found.note_for(cluster.storage_pools().map(|pool| &pool.stateful_set), format!(
-            "The database did not report the placement of the {held}s in {address} ({why}). tsinfra cannot show how \
-             this plan affects them, or check that the remaining members have enough space."
-        ));
+        found.note_for(
+            cluster.storage_pools().map(|pool| &pool.stateful_set),
+            format!(
+                "The database did not report the placement of the {held}s in {address} ({why}). \
+                 tsinfra cannot show how this plan affects them, or check that the remaining \
+                 members have enough space."
+            ),
+        );
     }
     found
 }
@@ -73,7 +77,8 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
     let (reason, help) = match failure {
         EvacuationError::NoValidTarget { group, from, conflicts } if conflicts.closed == 0 => (
             format!(
-                "cannot move {} {} off {}, because every remaining member already holds a replica of it",
+                "cannot move {} {} off {}, because every remaining member already holds a replica \
+                 of it",
                 driver(engine).info().terms.id_prefix,
                 id(*group),
                 regions.name(*from),
@@ -82,8 +87,8 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
         ),
         EvacuationError::NoValidTarget { group, from, conflicts } => (
             format!(
-                "cannot move {} {} off {} (members that already hold a replica of it: {}, members that accept no \
-                 replicas: {})",
+                "cannot move {} {} off {} (members that already hold a replica of it: {}, members \
+                 that accept no replicas: {})",
                 driver(engine).info().terms.id_prefix,
                 id(*group),
                 regions.name(*from),
@@ -94,8 +99,8 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
         ),
         EvacuationError::Capacity { needed, available } => (
             format!(
-                "not enough free space: the members to be removed hold {}, but the remaining members have room for \
-                 only {}",
+                "not enough free space: the members to be removed hold {}, but the remaining \
+                 members have room for only {}",
                 size(saturate(*needed)),
                 size(saturate(*available))
             ),
@@ -103,8 +108,8 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
         ),
         EvacuationError::TargetsFull { group, from, bytes, max_free, .. } => (
             format!(
-                "not enough free space to drain the members: {} {} on {} needs {}, but no eligible member has room for \
-                 more than {}",
+                "not enough free space to drain the members: {} {} on {} needs {}, but no \
+                 eligible member has room for more than {}",
                 driver(engine).info().terms.id_prefix,
                 id(*group),
                 regions.name(*from),
@@ -118,8 +123,8 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
     found
 }
 
-/// Refuses to remove undeclared pools whose members cannot be drained now. Adds a note for each pool that is removed, because the
-/// user may only have meant to rename the pool.
+/// Refuses to remove undeclared pools whose members cannot be drained now. Adds a note for each
+/// pool that is removed, because the user may only have meant to rename the pool.
 pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
 
@@ -127,7 +132,8 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
     for pool in &pools {
         let live = input.observed.objects.get(&pool.stateful_set);
         if !retired_pools::exists(input, &pool.stateful_set) {
-            // The StatefulSet was deleted, but its members may not have been removed from the database.
+            // The StatefulSet was deleted, but its members may not have been removed from the
+            // database.
             if cluster.topology.is_some() {
                 found.merge(check(input, cluster, pool));
             }
@@ -145,21 +151,28 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
             } else {
                 "once the new pods are scheduled and their nodes and zones are known"
             };
-            found.note_for([&pool.stateful_set], format!(
-                "{} is kept for now, although the stack no longer declares its pool. The next plan drains the \
-                 pool's members, {when}.",
-                pool.stateful_set
-            ));
+            found.note_for(
+                [&pool.stateful_set],
+                format!(
+                    "{} is kept for now, although the stack no longer declares its pool. The next \
+                     plan drains the pool's members, {when}.",
+                    pool.stateful_set
+                ),
+            );
         } else if !found.merge_refused(check(input, cluster, pool)) {
             let address = input.stack.pool_address(cluster.name, &pool.name);
             let first = match pool.role {
                 Role::Control => "decommissions the pool's members one at a time",
                 _ => "moves the pool's data to the remaining members",
             };
-            found.note_for([&pool.stateful_set], format!(
-                "The stack no longer declares {address}. This plan {first}, then deletes the pool. If you only \
-                 renamed the pool, add a [[moved]] block to keep its members."
-            ));
+            found.note_for(
+                [&pool.stateful_set],
+                format!(
+                    "The stack no longer declares {address}. This plan {first}, then deletes the \
+                     pool. If you only renamed the pool, add a [[moved]] block to keep its \
+                     members."
+                ),
+            );
         }
     }
     found
@@ -189,7 +202,8 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, pool: &DesiredPo
     found
 }
 
-/// Warns when the plan adds voting members to a cluster whose engine cannot remove voting members again.
+/// Warns when the plan adds voting members to a cluster whose engine cannot remove voting members
+/// again.
 pub fn warn_permanent_members(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
     let is_permanent = |pool: &&PoolModel<'_>| {
@@ -208,8 +222,8 @@ pub fn warn_permanent_members(input: &PlanInput<'_>, changes: &Changes) -> Findi
         }) {
             let (address, members) = (&pool.address, pool.replicas());
             let message = format!(
-                "{}s can be added but not removed. After this apply, you cannot set `nodes` in {address} below \
-                     {members}.",
+                "{}s can be added but not removed. After this apply, you cannot set `nodes` in \
+                 {address} below {members}.",
                 pool.title
             );
             found.note_for([&pool.stateful_set], message);

@@ -29,8 +29,8 @@ pub fn refusal(
         ReplacementError::MayBeJoining => RefusalDraft::new(
             "its pod is ready and may still be joining the cluster",
             format!(
-                "wait a few minutes. If the database still does not list the member, label its PVC \
-                 {LABEL_FORCE_REMOVED}=true, then replace the member"
+                "wait a few minutes. If the database still does not list the member, label its \
+                 PVC {LABEL_FORCE_REMOVED}=true, then replace the member"
             ),
         ),
         ReplacementError::NotListedAsRunning => RefusalDraft::new(
@@ -38,15 +38,15 @@ pub fn refusal(
             "check `tsinfra status STACK`. The member may just need more time to start",
         ),
         ReplacementError::OldTemplate => RefusalDraft::new(
-            "its pod template is from an older tsinfra version, so on an empty volume it would bootstrap a second \
-             cluster",
+            "its pod template is from an older tsinfra version, so on an empty volume it would \
+             bootstrap a second cluster",
             "run `tsinfra apply STACK` to update the pod template, then replace the member",
         ),
         ReplacementError::VolumeSurvives => RefusalDraft::new(
             "its volume is not tied to a node, so it survives a node failure",
             format!(
-                "if its node is Ready, run `tsinfra status STACK` to see what the pod is waiting for. Otherwise, \
-                 {FIX_RESCHEDULE}"
+                "if its node is Ready, run `tsinfra status STACK` to see what the pod is waiting \
+                 for. Otherwise, {FIX_RESCHEDULE}"
             ),
         ),
         ReplacementError::SetTerminating => about_set("is being deleted"),
@@ -62,7 +62,8 @@ pub fn removal_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Option<R
     lost.removal_error(input).map(|error| refusal(input, lost, error))
 }
 
-/// Refuses to replace a member while its database is down. Suggests `apply --target`, because a full apply may be refused too.
+/// Refuses to replace a member while its database is down. Suggests `apply --target`, because a
+/// full apply may be refused too.
 fn unreachable_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> RefusalDraft {
     let gone = lost.cluster.pools.iter().filter(|pool| pool.live.is_none());
     let help = match gone.min_by_key(|pool| pool.role != Role::Control) {
@@ -86,7 +87,8 @@ pub fn describe_outage<'a>(input: &PlanInput<'a>, cluster: &str) -> &'a str {
         .map_or("no member is ready", |why| &why.message)
 }
 
-/// Returns help text that advises `apply --target` to restore a pool whose StatefulSet was deleted or scaled down.
+/// Returns help text that advises `apply --target` to restore a pool whose StatefulSet was deleted
+/// or scaled down.
 pub fn restore_pool_help(pool: &PoolModel<'_>) -> String {
     format!("first run `tsinfra apply STACK --target {}`", pool.address)
 }
@@ -144,15 +146,16 @@ pub fn check_capacity(
     Findings::blocked(&failed.pool.address, Rule::Replace, reason, capacity_fix(input, failed))
 }
 
-/// The fix for a new member that competes with a failed member for volumes. A failed member without PVCs can bind a volume on any
-/// node, so only a separate tier avoids the conflict.
+/// The fix for a new member that competes with a failed member for volumes. A failed member without
+/// PVCs can bind a volume on any node, so only a separate tier avoids the conflict.
 fn capacity_fix(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> String {
     if !failed.claims(input).is_empty() {
         return "add the new member's volumes on a different node".to_owned();
     }
     let pool = &failed.pool.address;
     format!(
-        "revert `nodes` and this tier's volumes. Add a one-member pool with its own tier, and apply with --exclude \
-         {pool}. Then add a volume for the failed member and replace the member"
+        "revert `nodes` and this tier's volumes. Add a one-member pool with its own tier, and \
+         apply with --exclude {pool}. Then add a volume for the failed member and replace the \
+         member"
     )
 }

@@ -33,9 +33,8 @@ pub fn note_pending(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
         };
         if !names.is_empty() {
             let text = format!(
-                "Pending restart: {}. {cause}, and each member gets the \
-                 new template with its next restart. To roll out the new template now, run `tsinfra restart \
-                 STACK`.",
+                "Pending restart: {}. {cause}, and each member gets the new template with its \
+                 next restart. To roll out the new template now, run `tsinfra restart STACK`.",
                 summarize_names(&names)
             );
             found.note_for(cluster.pools.iter().map(|pool| &pool.stateful_set), text);
@@ -67,7 +66,8 @@ pub fn refuse_other_changes(input: &PlanInput<'_>, draft: &PlanDraft) -> Finding
     found
 }
 
-/// True if a change leaves an object as it is, or only updates its pod template to this tsinfra version's revision.
+/// True if a change leaves an object as it is, or only updates its pod template to this tsinfra
+/// version's revision.
 pub fn is_template_revision(input: &PlanInput<'_>, key: &ObjectKey, change: &Change) -> bool {
     let is_revised = |field: &FieldChange| {
         is_in_template(key, field) && !restarts_members(input, key, field)

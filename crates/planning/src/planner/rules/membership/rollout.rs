@@ -21,20 +21,30 @@ pub fn note_unready_members(input: &PlanInput<'_>, cluster: &DesiredCluster) -> 
         if let Some(live) = input.observed.objects.get(&pool.stateful_set) {
             let ready = live.as_set().ready_replicas().unwrap_or(0);
             let wanted = pool.replicas();
-            found.note_for([&pool.stateful_set], if ready < i64::from(wanted) {format!(
-                    "{} has {ready} of {wanted} members ready. Run `tsinfra status STACK` for details.",
-                    pool.stateful_set
-                )} else {format!(
-                    "{} has {wanted} of {wanted} members ready, but not all pods are up to date.",
-                    pool.stateful_set
-                )});
+            found.note_for(
+                [&pool.stateful_set],
+                if ready < i64::from(wanted) {
+                    format!(
+                        "{} has {ready} of {wanted} members ready. Run `tsinfra status STACK` for \
+                         details.",
+                        pool.stateful_set
+                    )
+                } else {
+                    format!(
+                        "{} has {wanted} of {wanted} members ready, but not all pods are up to \
+                         date.",
+                        pool.stateful_set
+                    )
+                },
+            );
         }
     }
     found
 }
 
-/// Reports a member whose maximum region count differs from the configured value, although no rollout is pending. A TDengine
-/// dnode keeps the value that it stored in its data directory at its first start (observed on 3.3.7.5).
+/// Reports a member whose maximum region count differs from the configured value, although no
+/// rollout is pending. A TDengine dnode keeps the value that it stored in its data directory at its
+/// first start (observed on 3.3.7.5).
 pub fn note_ignored_limit(
     input: &PlanInput<'_>,
     changes: &Changes,
@@ -58,8 +68,8 @@ pub fn note_ignored_limit(
             topology.running(address).ok()?.regions_max.filter(|actual| *actual != limit)?;
         let (name, held) = (host(address), engine.info().terms.shard);
         Some(format!(
-            "{name} has a limit of {actual} {held}s, although `{setting}` is {limit}. The member keeps the value from \
-             its first start."
+            "{name} has a limit of {actual} {held}s, although `{setting}` is {limit}. The member \
+             keeps the value from its first start."
         ))
     };
     pool.addresses.iter().find_map(describe_mismatch).into_iter().for_each(|note| found.note(note));
@@ -73,8 +83,8 @@ pub fn warn_downtime(topology: &Topology, pool: &DesiredPool, restarts: usize) -
     let affected: Vec<String> = affected.map(|(name, _)| format!("`{name}`")).collect();
     if restarts > 0 && !affected.is_empty() {
         found.note(format!(
-            "Warning: downtime. While a {} restarts, its data in {} cannot be read or written, because the remaining \
-             replicas do not form a quorum.",
+            "Warning: downtime. While a {} restarts, its data in {} cannot be read or written, \
+             because the remaining replicas do not form a quorum.",
             pool.title,
             affected.join(", ")
         ));
@@ -82,7 +92,8 @@ pub fn warn_downtime(topology: &Topology, pool: &DesiredPool, restarts: usize) -
     found
 }
 
-/// Notes that the members that remain after a scale-in get the new pod template only in the next plan.
+/// Notes that the members that remain after a scale-in get the new pod template only in the next
+/// plan.
 pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
     let mut found = Findings::default();
     let pods = input.observed.pods_of(&pool.stateful_set).filter(|(_, pod)| !pod.is_terminating());
@@ -104,14 +115,16 @@ pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findi
     found
 }
 
-/// Returns whether this plan creates a missing StatefulSet, without which the database may be unable to recover.
+/// Returns whether this plan creates a missing StatefulSet, without which the database may be
+/// unable to recover.
 fn restores_members(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     let has_data = input.observed.claims_of(&pool.stateful_set).next().is_some();
     pool.live.is_none() && (pool.role == Role::Control || has_data)
 }
 
-/// Refuses to restart running members while the topology is unknown. If this plan restores missing members, or the control members
-/// are the ones to restart, defers the restart to the next plan instead.
+/// Refuses to restart running members while the topology is unknown. If this plan restores missing
+/// members, or the control members are the ones to restart, defers the restart to the next plan
+/// instead.
 pub fn defer_or_refuse(
     input: &PlanInput<'_>,
 

@@ -1,4 +1,5 @@
-//! Refuses changes to a cluster's identity, names, seed node, roles and fixed settings that no plan can perform.
+//! Refuses changes to a cluster's identity, names, seed node, roles and fixed settings that no plan
+//! can perform.
 
 use db_engine::drivers::driver;
 use db_engine::engine::{OutageCause, TopologyMember, host};
@@ -18,8 +19,8 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::removals;
 use crate::planner::rules::objects::immutable;
 
-/// Refuses a database that has lost its ID or reports a different ID than the state. A seed node that lost its data can bootstrap
-/// a second cluster in place of the original (safety rule 10).
+/// Refuses a database that has lost its ID or reports a different ID than the state. A seed node
+/// that lost its data can bootstrap a second cluster in place of the original (safety rule 10).
 pub fn check_identity(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for cluster in &input.model.clusters {
@@ -34,10 +35,13 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
             found.block(
                 input.stack.cluster_address(name),
                 Rule::Identity,
-                format!("the members are waiting to be initialized, but the database was already initialized with ID \
-                     {known}"),
-                "if the members have only just started, plan again. Otherwise, they have lost their data, and you must \
-                 restore their volumes, or destroy and re-create the cluster",
+                format!(
+                    "the members are waiting to be initialized, but the database was already \
+                     initialized with ID {known}"
+                ),
+                "if the members have only just started, plan again. Otherwise, they have lost \
+                 their data, and you must restore their volumes, or destroy and re-create the \
+                 cluster",
             );
         }
     }
@@ -49,11 +53,14 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
             found.block(
                 input.stack.cluster_address(name),
                 Rule::Identity,
-                format!("the database reports cluster ID {seen}, but the stack's state has ID {}", entry.cluster_id),
                 format!(
-                    "do not delete any PVC. A different database is responding, which can happen when the first \
-                     {title} loses its volume and bootstraps a new cluster. If the first {title} lost its volume, \
-                     restore that volume"
+                    "the database reports cluster ID {seen}, but the stack's state has ID {}",
+                    entry.cluster_id
+                ),
+                format!(
+                    "do not delete any PVC. A different database is responding, which can happen \
+                     when the first {title} loses its volume and bootstraps a new cluster. If the \
+                     first {title} lost its volume, restore that volume"
                 ),
             );
         }
@@ -79,7 +86,8 @@ pub fn check_names(input: &PlanInput<'_>) -> Findings {
     found
 }
 
-/// Checks each cluster's seed node, pool roles and scale-out mode. Refuses to remove members without a drain (safety rule 2).
+/// Checks each cluster's seed node, pool roles and scale-out mode. Refuses to remove members
+/// without a drain (safety rule 2).
 pub fn check(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for cluster in &input.model.clusters {
@@ -89,11 +97,14 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
         let is_relevant = input.observed.objects.contains_key(&service)
             || cluster.pools.iter().all(|pool| pool.live.is_none());
         if is_relevant && !cluster.pools.iter().any(|pool| pool.role.serves_clients()) {
-            found.note_for(cluster.sets(), format!(
-                "{} has no client Service, because none of its pools serves clients. To serve clients, add a pool with \
-                 role `mixed` or `compute`.",
-                cluster.address
-            ));
+            found.note_for(
+                cluster.sets(),
+                format!(
+                    "{} has no client Service, because none of its pools serves clients. To serve \
+                     clients, add a pool with role `mixed` or `compute`.",
+                    cluster.address
+                ),
+            );
         }
         for pool in cluster.pools_by_name() {
             check_scale_out(&mut found, pool);
@@ -110,7 +121,8 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
     found
 }
 
-/// Refuses a `scale_out` mode that the engine lacks. If only the running edition lacks the mode, refuses only to add members.
+/// Refuses a `scale_out` mode that the engine lacks. If only the running edition lacks the mode,
+/// refuses only to add members.
 fn check_scale_out(found: &mut Findings, pool: &PoolModel<'_>) {
     let (cluster, address) = (pool.cluster, &pool.address);
     let engine = driver(cluster.engine);
@@ -124,15 +136,19 @@ fn check_scale_out(found: &mut Findings, pool: &PoolModel<'_>) {
     {
         found.block(address, Rule::ScaleOut, unsupported.reason, unsupported.help);
     } else {
-        found.note_for([&pool.stateful_set], format!(
-            "`scale_out` in {address} moves no data to new members: {}. Before you add another member, {}.",
-            unsupported.reason, unsupported.help
-        ));
+        found.note_for(
+            [&pool.stateful_set],
+            format!(
+                "`scale_out` in {address} moves no data to new members: {}. Before you add \
+                 another member, {}.",
+                unsupported.reason, unsupported.help
+            ),
+        );
     }
 }
 
-/// Refuses to give a non-storing role to members that hold data, because no disruption budget would protect that data. If the
-/// members already have the role, the data is moved off them instead.
+/// Refuses to give a non-storing role to members that hold data, because no disruption budget would
+/// protect that data. If the members already have the role, the data is moved off them instead.
 fn check_role_change(found: &mut Findings, pool: &PoolModel<'_>) {
     let holds = |(address, member): &(&String, &TopologyMember)| {
         member.regions > 0 && pool.addresses.contains(*address)
@@ -149,14 +165,19 @@ fn check_role_change(found: &mut Findings, pool: &PoolModel<'_>) {
         found.block(
             &pool.address,
             Rule::Role,
-            format!("{} holds {held}, but members with role `{}` do not store data", host(address), pool.role),
-            "revert the pool's role, and declare a separate pool with the new role. When you then remove the old pool \
-             from the stack, its data moves to the remaining members",
+            format!(
+                "{} holds {held}, but members with role `{}` do not store data",
+                host(address),
+                pool.role
+            ),
+            "revert the pool's role, and declare a separate pool with the new role. When you then \
+             remove the old pool from the stack, its data moves to the remaining members",
         );
     }
 }
 
-/// Refuses to change the seed node, because the new seed would start empty and bootstrap a second cluster (safety rule 10).
+/// Refuses to change the seed node, because the new seed would start empty and bootstrap a second
+/// cluster (safety rule 10).
 pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let Some(variable) = cluster.engine.info().fixed_seed_variable else { return found };
@@ -169,17 +190,19 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
         &cluster.address,
         Rule::Founder,
         format!(
-            "this plan would change the seed node from {was} to {would_be}, which would start empty and bootstrap a \
-             second cluster"
+            "this plan would change the seed node from {was} to {would_be}, which would start \
+             empty and bootstrap a second cluster"
         ),
         format!(
-            "keep the pool of {was} unchanged, and do not add a `control` pool to a cluster that has a `mixed` pool. \
-             If you only renamed the pool, add a [[moved]] block"
-        ));
+            "keep the pool of {was} unchanged, and do not add a `control` pool to a cluster that \
+             has a `mixed` pool. If you only renamed the pool, add a [[moved]] block"
+        ),
+    );
     found
 }
 
-/// Refuses to replace the seed pool with a different pool, whose members would never join the existing cluster.
+/// Refuses to replace the seed pool with a different pool, whose members would never join the
+/// existing cluster.
 fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
     let pool = cluster.pools.iter().find(|pool| pool.is_seed);
     let Some(pool) = pool.filter(|_| cluster.engine.info().joins_through_seed_pool) else { return };
@@ -189,9 +212,14 @@ fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluste
         found.block(
             &new,
             Rule::Founder,
-            format!("the {}s of this pool would try to join only each other, not the members of {old}", pool.title),
-            format!("keep the pool under its old name. If you only renamed the pool, add a [[moved]] block from {old} \
-                 to {new}"),
+            format!(
+                "the {}s of this pool would try to join only each other, not the members of {old}",
+                pool.title
+            ),
+            format!(
+                "keep the pool under its old name. If you only renamed the pool, add a [[moved]] \
+                 block from {old} to {new}"
+            ),
         );
     }
 }
@@ -215,7 +243,8 @@ pub fn refuse_fixed_settings(
     let mut found = Findings::default();
     let cluster = live.label(LABEL_CLUSTER).and_then(|name| input.stack.clusters.get(name));
     let (Kind::StatefulSet, Some(cluster)) = (key.kind, cluster) else { return found };
-    // Adding or removing a volume also changes derived settings. Another rule refuses the volume change.
+    // Adding or removing a volume also changes derived settings. Another rule refuses the volume
+    // change.
     let changes_volumes =
         fields.iter().any(|field| immutable::is_claim_template_field(key.kind, &field.path));
     let is_explicit = |setting: &str| {

@@ -16,8 +16,8 @@ use crate::model::pool::PoolModel;
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
-/// Refuses to add `spread`, or new members, to a pool that cannot be spread. An unchanged pool is never refused, so that an outage
-/// does not block other changes.
+/// Refuses to add `spread`, or new members, to a pool that cannot be spread. An unchanged pool is
+/// never refused, so that an outage does not block other changes.
 pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     let Some(spread) = pool.cluster.spread else { return found };
@@ -50,20 +50,28 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
         found.note_for([set], format!("{text} To even out the zones, migrate to a new pool."));
     }
     if grows && binds_immediately(input, pool) {
-        found.note_for([set], format!(
-            "The StorageClass of {} binds volumes immediately. If its volumes are zonal, the CSI driver ignores {key} \
-             and members can stay Pending. Use a StorageClass with `WaitForFirstConsumer`.",
-            pool.address
-        ));
+        found.note_for(
+            [set],
+            format!(
+                "The StorageClass of {} binds volumes immediately. If its volumes are zonal, the \
+                 CSI driver ignores {key} and members can stay Pending. Use a StorageClass with \
+                 `WaitForFirstConsumer`.",
+                pool.address
+            ),
+        );
     }
     if is_added
         && pool.role.stores_data()
         && driver(pool.cluster.engine).info().zone_argument.is_some()
     {
-        found.note_for([set], format!(
-            "With {key}, the locality of each member becomes `zone=ZONE`. Zone configurations that name the default \
-             locality, such as `+region=NODE1`, no longer match any member."
-        ));
+        found.note_for(
+            [set],
+            format!(
+                "With {key}, the locality of each member becomes `zone=ZONE`. Zone configurations \
+                 that name the default locality, such as `+region=NODE1`, no longer match any \
+                 member."
+            ),
+        );
     }
     found
 }
@@ -95,7 +103,8 @@ fn too_few_nodes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
     if nodes.len() < members {
         return Some(RefusalDraft::new(
             format!(
-                "`spread = \"node\"` requires a Kubernetes node for each of the pool's {}, but the pods can run on {}",
+                "`spread = \"node\"` requires a Kubernetes node for each of the pool's {}, but \
+                 the pods can run on {}",
                 count(members, "member"),
                 count(nodes.len(), "node")
             ),
@@ -108,14 +117,15 @@ fn too_few_nodes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
     let (name, node) = tied.find(|(_, node)| !taken.insert(*node))?;
     Some(RefusalDraft::new(
         format!(
-            "`spread = \"node\"` would leave {name} Pending, because another member of the pool also has its volume on \
-             node {node}"
+            "`spread = \"node\"` would leave {name} Pending, because another member of the pool \
+             also has its volume on node {node}"
         ),
         MIGRATE,
     ))
 }
 
-const MIGRATE: &str = "volumes cannot move. Migrate to a new pool in the same apply that sets `spread`, or remove `spread`";
+const MIGRATE: &str = "volumes cannot move. Migrate to a new pool in the same apply that sets \
+                       `spread`, or remove `spread`";
 
 fn too_few_zones(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
     let zones: Vec<&str> = ZoneShares::new(layout).nodes.into_keys().collect();
@@ -130,8 +140,8 @@ fn too_few_zones(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
     Some(RefusalDraft::new(
         format!("`spread = \"zone\"` requires nodes in several zones, but {found}"),
         format!(
-            "label the nodes with `kubectl label node NODE {LABEL_ZONE}=ZONE`, add nodes in other zones, or remove \
-             `spread`"
+            "label the nodes with `kubectl label node NODE {LABEL_ZONE}=ZONE`, add nodes in other \
+             zones, or remove `spread`"
         ),
     ))
 }
@@ -149,7 +159,8 @@ fn uneven_volumes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
                 member.key.name
             ),
             format!(
-                "label the node with `kubectl label node NODE {LABEL_ZONE}=ZONE`, or remove `spread`"
+                "label the node with `kubectl label node NODE {LABEL_ZONE}=ZONE`, or remove \
+                 `spread`"
             ),
         ));
     }
@@ -165,7 +176,8 @@ fn uneven_volumes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
     ))
 }
 
-/// Refuses new members while a zone that needs one of them is down. The scheduler would create their volumes in other zones.
+/// Refuses new members while a zone that needs one of them is down. The scheduler would create
+/// their volumes in other zones.
 fn unavailable_zone(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
     let zones = ZoneShares::new(layout);
     let open = layout.open_nodes().iter().filter_map(|node| domain(node, Spread::Zone));
@@ -179,10 +191,11 @@ fn unavailable_zone(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
         closed.iter().find(|zone| tied(zone) < share + usize::from(can_be_larger < larger))?;
     Some(RefusalDraft::new(
         format!(
-            "all eligible nodes in zone {needed} are down or cordoned, so the new members would get their volumes in \
-             other zones"
+            "all eligible nodes in zone {needed} are down or cordoned, so the new members would \
+             get their volumes in other zones"
         ),
-        "recover or uncordon a node in that zone first. If the zone will not return, delete its Node objects",
+        "recover or uncordon a node in that zone first. If the zone will not return, delete its \
+         Node objects",
     ))
 }
 

@@ -1,7 +1,8 @@
-//! Checks that Kubernetes admits a plan's new pods. Kubernetes accepts a StatefulSet even if it rejects the pods later, so one
-//! pod of each affected pool gets a dry run.
+//! Checks that Kubernetes admits a plan's new pods. Kubernetes accepts a StatefulSet even if it
+//! rejects the pods later, so one pod of each affected pool gets a dry run.
 //!
-//! A ResourceQuota still counts the pods that a restart replaces, so a rejection is checked again without them.
+//! A ResourceQuota still counts the pods that a restart replaces, so a rejection is checked again
+//! without them.
 
 use std::collections::BTreeMap;
 
@@ -30,12 +31,14 @@ pub struct PoolWithNewPods<'a> {
     pub set: &'a ObjectKey,
     wanted: &'a DesiredObject,
     live: Option<&'a LiveObject>,
-    /// True if the new pods replace the pool's existing pods, and false if they are only added to them.
+    /// True if the new pods replace the pool's existing pods, and false if they are only added to
+    /// them.
     replace: bool,
 }
 
 impl PoolWithNewPods<'_> {
-    /// Returns an unused ordinal for a dry-run pod: the first one without a pod, counting up from the current replica count.
+    /// Returns an unused ordinal for a dry-run pod: the first one without a pod, counting up from
+    /// the current replica count.
     fn free_ordinal(&self, observed: &Observed) -> u64 {
         let members = self.live.and_then(|live| live.as_set().replicas());
         let members = members.and_then(|replicas| u64::try_from(replicas).ok()).unwrap_or(0);
@@ -48,7 +51,8 @@ impl PoolWithNewPods<'_> {
         let ordinal = self.free_ordinal(observed);
         let (object, mut manifest) =
             member_pod::from_stateful_set(self.set, &self.wanted.manifest, ordinal);
-        // Admission policies may check a pod's owner. `blockOwnerDeletion` is omitted, because it requires an extra permission.
+        // Admission policies may check a pod's owner. `blockOwnerDeletion` is omitted, because it
+        // requires an extra permission.
         manifest["metadata"]["ownerReferences"] = json!([{
             "apiVersion": Kind::StatefulSet.api_version(),
             "kind": Kind::StatefulSet.as_str(),
@@ -70,11 +74,15 @@ impl PoolWithNewPods<'_> {
             return;
         }
         if why.contains(EXCEEDED) && may_free_quota(input, self.set) {
-            found.note_for([self.set], format!(
-                "Kubernetes would currently reject the pods of {} ({why}). This plan deletes or replaces other pods, \
-                 which may free enough quota. If too little quota is freed, the new members cannot start.",
-                &pool.address
-            ));
+            found.note_for(
+                [self.set],
+                format!(
+                    "Kubernetes would currently reject the pods of {} ({why}). This plan deletes \
+                     or replaces other pods, which may free enough quota. If too little quota is \
+                     freed, the new members cannot start.",
+                    &pool.address
+                ),
+            );
             return;
         }
         found.block(
@@ -107,7 +115,8 @@ pub fn pools_with_new_pods<'a>(
     pools.collect()
 }
 
-/// The pods to dry-run. Empty if the namespace does not exist yet, because its policies are unknown.
+/// The pods to dry-run. Empty if the namespace does not exist yet, because its policies are
+/// unknown.
 pub fn dry_run_requests(
     stack: &Stack,
     desired: &Desired,
@@ -158,12 +167,14 @@ fn may_free_quota(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
         })
 }
 
-/// The start of the API server's quota error. The quota's name follows, then the requested, used and limited amounts by resource
-/// (`pkg/admission/plugin/resourcequota/controller.go` in k8s.io/apiserver 0.36.3).
+/// The start of the API server's quota error. The quota's name follows, then the requested, used
+/// and limited amounts by resource (`pkg/admission/plugin/resourcequota/controller.go` in
+/// k8s.io/apiserver 0.36.3).
 const EXCEEDED: &str = "exceeded quota: ";
 
-/// True if `why` is a quota error that disappears when `members` new pods replace the `present` pods one at a time. Also true if
-/// the error's amounts cannot be parsed, because a restart normally needs no extra quota.
+/// True if `why` is a quota error that disappears when `members` new pods replace the `present`
+/// pods one at a time. Also true if the error's amounts cannot be parsed, because a restart
+/// normally needs no extra quota.
 fn fits_after_restart(why: &str, present: &[&LiveObject], members: u32) -> bool {
     let Some((_, message)) = why.split_once(EXCEEDED).filter(|_| !present.is_empty()) else {
         return false;
@@ -180,7 +191,8 @@ fn fits_after_restart(why: &str, present: &[&LiveObject], members: u32) -> bool 
     })
 }
 
-/// Parses the requested, used and limited amounts from a ResourceQuota error, by resource, in thousandths of a unit.
+/// Parses the requested, used and limited amounts from a ResourceQuota error, by resource, in
+/// thousandths of a unit.
 fn amounts(message: &str) -> Option<[BTreeMap<&str, u128>; 3]> {
     let (_, message) = message.split_once(", requested: ")?;
     let (requested, message) = message.split_once(", used: ")?;
@@ -200,8 +212,8 @@ fn parse_resource_list(list: &str) -> Option<BTreeMap<&str, u128>> {
     amounts.collect()
 }
 
-/// A pod's usage of a quota resource, in thousandths. Init containers other than sidecars finish before the main containers
-/// start.
+/// A pod's usage of a quota resource, in thousandths. Init containers other than sidecars finish
+/// before the main containers start.
 fn pod_usage(pod: &Value, resource: &str) -> u128 {
     if matches!(resource, "pods" | "count/pods") {
         return 1000;
@@ -231,30 +243,36 @@ fn fix_for_rejection(why: &str, engine: EngineKind, namespace: &str) -> String {
         )
     } else if mentions(&["must specify "]) {
         format!(
-            "add the missing defaults to a LimitRange in namespace `{namespace}`, or use a different `namespace`"
+            "add the missing defaults to a LimitRange in namespace `{namespace}`, or use a \
+             different `namespace`"
         )
     } else if mentions(&[" usage per ", " limit to request ratio per "]) {
         format!(
-            "set the pool's `resources` within the LimitRange of namespace `{namespace}`, or change the LimitRange"
+            "set the pool's `resources` within the LimitRange of namespace `{namespace}`, or \
+             change the LimitRange"
         )
     } else if mentions(&["violates PodSecurity "]) {
         format!(
-            "relax the pod-security.kubernetes.io/enforce label on namespace `{namespace}`, or use a different \
-             `namespace`"
+            "relax the pod-security.kubernetes.io/enforce label on namespace `{namespace}`, or \
+             use a different `namespace`"
         )
     } else if mentions(&["seccomp may not be set"]) {
-        "set `pod = { seccomp = false }`, because the ServiceAccount's SCC allows no seccomp profile".to_owned()
+        "set `pod = { seccomp = false }`, because the ServiceAccount's SCC allows no seccomp \
+         profile"
+            .to_owned()
     } else if mentions(&["runAsUser", "runAsGroup", "fsGroup", "security context constraint"]) {
         user_id_fix(engine)
     } else if mentions(&["service account", "serviceaccount"]) {
-        "create the ServiceAccount, or select a different one with `pod = { service_account = \"...\" }`"
+        "create the ServiceAccount, or select a different one with `pod = { service_account = \
+         \"...\" }`"
             .to_owned()
     } else if mentions(&["PriorityClass"]) {
-        "create the PriorityClass, or select a different one with `pod = { priority_class = \"...\" }`"
+        "create the PriorityClass, or select a different one with `pod = { priority_class = \
+         \"...\" }`"
             .to_owned()
     } else {
-        "change the key that the error refers to, such as `pod`, `image` or `resources`, or contact your Kubernetes \
-         administrator"
+        "change the key that the error refers to, such as `pod`, `image` or `resources`, or \
+         contact your Kubernetes administrator"
             .to_owned()
     }
 }
@@ -263,13 +281,13 @@ fn user_id_fix(engine: EngineKind) -> String {
     let runs_as = "`pod = { service_account = \"...\" }`";
     if driver(engine).info().image_needs_root {
         format!(
-            "the image must run as root. Select a ServiceAccount that allows this with {runs_as}. For \
-                 OpenShift's `anyuid` SCC, also set `seccomp = false` in `pod`"
+            "the image must run as root. Select a ServiceAccount that allows this with {runs_as}. \
+             For OpenShift's `anyuid` SCC, also set `seccomp = false` in `pod`"
         )
     } else {
         format!(
-            "set `pod = {{ user = \"platform\" }}` so that the platform assigns the user ID, or select a \
-             ServiceAccount that allows the configured user ID with {runs_as}"
+            "set `pod = {{ user = \"platform\" }}` so that the platform assigns the user ID, or \
+             select a ServiceAccount that allows the configured user ID with {runs_as}"
         )
     }
 }

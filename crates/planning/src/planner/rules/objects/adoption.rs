@@ -53,8 +53,12 @@ pub fn refuse_unadoptable(
         found.block(
             key,
             Rule::Immutable,
-            format!("the object cannot be updated to match the stack: {reason} ({})", fixed.paths.join(", ")),
-            "select only objects that can be adopted, or change the stack to match the existing object",
+            format!(
+                "the object cannot be updated to match the stack: {reason} ({})",
+                fixed.paths.join(", ")
+            ),
+            "select only objects that can be adopted, or change the stack to match the existing \
+             object",
         );
     }
     let previewed = input.previews.get(key).map(|previewed| &previewed.result);
@@ -84,7 +88,8 @@ pub fn refuse_partial_forget(input: &PlanInput<'_>, forgotten: &BTreeSet<&Object
         found.block(
             &address,
             Rule::PartOfACluster,
-            "cannot forget only some pools of a cluster, because one database would then have two owners",
+            "cannot forget only some pools of a cluster, because one database would then have two \
+             owners",
             format!("remove the whole cluster from the stack, then forget {address}"),
         );
     }

@@ -25,7 +25,8 @@ use crate::planner::rules::objects::immutable::FIX_BOOTSTRAP_POOL;
 use crate::planner::rules::objects::{immutable, reasons, refused};
 use crate::planner::rules::storage::claim_expansion;
 
-/// Returns a planned change for each new or modified object, and a refusal for each change that is not possible.
+/// Returns a planned change for each new or modified object, and a refusal for each change that is
+/// not possible.
 pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
     let (mut changes, mut found) = (Changes::new(), Findings::default());
     let namespace = ObjectKey::cluster_scoped(Kind::Namespace, &input.stack.namespace);
@@ -66,8 +67,8 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
 /// Describes the owner of an object that has a stack label but does not belong to this stack.
 pub fn describe_owner(owner: &str, stack: &str) -> String {
     if owner == stack {
-        return "the object belongs to a stack with the same name in another namespace, or its stack no longer manages \
-             it"
+        return "the object belongs to a stack with the same name in another namespace, or its \
+                stack no longer manages it"
             .to_owned();
     }
     format!("the object belongs to stack `{owner}`")
@@ -77,17 +78,19 @@ fn refuse_foreign(input: &PlanInput<'_>, found: &mut Findings, key: &ObjectKey, 
     let (reason, help) = match live.label(LABEL_STACK) {
         Some(owner) if owner == input.stack.name => (
             self::describe_owner(owner, owner),
-            "if the object belongs to this stack, revert `namespace`. Otherwise, rename the stack, cluster, pool or \
-             tier",
+            "if the object belongs to this stack, revert `namespace`. Otherwise, rename the \
+             stack, cluster, pool or tier",
         ),
         Some(owner) => (
             self::describe_owner(owner, &input.stack.name),
-            "rename the stack, cluster, pool or tier, or delete that object if it is no longer needed",
+            "rename the stack, cluster, pool or tier, or delete that object if it is no longer \
+             needed",
         ),
         None => (
             "the object already exists and is not managed by this stack".to_owned(),
-            "run `tsinfra adopt STACK` to check whether this stack can adopt the object. Otherwise, rename the \
-             cluster, pool or tier that needs the object's name, or delete that object",
+            "run `tsinfra adopt STACK` to check whether this stack can adopt the object. \
+             Otherwise, rename the cluster, pool or tier that needs the object's name, or delete \
+             that object",
         ),
     };
     found.block(key, Rule::Foreign, reason, help);
@@ -219,7 +222,8 @@ fn check_conflicts(
             let refusal = RefusalDraft::new(
                 format!("field manager `{manager}` has set {field} and may set it again"),
                 format!(
-                    "stop `{manager}` from setting the field, or overwrite the field with --consent {key}"
+                    "stop `{manager}` from setting the field, or overwrite the field with \
+                     --consent {key}"
                 ),
             );
             found.refuse(key, Rule::Conflict, refusal.with_consents([key]));
@@ -245,8 +249,9 @@ fn refuse_shrink(
     size_change == SizeChange::Decrease
 }
 
-/// While a member is being replaced, defers a StatefulSet change that restarts members or re-creates the StatefulSet, and returns
-/// true. A change of the replica count is never deferred, because the replacement may need the new members.
+/// While a member is being replaced, defers a StatefulSet change that restarts members or
+/// re-creates the StatefulSet, and returns true. A change of the replica count is never deferred,
+/// because the replacement may need the new members.
 fn defer_during_replacement(
     input: &PlanInput<'_>,
     found: &mut Findings,

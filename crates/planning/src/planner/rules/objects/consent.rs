@@ -16,7 +16,8 @@ use crate::planner::facts::storage::{claims, free_volumes};
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
-/// Warns about `--consent` arguments that have no effect on the plan, because they are probably typos.
+/// Warns about `--consent` arguments that have no effect on the plan, because they are probably
+/// typos.
 pub fn warn_unused(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     let mut found = Findings::default();
     let live = ownership::owned(input).filter_map(|(_, live)| live.label(LABEL_CLUSTER));
@@ -76,11 +77,13 @@ fn describe_destroy_impact(input: &PlanInput<'_>, cluster: &str) -> String {
         (0, false) => "downtime: this plan destroys the cluster".to_owned(),
         (0, true) => "downtime: this plan destroys the cluster but keeps its data".to_owned(),
         (_, false) => format!(
-            "data loss: this plan destroys the cluster and permanently deletes its data ({} of volumes)",
+            "data loss: this plan destroys the cluster and permanently deletes its data ({} of \
+             volumes)",
             bytes(deleted)
         ),
         (_, true) => format!(
-            "data loss: this plan destroys the cluster and permanently deletes part of its data ({} of volumes)",
+            "data loss: this plan destroys the cluster and permanently deletes part of its data \
+             ({} of volumes)",
             bytes(deleted)
         ),
     }
@@ -104,15 +107,16 @@ pub fn check_deletion(input: &PlanInput<'_>, cluster: &str) -> Findings {
                 input.stack.name
             ),
             format!(
-                "if another file uses the same stack name, add --exclude {address} and change `name` in one of the \
-                     files. To destroy the cluster, confirm with --consent {address}"
+                "if another file uses the same stack name, add --exclude {address} and change \
+                 `name` in one of the files. To destroy the cluster, confirm with --consent \
+                 {address}"
             ),
         ),
         _ => RefusalDraft::new(
             format!("{impact}. The stack no longer declares the cluster"),
             format!(
-                "if you renamed the cluster, add a [[moved]] block. Otherwise, add the cluster back to the stack, \
-                     or confirm with --consent {address}"
+                "if you renamed the cluster, add a [[moved]] block. Otherwise, add the cluster \
+                 back to the stack, or confirm with --consent {address}"
             ),
         ),
     };
@@ -120,7 +124,8 @@ pub fn check_deletion(input: &PlanInput<'_>, cluster: &str) -> Findings {
     found
 }
 
-/// Reports PVCs that tsinfra does not delete because they have lost the stack's labels (safety rule 1).
+/// Reports PVCs that tsinfra does not delete because they have lost the stack's labels (safety rule
+/// 1).
 pub fn report_unlabeled_claims(
     input: &PlanInput<'_>,
 

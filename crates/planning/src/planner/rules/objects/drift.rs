@@ -1,5 +1,5 @@
-//! Detects drift: fields that changed although the stack did not, fields that another manager owns, and deleted or replaced
-//! objects.
+//! Detects drift: fields that changed although the stack did not, fields that another manager owns,
+//! and deleted or replaced objects.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::maintenance::stopped_clusters::is_caused_by_stop;
 
-/// Reports drift, and returns `changes`. A change that only corrects drift gets that drift as its printed reason.
+/// Reports drift, and returns `changes`. A change that only corrects drift gets that drift as its
+/// printed reason.
 pub fn report(input: &PlanInput<'_>, mut changes: Changes) -> (Changes, Findings) {
     let mut drifts = deleted_or_replaced(input);
     for (key, change) in &mut changes {
@@ -38,7 +39,8 @@ pub fn report(input: &PlanInput<'_>, mut changes: Changes) -> (Changes, Findings
     (changes, found)
 }
 
-/// Finds the objects in the saved state that were deleted or replaced outside tsinfra, not by an interrupted apply.
+/// Finds the objects in the saved state that were deleted or replaced outside tsinfra, not by an
+/// interrupted apply.
 fn deleted_or_replaced(input: &PlanInput<'_>) -> BTreeMap<ObjectKey, Drift> {
     let items = input.observed.inventory.iter().flat_map(|inventory| &inventory.items);
     let known = items.filter(|(_, item)| item.is_expected());
@@ -53,8 +55,9 @@ fn deleted_or_replaced(input: &PlanInput<'_>) -> BTreeMap<ObjectKey, Drift> {
     drifts.collect()
 }
 
-/// Finds which fields of a planned change were modified outside tsinfra. If the manifest is unchanged since the last apply, all
-/// differing fields count. Otherwise, only fields that another field manager owns count.
+/// Finds which fields of a planned change were modified outside tsinfra. If the manifest is
+/// unchanged since the last apply, all differing fields count. Otherwise, only fields that another
+/// field manager owns count.
 fn field_drift(
     input: &PlanInput<'_>,
     key: &ObjectKey,

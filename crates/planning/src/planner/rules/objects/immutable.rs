@@ -17,9 +17,11 @@ const STATEFUL_SET_MUTABLE: [&str; 7] = [
     ".spec.minReadySeconds",
 ];
 
-/// The advice for changing an immutable field of the pool that bootstrapped a cluster. That pool cannot be replaced.
-pub const FIX_BOOTSTRAP_POOL: &str = "revert the change, or create a new cluster with the new value and migrate the data yourself (the pool that \
-     bootstrapped a cluster cannot be replaced)";
+/// The advice for changing an immutable field of the pool that bootstrapped a cluster. That pool
+/// cannot be replaced.
+pub const FIX_BOOTSTRAP_POOL: &str = "revert the change, or create a new cluster with the new \
+                                      value and migrate the data yourself (the pool that \
+                                      bootstrapped a cluster cannot be replaced)";
 
 /// Returns the immutable fields among `fields`, grouped by the reason to report.
 pub fn reasons(kind: Kind, fields: &[FieldChange]) -> BTreeMap<&'static str, ImmutableFields<'_>> {
@@ -50,8 +52,8 @@ fn why_immutable(kind: Kind, path: &str) -> Option<(&'static str, &'static str)>
     match kind {
         Kind::StatefulSet if is_claim_template_field(kind, path) => Some((
             "the PVC templates of a StatefulSet are immutable",
-            "revert `storage`, or replace this pool with a new pool that has the desired storage, which migrates the \
-             data and decommissions the old members",
+            "revert `storage`, or replace this pool with a new pool that has the desired storage, \
+             which migrates the data and decommissions the old members",
         )),
         Kind::StatefulSet
             if within(".spec") && !STATEFUL_SET_MUTABLE.iter().any(|field| within(field)) =>
@@ -76,7 +78,8 @@ fn why_immutable(kind: Kind, path: &str) -> Option<(&'static str, &'static str)>
         {
             Some((
                 "the node and path of a PersistentVolume are immutable",
-                "revert the change to the volume. To use a different node or path, add a new volume",
+                "revert the change to the volume. To use a different node or path, add a new \
+                 volume",
             ))
         }
         Kind::Service if path == ".spec.clusterIP" => Some((

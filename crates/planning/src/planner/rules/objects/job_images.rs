@@ -1,4 +1,5 @@
-//! Names the images of the Jobs that a plan runs. The summary of each StatefulSet names the other images.
+//! Names the images of the Jobs that a plan runs. The summary of each StatefulSet names the other
+//! images.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +30,8 @@ pub fn report(draft: &PlanDraft) -> Findings {
     found
 }
 
-/// Warns if the tag of `unattended.image` names a different release. Such an image refuses to use the stack.
+/// Warns if the tag of `unattended.image` names a different release. Such an image refuses to use
+/// the stack.
 pub fn check_release(input: &PlanInput<'_>) -> Findings {
     let (mut found, release) = (Findings::default(), &input.basis.tsinfra);
     let image = input
@@ -45,8 +47,9 @@ pub fn check_release(input: &PlanInput<'_>) -> Findings {
         tag.filter(|tag| tag.starts_with(|first: char| first.is_ascii_digit())).filter(is_other)
     {
         found.note(format!(
-            "Warning: `unattended.image` has the tag {tag}, but this is tsinfra {release}. An image of a different release \
-             takes no backups and makes no repairs. Set `unattended.image` to an image of {release}."
+            "Warning: `unattended.image` has the tag {tag}, but this is tsinfra {release}. An \
+             image of a different release takes no backups and makes no repairs. Set \
+             `unattended.image` to an image of {release}."
         ));
     }
     found

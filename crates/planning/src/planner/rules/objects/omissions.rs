@@ -15,30 +15,41 @@ use crate::planner::input::PlanInput;
 pub fn report(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let (address, sets) = (&cluster.address, cluster.sets());
-    match (protection::is_set(input.stack, input.observed, cluster.name), cluster.declared.protect) {
-        (true, Some(false)) => found.note_for(sets, format!(
-            "Warning: this plan removes deletion protection from {address}. After that, `destroy` can delete the \
-             cluster without `--consent`."
-        )),
-        (true, None) => found.note_for(sets, format!(
-            "{address} stays protected although the stack does not set `protect`. Set `protect = true` to keep \
-             the protection, or `protect = false` to remove it."
-        )),
+    match (protection::is_set(input.stack, input.observed, cluster.name), cluster.declared.protect)
+    {
+        (true, Some(false)) => found.note_for(
+            sets,
+            format!(
+                "Warning: this plan removes deletion protection from {address}. After that, \
+                 `destroy` can delete the cluster without `--consent`."
+            ),
+        ),
+        (true, None) => found.note_for(
+            sets,
+            format!(
+                "{address} stays protected although the stack does not set `protect`. Set \
+                 `protect = true` to keep the protection, or `protect = false` to remove it."
+            ),
+        ),
         (true, Some(true)) | (false, _) => {}
     }
     for pool in &cluster.pools {
         for (key, from, to) in lowered_by_default(pool) {
-            found.note_for([&pool.stateful_set], format!(
-                "Warning: `{key}` in {} drops from {from} to the default value, {to}. If you omitted a key or an \
-                 input by accident, restore it.",
-                pool.address
-            ));
+            found.note_for(
+                [&pool.stateful_set],
+                format!(
+                    "Warning: `{key}` in {} drops from {from} to the default value, {to}. If you \
+                     omitted a key or an input by accident, restore it.",
+                    pool.address
+                ),
+            );
         }
     }
     found
 }
 
-/// Lists a pool's omitted keys whose default is lower than the live value, as (key, live value, default value).
+/// Lists a pool's omitted keys whose default is lower than the live value, as (key, live value,
+/// default value).
 fn lowered_by_default(pool: &PoolModel<'_>) -> Vec<(&'static str, String, String)> {
     let (declared, Some(live)) = (pool.declared, pool.live) else { return Vec::new() };
     let members = live.as_set().replicas().filter(|replicas| *replicas > i64::from(declared.nodes));
@@ -78,13 +89,14 @@ pub fn warn_forgotten_inputs(input: &PlanInput<'_>, changes: &Changes) -> Findin
         String::new()
     } else {
         format!(
-            " This plan decommissions members and deletes their PVCs, possibly for that reason alone: it scales in {}.",
+            " This plan decommissions members and deletes their PVCs, possibly for that reason \
+             alone: it scales in {}.",
             summarize_names(&pools.iter().map(String::as_str).collect::<Vec<_>>())
         )
     };
     found.note(format!(
-        "Warning: the last apply set the {noun} {}, which now {has}.{scale_in} If that is unintended, pass the same \
-         --set, --inputs or TSINFRA_INPUT_ variables as before.",
+        "Warning: the last apply set the {noun} {}, which now {has}.{scale_in} If that is \
+         unintended, pass the same --set, --inputs or TSINFRA_INPUT_ variables as before.",
         names.join(", ")
     ));
     found

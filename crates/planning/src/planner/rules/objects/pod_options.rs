@@ -25,9 +25,9 @@ pub fn check_patch(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let variables = pool.declared.pod.patch.literal_env();
     for (name, _) in variables.filter(|(name, value)| looks_secret(name, value)) {
         found.note(format!(
-            "Warning: variable `{name}` in the pod patch of {} appears to be a secret. The value is stored as plain \
-             text in saved plans and in Kubernetes objects. Store the value in a Secret, and use \
-             `valueFrom.secretKeyRef` instead.",
+            "Warning: variable `{name}` in the pod patch of {} appears to be a secret. The value \
+             is stored as plain text in saved plans and in Kubernetes objects. Store the value in \
+             a Secret, and use `valueFrom.secretKeyRef` instead.",
             input.stack.cluster_address(&pool.cluster.name)
         ));
     }
@@ -51,11 +51,11 @@ pub fn check_volume_owner(_: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
             &pool.address,
             Rule::Owner,
             format!(
-                "the pool's files are owned by user {old_user}. User {new_user} could not write to them, because the \
-                 group does not change"
+                "the pool's files are owned by user {old_user}. User {new_user} could not write \
+                 to them, because the group does not change"
             ),
-            "remove `group`, or set a different group. Kubernetes then changes the group ownership of all \
-             files on the volumes",
+            "remove `group`, or set a different group. Kubernetes then changes the group \
+             ownership of all files on the volumes",
         );
     }
     found

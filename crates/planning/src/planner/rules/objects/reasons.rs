@@ -19,8 +19,9 @@ use crate::desired::certificates::extra_names;
 const CONTAINER: &str = ".containers[name=";
 const VARIABLE: &str = ".env[name=";
 
-/// Maps fragments of StatefulSet field paths to the phrases that describe a change in a plan. Only lowercase environment
-/// variables count as settings, because tsinfra derives the uppercase ones from the pool's resources.
+/// Maps fragments of StatefulSet field paths to the phrases that describe a change in a plan. Only
+/// lowercase environment variables count as settings, because tsinfra derives the uppercase ones
+/// from the pool's resources.
 const TOPICS: [(&str, &str); 22] = [
     (".seccompProfile", "a different seccomp profile"),
     (".env[name=TZ]", "a different time zone"),
@@ -70,8 +71,8 @@ const SET_BY_TSINFRA: [(&str, &str); 6] = [
     ),
     (
         ".spec.template.spec.topologySpreadConstraints",
-        "some members must share a node, and a strict topology spread constraint would keep a pod off the node that \
-         holds its volume",
+        "some members must share a node, and a strict topology spread constraint would keep a pod \
+         off the node that holds its volume",
     ),
 ];
 

@@ -25,11 +25,12 @@ pub fn refuse(input: &PlanInput<'_>, key: &ObjectKey, why: &str) -> Findings {
         None if key.kind == Kind::PodMonitor && why.contains(tsinfra_model::world::NOT_SERVED) => {
             "install Prometheus Operator, or set `metrics.discovery` to `annotations`".to_owned()
         }
-        None if why.contains(OUT_OF_RANGE) => {
-            "set `port` in `expose` to a port in that range, or omit it so that Kubernetes assigns a port".to_owned()
-        }
+        None if why.contains(OUT_OF_RANGE) => "set `port` in `expose` to a port in that range, or \
+                                               omit it so that Kubernetes assigns a port"
+            .to_owned(),
         None if key.kind.is_namespaced() => "correct the stack".to_owned(),
-        // A cluster-scoped object without the stack's label is not observed, so it may already exist.
+        // A cluster-scoped object without the stack's label is not observed, so it may already
+        // exist.
         None => {
             "correct the stack. If the object already exists, try `tsinfra adopt STACK`".to_owned()
         }
@@ -55,17 +56,17 @@ fn port_conflict_help(input: &PlanInput<'_>, key: &ObjectKey) -> String {
     let cluster = holder.and_then(|(_, live)| live.label(LABEL_CLUSTER));
     match cluster.map(|cluster| input.stack.cluster_address(cluster)) {
         Some(cluster) => format!(
-            "{cluster} already uses that port. Release the port in a separate apply first, or choose a different \
-             `port` in `expose`"
+            "{cluster} already uses that port. Release the port in a separate apply first, or \
+             choose a different `port` in `expose`"
         ),
-        None => {
-            "choose a different `port` in `expose`, or omit it so that Kubernetes assigns a port"
-                .to_owned()
-        }
+        None => "choose a different `port` in `expose`, or omit it so that Kubernetes assigns a \
+                 port"
+            .to_owned(),
     }
 }
 
-/// The manager and path of the field that the API error `why` names, if another manager set it and the stack does not.
+/// The manager and path of the field that the API error `why` names, if another manager set it and
+/// the stack does not.
 fn foreign_field<'a>(
     live: &'a LiveObject,
     declared: &BTreeSet<String>,
@@ -95,19 +96,22 @@ fn remove_field_help(key: &ObjectKey, manager: &str, field: &str) -> String {
         key.namespace.as_ref().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
     let kind = key.kind.as_str().to_ascii_lowercase();
     format!(
-        "{field} was set by `{manager}`, not by the stack. Remove the field with `kubectl{namespace_flag} patch {kind} {} \
-         --type=json -p '[{{\"op\": \"remove\", \"path\": \"{pointer}\"}}]'`",
+        "{field} was set by `{manager}`, not by the stack. Remove the field with \
+         `kubectl{namespace_flag} patch {kind} {} --type=json -p '[{{\"op\": \"remove\", \
+         \"path\": \"{pointer}\"}}]'`",
         key.name
     )
 }
 
 /// Kubernetes would reject a larger state only at the end of an apply, when the UIDs are known.
 const MAX_BYTES: usize = 1 << 20;
-/// The bytes that one PVC adds to the compressed state. A PVC needs less than other objects, because it has no digest.
+/// The bytes that one PVC adds to the compressed state. A PVC needs less than other objects,
+/// because it has no digest.
 const BYTES_PER_CLAIM: usize = 35;
 const BYTES_PER_OBJECT: usize = 75;
 
-/// Refuses a stack whose estimated state exceeds the 1 MiB limit of a ConfigMap, except in the sandbox, which has no limit.
+/// Refuses a stack whose estimated state exceeds the 1 MiB limit of a ConfigMap, except in the
+/// sandbox, which has no limit.
 pub fn check_state_size(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let pools = input.desired.clusters.values().flat_map(|cluster| &cluster.pools);
@@ -117,7 +121,8 @@ pub fn check_state_size(input: &PlanInput<'_>) -> Findings {
     if !fits && input.basis.connection != Connection::Sandbox {
         let key = Inventory::key(&input.stack.namespace, &input.stack.name);
         let reason = format!(
-            "the state for {objects} objects and {claims} PVCs would exceed the 1 MiB size limit of a ConfigMap"
+            "the state for {objects} objects and {claims} PVCs would exceed the 1 MiB size limit \
+             of a ConfigMap"
         );
         found.block(key, Rule::Refused, reason, "declare some of the clusters in a separate stack");
     }

@@ -18,8 +18,8 @@ use crate::planner::facts::storage::renamed_tiers::probable_renames;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
-/// If a stack appears renamed, replaces the refusals for single objects with one refusal per cluster. The replaced refusals
-/// suggest deleting the object, which would destroy a database.
+/// If a stack appears renamed, replaces the refusals for single objects with one refusal per
+/// cluster. The replaced refusals suggest deleting the object, which would destroy a database.
 pub fn consolidate(input: &PlanInput<'_>, earlier: Findings) -> Findings {
     let mut found = consolidate_tiers(input, earlier);
     let owner = |key: &ObjectKey| {
@@ -48,15 +48,16 @@ pub fn consolidate(input: &PlanInput<'_>, earlier: Findings) -> Findings {
             Rule::Renamed,
             format!("this cluster or its data already exists and belongs to stack `{other}`"),
             format!(
-                "a stack cannot be renamed. If this is the same stack, revert to `name = \"{other}\"`. Otherwise, \
-                 rename the cluster"
+                "a stack cannot be renamed. If this is the same stack, revert to `name = \
+                 \"{other}\"`. Otherwise, rename the cluster"
             ),
         );
     }
     consolidate_storage(input, found)
 }
 
-/// Merges refusals for another stack's volumes into one, because each would advise deleting a running database's volume.
+/// Merges refusals for another stack's volumes into one, because each would advise deleting a
+/// running database's volume.
 fn consolidate_storage(input: &PlanInput<'_>, mut found: Findings) -> Findings {
     check_other_namespace(input, &mut found);
     for (owner, volumes) in overlapping_volumes(input) {
@@ -78,9 +79,11 @@ fn consolidate_storage(input: &PlanInput<'_>, mut found: Findings) -> Findings {
                 count(volumes.len(), "volume")
             ),
             format!(
-                "a stack cannot be renamed. If this is the same stack, revert to `name = \"{owner}\"` and its original \
-                 `namespace`. Otherwise, choose directories that no other volume uses"
-            ));
+                "a stack cannot be renamed. If this is the same stack, revert to `name = \
+                 \"{owner}\"` and its original `namespace`. Otherwise, choose directories that no \
+                 other volume uses"
+            ),
+        );
     }
     found
 }
@@ -110,7 +113,8 @@ fn overlapping_volumes<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, BTreeSet<
     by_owner
 }
 
-/// Detects a stack of the same name in another namespace. StorageClasses and volumes are cluster-scoped, so their names collide.
+/// Detects a stack of the same name in another namespace. StorageClasses and volumes are
+/// cluster-scoped, so their names collide.
 fn check_other_namespace(input: &PlanInput<'_>, found: &mut Findings) {
     let is_taken = |key: &ObjectKey, live: &LiveObject| {
         !key.kind.is_namespaced()
@@ -147,12 +151,13 @@ fn check_other_namespace(input: &PlanInput<'_>, found: &mut Findings) {
         format!("stack `{}`", input.stack.name),
         Rule::Renamed,
         format!("this storage already belongs to a stack with the same name {location}"),
-        "a stack cannot move to a different namespace. If this is the same stack, revert `namespace`. Otherwise, give \
-         this stack a different name",
+        "a stack cannot move to a different namespace. If this is the same stack, revert \
+         `namespace`. Otherwise, give this stack a different name",
     );
 }
 
-/// Merges the refusals that a renamed storage tier causes into one, because following their advice would destroy a database.
+/// Merges the refusals that a renamed storage tier causes into one, because following their advice
+/// would destroy a database.
 fn consolidate_tiers(input: &PlanInput<'_>, mut found: Findings) -> Findings {
     for (new_name, (old, _)) in probable_renames(input) {
         let address = input.stack.tier_address(new_name);
@@ -170,14 +175,16 @@ fn consolidate_tiers(input: &PlanInput<'_>, mut found: Findings) -> Findings {
             Rule::Renamed,
             format!("the stack no longer declares {old}, and {address} uses the same storage"),
             format!(
-                "if you renamed the tier, add a [[moved]] block from {old} to {address}, or revert to the old name. \
-                 Renaming a tier does not change its volumes or their data"),
-);
+                "if you renamed the tier, add a [[moved]] block from {old} to {address}, or \
+                 revert to the old name. Renaming a tier does not change its volumes or their data"
+            ),
+        );
     }
     found
 }
 
-/// Recognizes a copy by its state, or else by the ApplySet label of its StatefulSets, which depends on the namespace.
+/// Recognizes a copy by its state, or else by the ApplySet label of its StatefulSets, which depends
+/// on the namespace.
 pub fn check_copied(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let (stack, namespace) = (&input.stack.name, &input.stack.namespace);
@@ -198,11 +205,12 @@ pub fn check_copied(input: &PlanInput<'_>) -> Findings {
         ObjectKey::cluster_scoped(Kind::Namespace, namespace),
         Rule::Foreign,
         format!(
-            "the objects of stack `{stack}` in this namespace were copied from {first}. Members keep the addresses of \
-             their first namespace, so the copies cannot form a database here, and they may contact the original members"
+            "the objects of stack `{stack}` in this namespace were copied from {first}. Members \
+             keep the addresses of their first namespace, so the copies cannot form a database \
+             here, and they may contact the original members"
         ),
-        "delete the copy with kubectl. Restore the backup under the original namespace name, in a different \
-         Kubernetes cluster if the original still runs",
+        "delete the copy with kubectl. Restore the backup under the original namespace name, in a \
+         different Kubernetes cluster if the original still runs",
     );
     found
 }

@@ -59,14 +59,19 @@ fn check_owners(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
         }
     }
     if previous.is_empty() {
-        found.note("Warning: `kubectl delete -f` with the old manifests still causes downtime. Remove them from your deployment scripts.".to_owned());
+        found.note(
+            "Warning: `kubectl delete -f` with the old manifests still causes downtime. Remove \
+             them from your deployment scripts."
+                .to_owned(),
+        );
     }
     let address = input.stack.cluster_address(&cluster.name);
     for owner in previous {
         let reason = match &owner {
             PreviousOwner::Helm { release, .. } => format!(
-                "Helm release `{release}` manages the cluster. The takeover hides the whole release from Helm, which can then \
-                 neither upgrade nor uninstall any of its objects"
+                "Helm release `{release}` manages the cluster. The takeover hides the whole \
+                 release from Helm, which can then neither upgrade nor uninstall any of its \
+                 objects"
             ),
             PreviousOwner::Operator { kind, name } => {
                 let words = driver(cluster.engine).info().image_words;
@@ -74,14 +79,25 @@ fn check_owners(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
                     owners::running_operator(input.observed, words, kind)
                 {
                     let help = format!(
-                        "scale the Deployment of pod {pod} in namespace {} to 0 replicas. Do not delete {kind} `{name}` yet",
+                        "scale the Deployment of pod {pod} in namespace {} to 0 replicas. Do not \
+                         delete {kind} `{name}` yet",
                         namespace.as_deref().unwrap_or_default()
                     );
-                    found.block(&address, Rule::Import, format!("an operator is running, and manages the cluster through {kind} `{name}`"), help);
+                    found.block(
+                        &address,
+                        Rule::Import,
+                        format!(
+                            "an operator is running, and manages the cluster through {kind} \
+                             `{name}`"
+                        ),
+                        help,
+                    );
                     continue;
                 }
                 format!(
-                    "{kind} `{name}` of an operator owns the cluster. The takeover removes the owner references. The operator must stay stopped until you have deleted `{name}`"
+                    "{kind} `{name}` of an operator owns the cluster. The takeover removes the \
+                     owner references. The operator must stay stopped until you have deleted \
+                     `{name}`"
                 )
             }
         };
@@ -122,8 +138,9 @@ fn check_database(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
             &address,
             Rule::Identity,
             reason,
-            "check the kubeconfig context and the namespace. If the members have lost their data, restore their volumes from a \
-             backup. If you replaced the database on purpose, run `tsinfra import` again",
+            "check the kubeconfig context and the namespace. If the members have lost their data, \
+             restore their volumes from a backup. If you replaced the database on purpose, run \
+             `tsinfra import` again",
         );
     }
     if let Some(version) =
@@ -156,7 +173,8 @@ fn check_database(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
     found
 }
 
-/// Refuses to change the `inherited` tables of a cluster, and warns if they describe objects that do not exist.
+/// Refuses to change the `inherited` tables of a cluster, and warns if they describe objects that
+/// do not exist.
 pub fn check_recorded(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let (mut found, declared) = (Findings::default(), cluster.declared);
     for pool in declared.pools.values() {
@@ -164,7 +182,8 @@ pub fn check_recorded(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
         if declared.inherited_names(pool).as_ref()
             != Some(&*recorded).filter(|names| names.is_inherited)
         {
-            let reason = "the `inherited` names differ from those of the existing cluster. Members would start without their data, or under a different address";
+            let reason = "the `inherited` names differ from those of the existing cluster. \
+                          Members would start without their data, or under a different address";
             found.block(
                 input.stack.pool_address(&declared.name, &pool.name),
                 Rule::Immutable,
@@ -180,8 +199,8 @@ pub fn check_recorded(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
     };
     if sets.peek().is_some() && sets.all(is_missing) && declared.restore.is_none() {
         found.note(format!(
-            "Warning: {} was imported, but its StatefulSets and PVCs do not exist in namespace `{}`. This plan creates a new cluster under \
-             their names.",
+            "Warning: {} was imported, but its StatefulSets and PVCs do not exist in namespace \
+             `{}`. This plan creates a new cluster under their names.",
             cluster.address, input.stack.namespace
         ));
     }
@@ -203,8 +222,9 @@ pub fn warn_second_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
     let names: Vec<&str> = sets.map(|(key, _)| key.name.as_str()).collect();
     if !names.is_empty() {
         let warning = format!(
-            "Warning: {} already runs in this namespace, and no stack manages it (StatefulSet {}). This plan does not take it over: \
-             it creates {} as a second cluster, without that data. To take it over instead, run `tsinfra import`.",
+            "Warning: {} already runs in this namespace, and no stack manages it (StatefulSet \
+             {}). This plan does not take it over: it creates {} as a second cluster, without \
+             that data. To take it over instead, run `tsinfra import`.",
             engine.title(),
             summarize_names(&names),
             cluster.address

@@ -8,7 +8,8 @@ use tsinfra_model::wording::count;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
-/// Reports each dry-run warning once, with the affected objects, unless a refusal already contains the warning's text.
+/// Reports each dry-run warning once, with the affected objects, unless a refusal already contains
+/// the warning's text.
 pub fn report(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
     let mut found = Findings::default();
     let mut by_warning: BTreeMap<&str, Vec<&ObjectKey>> = BTreeMap::new();

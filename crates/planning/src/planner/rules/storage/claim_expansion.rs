@@ -16,7 +16,8 @@ use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::terminating_claims;
 
-/// Returns a change for each PVC to expand, refuses impossible expansions, and reports PVCs that are larger than declared.
+/// Returns a change for each PVC to expand, refuses impossible expansions, and reports PVCs that
+/// are larger than declared.
 pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
     let (mut changes, mut found) = (Changes::new(), Findings::default());
     for pool in input.model.pools() {
@@ -58,7 +59,8 @@ pub fn change(claim: &ClaimExpansion<'_>, reason: &str) -> Change {
     }
 }
 
-/// Reports PVCs that are larger than the stack specifies, unless the stack reduces the size, which is refused elsewhere.
+/// Reports PVCs that are larger than the stack specifies, unless the stack reduces the size, which
+/// is refused elsewhere.
 fn report_oversized(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
     let template_size = |claim: &ClaimExpansion<'_>| {
         let template = pool.names.template_of_claim(&pool.live?.value, claim.key)?;
@@ -79,7 +81,8 @@ fn report_oversized(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolMode
     {
         if template_size(&claim).is_none_or(|size| size <= bytes(claim.to)) {
             found.note(format!(
-                "{} requests {}, which is more than the {} in the stack. The PVC is left unchanged.",
+                "{} requests {}, which is more than the {} in the stack. The PVC is left \
+                 unchanged.",
                 claim.key, claim.from, claim.to
             ));
         }
@@ -87,12 +90,13 @@ fn report_oversized(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolMode
 }
 
 /// The fix if volumes cannot be resized in place.
-const FIX_NEW_POOL: &str = "replace this pool with a new pool of the desired size, which migrates the data and decommissions the old \
-     members";
+const FIX_NEW_POOL: &str = "replace this pool with a new pool of the desired size, which migrates \
+                            the data and decommissions the old members";
 
-/// The advice if the pool that bootstrapped a cluster cannot resize its volumes in place. That pool cannot be replaced.
-const FIX_NEW_CLUSTER: &str = "create a new cluster with the desired size and migrate the data yourself (the pool that bootstrapped a \
-     cluster cannot be replaced)";
+/// The advice if the pool that bootstrapped a cluster cannot resize its volumes in place. That pool
+/// cannot be replaced.
+const FIX_NEW_CLUSTER: &str = "create a new cluster with the desired size and migrate the data \
+                               yourself (the pool that bootstrapped a cluster cannot be replaced)";
 
 /// Returns the fix for a StatefulSet whose volumes cannot be resized in place.
 pub fn resize_fix(input: &PlanInput<'_>, set: &ObjectKey) -> &'static str {
@@ -115,7 +119,8 @@ fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(S
             format!("re-create the StorageClass and plan again. Alternatively, {instead}"),
         ));
     };
-    // If such a StorageClass allows expansion, the API server accepts a larger request that is never fulfilled.
+    // If such a StorageClass allows expansion, the API server accepts a larger request that is
+    // never fulfilled.
     if class.get("provisioner").and_then(Value::as_str) == Some(NO_PROVISIONER) {
         let why =
             format!("StorageClass `{name}` has no provisioner, so its volumes cannot be expanded");
@@ -127,7 +132,8 @@ fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(S
                 "if the CSI driver supports volume expansion, set expandable = true on the tier"
             }
             None => {
-                "if the CSI driver supports volume expansion, set allowVolumeExpansion: true on the StorageClass"
+                "if the CSI driver supports volume expansion, set allowVolumeExpansion: true on \
+                 the StorageClass"
             }
         };
         let why = format!("StorageClass `{name}` does not allow volume expansion");
@@ -135,7 +141,8 @@ fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(S
     }
     if claim.live.as_claim().phase() != Some("Bound") {
         let why = format!("{} cannot be expanded because it is not bound", claim.key);
-        let help = "get its pod running first. Run `tsinfra status STACK` to see what the pod is waiting for";
+        let help = "get its pod running first. Run `tsinfra status STACK` to see what the pod is \
+                    waiting for";
         return Some((why, help.to_owned()));
     }
     None

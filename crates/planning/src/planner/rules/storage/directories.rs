@@ -1,5 +1,5 @@
-//! Checks that each directory of a local tier is on an existing node and is not already in use. Two volumes in one directory
-//! would overwrite each other's data.
+//! Checks that each directory of a local tier is on an existing node and is not already in use. Two
+//! volumes in one directory would overwrite each other's data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,8 @@ use crate::planner::facts::storage::directories::VolumeDirectory;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
-/// Refuses each new local volume whose directory is in use or whose node does not exist. Existing volumes are not checked.
+/// Refuses each new local volume whose directory is in use or whose node does not exist. Existing
+/// volumes are not checked.
 pub fn check(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let mut index = DirectoryIndex::default();
@@ -35,7 +36,8 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
                 }
                 Some(live) if live.as_node().is_cordoned() => {
                     found.note(format!(
-                        "Node `{node}` is cordoned. No member can use a volume on `{node}` until you uncordon the node."
+                        "Node `{node}` is cordoned. No member can use a volume on `{node}` until \
+                         you uncordon the node."
                     ));
                 }
                 Some(_) => {}
@@ -53,8 +55,8 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
             input.stack.tier_address(tier),
             Rule::Node,
             format!("no Kubernetes node has the hostname {}", named.join(" or ")),
-            "list the hostnames with `kubectl get nodes -L kubernetes.io/hostname`. Correct the name, or add the node \
-             to Kubernetes first",
+            "list the hostnames with `kubectl get nodes -L kubernetes.io/hostname`. Correct the \
+             name, or add the node to Kubernetes first",
         );
     }
     found
@@ -63,7 +65,8 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
 #[derive(Default)]
 struct DirectoryIndex<'a> {
     all: Vec<DirectoryVolume<'a>>,
-    /// Positions in `all`, by node name. The key `None` holds the directories that are used on every node.
+    /// Positions in `all`, by node name. The key `None` holds the directories that are used on
+    /// every node.
     by_node: BTreeMap<Option<&'a str>, Vec<usize>>,
 }
 
@@ -76,7 +79,8 @@ impl<'a> DirectoryIndex<'a> {
         self.all.push(volume);
     }
 
-    /// Returns the first indexed volume whose directory overlaps `directory`. `directory` must specify its node.
+    /// Returns the first indexed volume whose directory overlaps `directory`. `directory` must
+    /// specify its node.
     fn overlapping(&self, directory: &VolumeDirectory<'a>) -> Option<&DirectoryVolume<'a>> {
         let nodes = directory.nodes.iter().copied().map(Some).chain([None]);
         let candidates = nodes.filter_map(|node| self.by_node.get(&node)).flatten();
@@ -101,7 +105,8 @@ fn refuse_shared_directory(
         key,
         Rule::Directory,
         format!(
-            "two volumes would share directory {} on node {nodes}: {name} already uses {other_path}",
+            "two volumes would share directory {} on node {nodes}: {name} already uses \
+             {other_path}",
             directory.path
         ),
         &other.fix,
@@ -139,8 +144,8 @@ fn existing_volumes<'a, 'i>(
 
 fn fix_for_foreign_volume() -> String {
     format!(
-        "{FIX_SHARED_DIRECTORY}. Alternatively, make sure that the existing volume is unused, delete it, and wipe its \
-         directory"
+        "{FIX_SHARED_DIRECTORY}. Alternatively, make sure that the existing volume is unused, \
+         delete it, and wipe its directory"
     )
 }
 
@@ -150,12 +155,13 @@ fn fix_for_own_volume(input: &PlanInput<'_>, live: &LiveObject) -> String {
     let address = input.stack.tier_address(tier);
     if input.stack.storage.contains_key(tier) {
         format!(
-            "the directory holds data of `{address}`. Keep the directory in that tier, or {FIX_SHARED_DIRECTORY}"
+            "the directory holds data of `{address}`. Keep the directory in that tier, or \
+             {FIX_SHARED_DIRECTORY}"
         )
     } else {
         format!(
-            "the directory holds data of `{address}`. Add that tier back to the stack, or add a [[moved]] block if you \
-             renamed it"
+            "the directory holds data of `{address}`. Add that tier back to the stack, or add a \
+             [[moved]] block if you renamed it"
         )
     }
 }
@@ -164,8 +170,9 @@ const POD_SECURITY_LABEL: &str = "pod-security.kubernetes.io/enforce";
 /// The Pod Security level that `hostPath` volumes require.
 const REQUIRED_LEVEL: &str = "privileged";
 
-/// Refuses a storage tier if the namespace's Pod Security label forbids its hostPath Jobs, and otherwise adds a note. A
-/// cluster-wide restriction is detected only when the apply waits for a Job.
+/// Refuses a storage tier if the namespace's Pod Security label forbids its hostPath Jobs, and
+/// otherwise adds a note. A cluster-wide restriction is detected only when the apply waits for a
+/// Job.
 pub fn check_pod_security(
     input: &PlanInput<'_>,
 
@@ -179,8 +186,8 @@ pub fn check_pod_security(
     let live = input.observed.objects.get(&ObjectKey::cluster_scoped(Kind::Namespace, name));
     match live.and_then(|live| live.label(POD_SECURITY_LABEL)) {
         None | Some(REQUIRED_LEVEL) => found.note(format!(
-            "{} hostPath directories to {operation} them. A hostPath mount requires Pod Security level `{REQUIRED_LEVEL}` in \
-             namespace `{name}`.",
+            "{} hostPath directories to {operation} them. A hostPath mount requires Pod Security \
+             level `{REQUIRED_LEVEL}` in namespace `{name}`.",
             match jobs {
                 1 => "1 Job mounts".to_owned(),
                 jobs => format!("{jobs} Jobs mount"),
@@ -190,10 +197,13 @@ pub fn check_pod_security(
             input.stack.tier_address(tier),
             Rule::PodSecurity,
             format!(
-                "namespace `{name}` enforces Pod Security level `{level}`, but the Jobs that {operation} directories \
-                 require `{REQUIRED_LEVEL}`"
+                "namespace `{name}` enforces Pod Security level `{level}`, but the Jobs that \
+                 {operation} directories require `{REQUIRED_LEVEL}`"
             ),
-            format!("{}. Alternatively, label the namespace {POD_SECURITY_LABEL}={REQUIRED_LEVEL}", manual_fix()),
+            format!(
+                "{}. Alternatively, label the namespace {POD_SECURITY_LABEL}={REQUIRED_LEVEL}",
+                manual_fix()
+            ),
         ),
     }
     found

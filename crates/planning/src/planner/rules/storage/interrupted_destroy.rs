@@ -1,4 +1,5 @@
-//! Warns about volumes that an interrupted destroy left behind, and about a destroy that retains only part of a database.
+//! Warns about volumes that an interrupted destroy left behind, and about a destroy that retains
+//! only part of a database.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,21 +47,31 @@ pub fn report_leftover_volumes(input: &PlanInput<'_>) -> Findings {
             _ => ("the volumes", "their", "one of the volumes"),
         };
         let (cluster, volumes) = (cluster.name(), count(volumes.len(), "volume"));
-        found.note(if has_claim && is_running { format!(
-                "An interrupted run set the reclaim policy of {volumes} in cluster `{cluster}` to Retain. The database \
-                 continues to use {the_volumes}, and `tsinfra destroy STACK` will still delete {the_volumes} and {their} data."
-            ) } else if has_claim { format!(
-                "An interrupted destroy set the reclaim policy of {volumes} in cluster `{cluster}` to Retain. This \
-                 plan reuses {the_volumes} with {their} data, and `tsinfra destroy STACK` will still delete {the_volumes}."
-            ) } else { format!(
-                "An interrupted run left {volumes} in cluster `{cluster}` that no member uses. The next `tsinfra \
-                 destroy STACK` deletes {the_volumes} and {their} data. To keep {one}, run `tsinfra forget STACK {first}`."
-            ) });
+        found.note(if has_claim && is_running {
+            format!(
+                "An interrupted run set the reclaim policy of {volumes} in cluster `{cluster}` to \
+                 Retain. The database continues to use {the_volumes}, and `tsinfra destroy STACK` \
+                 will still delete {the_volumes} and {their} data."
+            )
+        } else if has_claim {
+            format!(
+                "An interrupted destroy set the reclaim policy of {volumes} in cluster \
+                 `{cluster}` to Retain. This plan reuses {the_volumes} with {their} data, and \
+                 `tsinfra destroy STACK` will still delete {the_volumes}."
+            )
+        } else {
+            format!(
+                "An interrupted run left {volumes} in cluster `{cluster}` that no member uses. \
+                 The next `tsinfra destroy STACK` deletes {the_volumes} and {their} data. To keep \
+                 {one}, run `tsinfra forget STACK {first}`."
+            )
+        });
     }
     found
 }
 
-/// Warns if a destroy retains only some of a database's volumes, which are useless without the others.
+/// Warns if a destroy retains only some of a database's volumes, which are useless without the
+/// others.
 pub fn warn_partial_retention(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
     let mut clusters: BTreeMap<&str, [BTreeSet<String>; 2]> = BTreeMap::new();
@@ -96,17 +107,17 @@ pub fn warn_partial_retention(input: &PlanInput<'_>, changes: &Changes) -> Findi
         let to_keep = if held.contains(cluster) {
             // A volume with this annotation is deleted regardless of its reclaim policy.
             format!(
-                "remove the {ANNOTATION_PURGE_WITH} annotation (set by an interrupted destroy) from the volumes that \
-                 would be deleted,"
+                "remove the {ANNOTATION_PURGE_WITH} annotation (set by an interrupted destroy) \
+                 from the volumes that would be deleted,"
             )
         } else {
             "set `persistentVolumeReclaimPolicy: Retain` on the volumes that would be deleted,"
                 .to_owned()
         };
         found.note(format!(
-            "Warning: data loss. This plan keeps the volumes of {} but deletes the volumes of {}. The database cannot \
-             be restored from the retained volumes alone. To keep all volumes, {to_keep} before you destroy the \
-             cluster.",
+            "Warning: data loss. This plan keeps the volumes of {} but deletes the volumes of {}. \
+             The database cannot be restored from the retained volumes alone. To keep all \
+             volumes, {to_keep} before you destroy the cluster.",
             list(kept),
             list(deleted)
         ));

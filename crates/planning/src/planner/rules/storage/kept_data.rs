@@ -1,5 +1,6 @@
-//! Rules for retained data, which is on PVCs whose StatefulSet was deleted. Members that start on these PVCs load the old data,
-//! so they must match the original members and be able to read that data (safety rules 2 and 7).
+//! Rules for retained data, which is on PVCs whose StatefulSet was deleted. Members that start on
+//! these PVCs load the old data, so they must match the original members and be able to read that
+//! data (safety rules 2 and 7).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,7 +26,8 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::fixed_settings::check_fixed_settings;
 use crate::planner::rules::databases::versions;
 
-/// Reports the retained data that members will start with, and refuses changes that would lose it or could not read it.
+/// Reports the retained data that members will start with, and refuses changes that would lose it
+/// or could not read it.
 pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
     let mut found = Findings::default();
     for model in &input.model.clusters {
@@ -41,7 +43,8 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
             continue;
         }
         let why = format!(
-            "the retained data was written by version {}, and version {} may not be able to read it",
+            "the retained data was written by version {}, and version {} may not be able to read \
+             it",
             entry.version,
             facts::databases::versions::release(input, cluster)
         );
@@ -54,7 +57,8 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
     found
 }
 
-/// Refuses an engine change while StatefulSets or PVCs of the old engine exist. Returns whether a refusal was added.
+/// Refuses an engine change while StatefulSets or PVCs of the old engine exist. Returns whether a
+/// refusal was added.
 fn refuse_engine_change(
     input: &PlanInput<'_>,
     found: &mut Findings,
@@ -100,7 +104,8 @@ fn engine_keys(engine: EngineKind, now: EngineKind) -> String {
     }
 }
 
-/// Refuses to restore a cluster whose destroy retained only part of its data. Returns whether a refusal was added.
+/// Refuses to restore a cluster whose destroy retained only part of its data. Returns whether a
+/// refusal was added.
 fn refuse_partial_data(
     input: &PlanInput<'_>,
     found: &mut Findings,
@@ -116,19 +121,21 @@ fn refuse_partial_data(
         &cluster.address,
         Rule::KeptClaims,
         format!(
-            "the cluster's retained data is incomplete. The data of {} was deleted when the cluster was destroyed",
+            "the cluster's retained data is incomplete. The data of {} was deleted when the \
+             cluster was destroyed",
             summarize_names(&deleted)
         ),
         format!(
-            "to start with an empty database, delete the remaining PVCs ({}) or give the cluster a different name",
+            "to start with an empty database, delete the remaining PVCs ({}) or give the cluster \
+             a different name",
             summarize_names(&kept)
         ),
     );
     true
 }
 
-/// Refuses to create or restore a cluster that omits a pool with retained data. The cluster would silently start without that
-/// data.
+/// Refuses to create or restore a cluster that omits a pool with retained data. The cluster would
+/// silently start without that data.
 fn refuse_undeclared_pools(
     input: &PlanInput<'_>,
     found: &mut Findings,
@@ -163,16 +170,22 @@ fn refuse_undeclared_pools(
         found.block(
             &address,
             Rule::KeptClaims,
-            format!("the stack does not declare this pool, so the cluster would start without the data on {}", claims.join(", ")),
             format!(
-                "put [{address}] back into the stack, or delete the pool's PVCs if you do not need their data. To rename \
-                 the pool, apply it under its old name first, then add a [[moved]] block"
+                "the stack does not declare this pool, so the cluster would start without the \
+                 data on {}",
+                claims.join(", ")
+            ),
+            format!(
+                "put [{address}] back into the stack, or delete the pool's PVCs if you do not \
+                 need their data. To rename the pool, apply it under its old name first, then add \
+                 a [[moved]] block"
             ),
         );
     }
 }
 
-/// Warns of a probable rename: the stack adds an empty cluster, and a cluster that it no longer declares still has data.
+/// Warns of a probable rename: the stack adds an empty cluster, and a cluster that it no longer
+/// declares still has data.
 pub fn warn_dropped_clusters(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let is_empty =
@@ -192,8 +205,8 @@ pub fn warn_dropped_clusters(input: &PlanInput<'_>) -> Findings {
     {
         let old = input.stack.cluster_address(old);
         found.note(format!(
-            "The stack no longer declares {old}, but its PVCs still hold data, and {new} starts empty. If you renamed \
-             the cluster, add a [[moved]] block from {old} to {new}."
+            "The stack no longer declares {old}, but its PVCs still hold data, and {new} starts \
+             empty. If you renamed the cluster, add a [[moved]] block from {old} to {new}."
         ));
     }
     found
@@ -208,21 +221,28 @@ pub fn report_deferred_scale_in(input: &PlanInput<'_>) -> Findings {
             format!("{set} keeps {members} for now, although the stack specifies {requested}");
         if let Some(name) = awaited_member(pool) {
             found.note(format!(
-                "{set} is temporarily scaled back up to {members}, although the stack specifies {requested}. {name} was \
-                 stopped during its decommissioning, and the database runs no other operation until that member \
-                 is running again. The next plan drains {name}."
+                "{set} is temporarily scaled back up to {members}, although the stack specifies \
+                 {requested}. {name} was stopped during its decommissioning, and the database \
+                 runs no other operation until that member is running again. The next plan drains \
+                 {name}."
             ));
             continue;
         }
-        found.note_for([set], match pool.role {
-            Role::Control => {
-                format!("{keeps}. All of these members have retained data, and this plan removes none of them.")
-            }
-            _ => format!(
-                "{keeps}. The next plan drains the extra members, once all members are running and the database \
-                 responds."
-            ),
-        });
+        found.note_for(
+            [set],
+            match pool.role {
+                Role::Control => {
+                    format!(
+                        "{keeps}. All of these members have retained data, and this plan removes \
+                         none of them."
+                    )
+                }
+                _ => format!(
+                    "{keeps}. The next plan drains the extra members, once all members are \
+                     running and the database responds."
+                ),
+            },
+        );
     }
     found
 }
@@ -240,7 +260,8 @@ pub struct RetainedClaims<'a> {
 }
 
 impl<'a> RetainedClaims<'a> {
-    /// Finds a pool's retained PVCs. Returns `None` if there are none, or if the pool has a StatefulSet or running pods.
+    /// Finds a pool's retained PVCs. Returns `None` if there are none, or if the pool has a
+    /// StatefulSet or running pods.
     fn for_pool(input: &PlanInput<'a>, pool: &'a PoolModel<'a>) -> Option<Self> {
         let has_running_pods =
             input.observed.pods_of(&pool.stateful_set).any(|(_, pod)| !pod.is_terminating());

@@ -22,12 +22,14 @@ pub fn missing_claim_refusal(member: &IncompleteMember, input: &PlanInput<'_>) -
     let reason = if has_none {
         let pvcs = if missing.len() == 1 { "PVC" } else { "PVCs" };
         format!(
-            "the database still lists {}, but the member is missing {pvcs} {missing_names} and would start empty",
+            "the database still lists {}, but the member is missing {pvcs} {missing_names} and \
+             would start empty",
             pod.name
         )
     } else {
         format!(
-            "{} still has PVC {kept} but is missing {missing_names}, so it would start with incomplete data",
+            "{} still has PVC {kept} but is missing {missing_names}, so it would start with \
+             incomplete data",
             pod.name,
         )
     };
@@ -42,13 +44,14 @@ pub fn missing_claim_refusal(member: &IncompleteMember, input: &PlanInput<'_>) -
     let can_replace = !exists || dead_member::may_be_lost(input, pod);
     let alternative = if !can_replace {
         format!(
-            "if the volume is lost, remove {} from the database manually (`tsinfra status` shows its ID). The next \
-             apply starts the pod as a new, empty member",
+            "if the volume is lost, remove {} from the database manually (`tsinfra status` shows \
+             its ID). The next apply starts the pod as a new, empty member",
             pod.name
         )
     } else if exists {
         format!(
-            "if the volume is lost, add new volumes for the member to the stack and run `tsinfra replace STACK {}`",
+            "if the volume is lost, add new volumes for the member to the stack and run `tsinfra \
+             replace STACK {}`",
             pod.name
         )
     } else {
@@ -68,15 +71,15 @@ pub fn recreated_claim_warning(member: &IncompleteMember) -> Option<String> {
     }
     let (new, pod) = (join_names(&member.recreated), &member.pod.name);
     Some(format!(
-        "PVC {new} is not the original PVC of {pod} and has no member ID. If you restored the volume, copy the \
-         annotation {ANNOTATION_MEMBER} from {}. Otherwise, the data from the original PVC is missing, so \
-         make sure that other members have a replica of it.",
+        "PVC {new} is not the original PVC of {pod} and has no member ID. If you restored the \
+         volume, copy the annotation {ANNOTATION_MEMBER} from {}. Otherwise, the data from the \
+         original PVC is missing, so make sure that other members have a replica of it.",
         join_names(&member.kept)
     ))
 }
 
-/// Returns a refusal if every member of a pool lacks a PVC, and no volume of the missing PVCs remains. The likely cause is a
-/// volume that was added to the pool's `storage` later.
+/// Returns a refusal if every member of a pool lacks a PVC, and no volume of the missing PVCs
+/// remains. The likely cause is a volume that was added to the pool's `storage` later.
 pub fn pool_missing_claim_refusal(
     input: &PlanInput<'_>,
     pool: &DesiredPool,
@@ -95,29 +98,31 @@ pub fn pool_missing_claim_refusal(
     applies.then(|| {
         RefusalDraft::new(
             format!(
-                "the pool's members still have PVCs {} but are missing {}. The members would start with incomplete \
-                 data or mismatched volumes",
+                "the pool's members still have PVCs {} but are missing {}. The members would \
+                 start with incomplete data or mismatched volumes",
                 join_names(&kept),
                 join_names(&missing)
             ),
-            "restore the missing PVCs and bind them to their original volumes. If the PVCs are missing because you \
-             added a volume to the pool's `storage`, revert that change. To change a pool's volumes, wait until the \
-             pool is running again, then replace it with a new pool",
+            "restore the missing PVCs and bind them to their original volumes. If the PVCs are \
+             missing because you added a volume to the pool's `storage`, revert that change. To \
+             change a pool's volumes, wait until the pool is running again, then replace it with \
+             a new pool",
         )
     })
 }
 
-/// Returns the refusal for members of an unreachable database whose PVCs were deleted while their data remains.
+/// Returns the refusal for members of an unreachable database whose PVCs were deleted while their
+/// data remains.
 pub fn leftover_data_refusal(input: &PlanInput<'_>, claims: &[ObjectKey]) -> RefusalDraft {
     let pvc_names = join_names(claims);
     let reason = match claims {
         [_] => format!(
-            "PVC {pvc_names} was deleted, but its volume still holds data. The member would start without the data on \
-             its old volume"
+            "PVC {pvc_names} was deleted, but its volume still holds data. The member would start \
+             without the data on its old volume"
         ),
         _ => format!(
-            "PVCs {pvc_names} were deleted, but their volumes still hold data. The members would start without the \
-             data on their old volumes"
+            "PVCs {pvc_names} were deleted, but their volumes still hold data. The members would \
+             start without the data on their old volumes"
         ),
     };
     // The scheduler decides which PVC gets which volume.
@@ -146,7 +151,8 @@ pub fn leftover_data_refusal(input: &PlanInput<'_>, claims: &[ObjectKey]) -> Ref
     let new_cluster_help = if pool.is_some_and(|(cluster, _, _)| {
         ownership::remaining_clusters(input).all(|left| left != cluster)
     }) {
-        ". To create a new cluster and leave the old data untouched, run `tsinfra apply STACK --refresh-only` first"
+        ". To create a new cluster and leave the old data untouched, run `tsinfra apply STACK \
+         --refresh-only` first"
     } else {
         ""
     };
@@ -159,7 +165,8 @@ pub fn leftover_data_refusal(input: &PlanInput<'_>, claims: &[ObjectKey]) -> Ref
     .with_consents(consents)
 }
 
-/// Returns instructions for rebinding deleted PVCs, if any of their volumes remain. `pvc_names` lists the PVCs.
+/// Returns instructions for rebinding deleted PVCs, if any of their volumes remain. `pvc_names`
+/// lists the PVCs.
 pub fn rebind_help(input: &PlanInput<'_>, claims: &[ObjectKey], pvc_names: &str) -> Option<String> {
     let volumes: BTreeSet<&ObjectKey> =
         claims.iter().filter_map(|claim| previous_volume(input, claim)).collect();
@@ -167,7 +174,8 @@ pub fn rebind_help(input: &PlanInput<'_>, claims: &[ObjectKey], pvc_names: &str)
     let have = if volumes.len() == 1 { "holds" } else { "hold" };
     (!volumes.is_empty()).then(|| {
         format!(
-            "to rebind {pvc_names}, remove `uid` and `resourceVersion` from spec.claimRef of {}, which still {have} the data",
+            "to rebind {pvc_names}, remove `uid` and `resourceVersion` from spec.claimRef of {}, \
+             which still {have} the data",
             volumes.join(" and ")
         )
     })
@@ -179,7 +187,7 @@ pub fn join_names(claims: &[ObjectKey]) -> String {
 
 fn empty_start_help(pod: &str) -> String {
     format!(
-        "starts empty. If the database rejects the empty member, label its PVC {LABEL_FORCE_REMOVED}=true and run `tsinfra \
-         replace STACK {pod}`"
+        "starts empty. If the database rejects the empty member, label its PVC \
+         {LABEL_FORCE_REMOVED}=true and run `tsinfra replace STACK {pod}`"
     )
 }

@@ -18,10 +18,12 @@ use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::lost_claims;
 
-const REVERT_STORAGE_HELP: &str = "revert the pool's `storage`. To change a pool's volumes, wait until the pool is running \
-     again, then replace it with a new pool";
+const REVERT_STORAGE_HELP: &str = "revert the pool's `storage`. To change a pool's volumes, wait \
+                                   until the pool is running again, then replace it with a new \
+                                   pool";
 
-/// Refuses to start members that lack one of their PVCs, and reports members that already run with a re-created PVC.
+/// Refuses to start members that lack one of their PVCs, and reports members that already run with
+/// a re-created PVC.
 pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     let all =
@@ -70,8 +72,8 @@ fn check_pool(
         .collect();
     if !undeclared.is_empty() {
         let reason = format!(
-            "the members have retained data on {}, but the pool's `storage` no longer declares that volume. The \
-             members would start without the retained data",
+            "the members have retained data on {}, but the pool's `storage` no longer declares \
+             that volume. The members would start without the retained data",
             undeclared.join(", ")
         );
         found.block(&pool.address, Rule::KeptClaims, reason, REVERT_STORAGE_HELP);
@@ -126,7 +128,8 @@ fn refuse_new_volumes(
             input.stack.tier_address(tier),
             Rule::KeptClaims,
             format!(
-                "a new volume in this tier could be bound to {}, whose member has lost the data on its old volume",
+                "a new volume in this tier could be bound to {}, whose member has lost the data \
+                 on its old volume",
                 lost_claims::join_names(&claims)
             ),
             "do not add volumes until that member has all its volumes again or has been replaced",
@@ -134,7 +137,8 @@ fn refuse_new_volumes(
     }
 }
 
-/// Refuses to re-create a StatefulSet whose claim templates differ from the volumes of its orphaned pods.
+/// Refuses to re-create a StatefulSet whose claim templates differ from the volumes of its orphaned
+/// pods.
 fn check_orphan_volumes(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
     let declared: BTreeSet<VolumeContent> = pool.claims.iter().copied().collect();
     let orphaned = orphans::for_stateful_set(input, &pool.stateful_set);
@@ -147,8 +151,9 @@ fn check_orphan_volumes(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
             &pool.address,
             Rule::KeptClaims,
             format!(
-                "{} is running without its StatefulSet and has volumes for {}, but the stack declares volumes for {}. \
-                 After a restart, the data on any undeclared volume would be missing",
+                "{} is running without its StatefulSet and has volumes for {}, but the stack \
+                 declares volumes for {}. After a restart, the data on any undeclared volume \
+                 would be missing",
                 pod.name,
                 describe(&missing_volumes::mounted(live, pool)),
                 describe(&declared),

@@ -28,7 +28,8 @@ pub fn check_change_to_delete(input: &PlanInput<'_>, tier: &str) -> Findings {
     found
 }
 
-/// Refuses to delete a PVC if its volume, which must be kept because of `why`, would be deleted too.
+/// Refuses to delete a PVC if its volume, which must be kept because of `why`, would be deleted
+/// too.
 pub fn check_kept_volume(
     input: &PlanInput<'_>,
     claim: &ObjectKey,
@@ -62,7 +63,8 @@ pub fn check_kept_volume(
 pub fn check_vacated_volume(key: &ObjectKey, volume: &LiveObject) -> Findings {
     let mut found = Findings::default();
     if volume.as_volume().reclaim_policy() != Some("Retain") {
-        let reason = "deleting the drained member's PVC would also delete this volume, and `vacate` deletes no data";
+        let reason = "deleting the drained member's PVC would also delete this volume, and \
+                      `vacate` deletes no data";
         let help =
             format!("set persistentVolumeReclaimPolicy: Retain on {key}, then repeat this command");
         found.block(key, Rule::Reclaim, reason, help);

@@ -9,7 +9,8 @@ use crate::planner::input::PlanInput;
 
 const MAX_LISTED_VOLUMES: usize = 6;
 
-/// Returns advice for a storage tier whose unused volumes are all `Released`, and the `--consent` values for wiping them.
+/// Returns advice for a storage tier whose unused volumes are all `Released`, and the `--consent`
+/// values for wiping them.
 pub fn fix_with_consents(
     input: &PlanInput<'_>,
     tier: &Tier,
@@ -43,7 +44,8 @@ fn recycling_help(input: &PlanInput<'_>, tier: &Tier, released: &[&ObjectKey]) -
     let manual = tier.recycle == Recycle::Manual;
     match (manual, wipeable.is_empty()) {
         (true, _) => format!(
-            "add volumes to the tier. Alternatively, if the data on a released volume is no longer needed, {manual_help}"
+            "add volumes to the tier. Alternatively, if the data on a released volume is no \
+             longer needed, {manual_help}"
         ),
         (false, true) => format!(
             "add volumes to the tier. None of the released volumes can be wiped: {}",
@@ -55,8 +57,8 @@ fn recycling_help(input: &PlanInput<'_>, tier: &Tier, released: &[&ObjectKey]) -
                 others => format!(". These volumes cannot be wiped: {}", others.join(", ")),
             };
             format!(
-                "add volumes to the tier. Alternatively, if the data on a released volume is no longer needed, wipe \
-                 and reuse the volume with {} (or {manual_help}){others}",
+                "add volumes to the tier. Alternatively, if the data on a released volume is no \
+                 longer needed, wipe and reuse the volume with {} (or {manual_help}){others}",
                 wipeable.join(" or ")
             )
         }
@@ -79,10 +81,9 @@ fn describe_obstacle(obstacle: &WipeObstacle) -> String {
         WipeObstacle::Unmanaged => "this stack does not manage it".to_owned(),
         WipeObstacle::NodeDown => "its node is down".to_owned(),
         WipeObstacle::Deleting => "it is being deleted".to_owned(),
-        WipeObstacle::OtherDirectory => {
-            "its directory differs from the one in the stack, or is outside the stack's `paths`"
-                .to_owned()
-        }
+        WipeObstacle::OtherDirectory => "its directory differs from the one in the stack, or is \
+                                         outside the stack's `paths`"
+            .to_owned(),
         WipeObstacle::ClaimExists(claim) => format!("PVC {} still exists", claim.name),
         WipeObstacle::Mounted(pod) => format!("pod {} still uses its PVC", pod.name),
         WipeObstacle::OtherNamespace(claim) => {
@@ -95,7 +96,8 @@ fn describe_obstacle(obstacle: &WipeObstacle) -> String {
             format!("it holds the data of {member}, which the database still lists")
         }
         WipeObstacle::MemberMayBeListed(member) => format!(
-            "it holds the data of {member}, and tsinfra cannot check whether the database still lists that member"
+            "it holds the data of {member}, and tsinfra cannot check whether the database still \
+             lists that member"
         ),
     }
 }

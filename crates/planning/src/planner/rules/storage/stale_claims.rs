@@ -20,7 +20,8 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::shape;
 use crate::planner::rules::storage::lost_claims;
 
-/// Refuses PVCs that belong to another stack or pool, to a removed member, or to a cluster whose seed pool would start empty.
+/// Refuses PVCs that belong to another stack or pool, to a removed member, or to a cluster whose
+/// seed pool would start empty.
 pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     for pool in &cluster.pools {
@@ -47,8 +48,8 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
                     "a {} would mount this PVC, but the PVC does not belong to this stack",
                     pool.title
                 ),
-                "if the PVC holds this pool's data, adopt it with `tsinfra adopt STACK`. Otherwise, rename the pool, \
-                 or delete the PVC if you do not need its data",
+                "if the PVC holds this pool's data, adopt it with `tsinfra adopt STACK`. \
+                 Otherwise, rename the pool, or delete the PVC if you do not need its data",
             );
         } else if let (Some(owner), Some(other)) =
             (claim.label(LABEL_CLUSTER), claim.label(LABEL_POOL))
@@ -59,7 +60,8 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
                 key,
                 Rule::StaleClaim,
                 format!(
-                    "a {} would mount this PVC, but the PVC belongs to {owner}, which uses the same PVC names",
+                    "a {} would mount this PVC, but the PVC belongs to {owner}, which uses the \
+                     same PVC names",
                     pool.title
                 ),
                 "rename the pool, or delete the PVC if you do not need its data",
@@ -68,8 +70,8 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
     }
 }
 
-/// Refuses to scale out onto the PVC of a removed member, because the new member would start with its data. The PVC is valid if
-/// the database still lists the member.
+/// Refuses to scale out onto the PVC of a removed member, because the new member would start with
+/// its data. The PVC is valid if the database still lists the member.
 fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
     let cluster = &pool.cluster.name;
     let orphaned = orphans::for_stateful_set(input, &pool.stateful_set);
@@ -95,23 +97,27 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
         };
         match member.has_topology.then_some(member.listed.is_some()) {
             Some(true) => {}
-            // A member lost while its StatefulSet was deleted must be able to return without a database query.
+            // A member lost while its StatefulSet was deleted must be able to return without a
+            // database query.
             None if !orphaned.is_empty() => {}
             // The PVCs of a stopped pool belong to its stopped members.
             None if pool.live.and_then(LiveObject::stopped_replicas) > Some(ordinal) => {}
-            // If all members or a majority of voters were stopped, the database cannot respond until they return.
+            // If all members or a majority of voters were stopped, the database cannot respond
+            // until they return.
             None if (current == 0 || !members::is_majority(pool, current))
                 && members::was_applied(pool) => {}
             // See `desired::deferred`: the quorum may need this member's vote.
-            None if pool.role == Role::Control && input.desired.deferred.contains_key(&pool.stateful_set) => {}
-            // The member was stopped without being decommissioned, and the database may need it in order to respond.
+            None if pool.role == Role::Control
+                && input.desired.deferred.contains_key(&pool.stateful_set) => {}
+            // The member was stopped without being decommissioned, and the database may need it in
+            // order to respond.
             None if members::was_scaled_externally(pool) && is_own_or_new(claim) => {}
             Some(false) => found.block(
                 key,
                 Rule::StaleClaim,
                 format!(
-                    "a new {} would start with the old data on this PVC. The member that the PVC is named after is \
-                     not in the database",
+                    "a new {} would start with the old data on this PVC. The member that the PVC \
+                     is named after is not in the database",
                     pool.title
                 ),
                 "delete the PVC if you do not need its data, then plan again",
@@ -120,12 +126,12 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
                 key,
                 Rule::StaleClaim,
                 format!(
-                    "a {} would mount this PVC, but the database does not respond, so tsinfra cannot verify that the \
-                     data belongs to that member",
+                    "a {} would mount this PVC, but the database does not respond, so tsinfra \
+                     cannot verify that the data belongs to that member",
                     pool.title
                 ),
-                "do not delete the PVC. Run `tsinfra status STACK` to see why the database does not respond, fix the \
-                 cause, then plan again",
+                "do not delete the PVC. Run `tsinfra status STACK` to see why the database does \
+                 not respond, fix the cause, then plan again",
             ),
         }
     }
@@ -144,7 +150,8 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
             .iter()
             .all(|pool| pool.live.is_none() && claims::mounted(input, pool).next().is_none());
     let engine = cluster.engine;
-    // A member writes nothing until it is admitted, and the members of another pool keep running without the seed pool.
+    // A member writes nothing until it is admitted, and the members of another pool keep running
+    // without the seed pool.
     let has_data = |claim: &LiveObject| {
         engine.info().bootstrap_statement.is_none()
             || claim.annotation(ANNOTATION_DATABASE).is_some()
@@ -166,11 +173,13 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
             &cluster.address,
             Rule::StaleClaim,
             format!(
-                "new {title}s would bootstrap a new cluster, but these PVCs still hold data from the old cluster: {}",
+                "new {title}s would bootstrap a new cluster, but these PVCs still hold data from \
+                 the old cluster: {}",
                 old.join(", ")
             ),
             format!(
-                "restore the PVCs of the {title}s, or delete the old cluster's remaining PVCs if you do not need their data"
+                "restore the PVCs of the {title}s, or delete the old cluster's remaining PVCs if \
+                 you do not need their data"
             ),
         );
     } else {
@@ -178,8 +187,9 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
     }
 }
 
-/// Refuses to start the first ConfigNode without its PVC, because it would bootstrap a new cluster while the other members wait
-/// for it. If the database responds, the check for missing volumes reports the member instead.
+/// Refuses to start the first ConfigNode without its PVC, because it would bootstrap a new cluster
+/// while the other members wait for it. If the database responds, the check for missing volumes
+/// reports the member instead.
 fn check_missing_seed_claim(
     input: &PlanInput<'_>,
     found: &mut Findings,
@@ -195,28 +205,33 @@ fn check_missing_seed_claim(
         &claim,
         Rule::StaleClaim,
         format!(
-            "the PVC does not exist. The first {} would start empty and bootstrap a new cluster, although data from \
-             the old cluster remains on {}",
+            "the PVC does not exist. The first {} would start empty and bootstrap a new cluster, \
+             although data from the old cluster remains on {}",
             cluster.seed_pool().map_or("member", |pool| pool.title),
             summarize_names(&kept)
         ),
-        format!("{restore_help}. Alternatively, delete all PVCs of the cluster if you do not need their data"),
+        format!(
+            "{restore_help}. Alternatively, delete all PVCs of the cluster if you do not need \
+             their data"
+        ),
     );
 }
 
-/// Refuses a member that was dropped from the database and still has its old data, which prevents it from rejoining.
+/// Refuses a member that was dropped from the database and still has its old data, which prevents
+/// it from rejoining.
 pub fn refuse_dropped_member(pool: &DesiredPool, pod: &ObjectKey, claim: &ObjectKey) -> Findings {
     let mut found = Findings::default();
     found.block(
         pod,
         Rule::StaleClaim,
         format!(
-            "the pod is Ready, but this {} was dropped from the database. The member's old data on {} prevents it from \
-             rejoining",
+            "the pod is Ready, but this {} was dropped from the database. The member's old data \
+             on {} prevents it from rejoining",
             pool.title, claim.name
         ),
         format!(
-            "if you do not need that data, delete {claim} and then {pod}. The pod then starts empty, as a new {}",
+            "if you do not need that data, delete {claim} and then {pod}. The pod then starts \
+             empty, as a new {}",
             pool.title
         ),
     );

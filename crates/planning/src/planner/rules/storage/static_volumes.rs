@@ -1,5 +1,5 @@
-//! Checks that StorageClasses without a dynamic provisioner have enough volumes. A member without a volume would stay Pending
-//! forever.
+//! Checks that StorageClasses without a dynamic provisioner have enough volumes. A member without a
+//! volume would stay Pending forever.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,18 +67,19 @@ fn check_class(input: &PlanInput<'_>, found: &mut Findings, class: &str, tiers: 
         input.stack.tier_address(&tier.name),
         Rule::Volumes,
         format!(
-            "StorageClass `{class}` has no provisioner and not enough volumes. {} {} a volume (suitable volumes: \
-             {served}). No volume of {size} is available for {}",
+            "StorageClass `{class}` has no provisioner and not enough volumes. {} {} a volume \
+             (suitable volumes: {served}). No volume of {size} is available for {}",
             count(members, "PVC"),
             if members == 1 { "needs" } else { "need" },
             claim.name,
         ),
-        "create more PersistentVolumes, or use a different StorageClass. A volume must be `Available` and large enough \
-         (see `kubectl get pv`)",
+        "create more PersistentVolumes, or use a different StorageClass. A volume must be \
+         `Available` and large enough (see `kubectl get pv`)",
     );
 }
 
-/// The sizes in bytes of the volumes in a StorageClass that new PVCs can bind: `Available`, and not on a failed node.
+/// The sizes in bytes of the volumes in a StorageClass that new PVCs can bind: `Available`, and not
+/// on a failed node.
 fn free<'a>(
     input: &'a PlanInput<'_>,
     class: &'a str,

@@ -44,12 +44,15 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
             found.merge(refuse(cluster));
             continue;
         }
-        found.note_for(cluster.model.sets(), format!(
-            "Warning: {} starts as a new, empty database. Its old data stays on {}, and tsinfra will not offer to \
-             rebind that data again.",
-            cluster.model.address,
-            count(cluster.current.len() + cluster.others.len(), "released volume"),
-        ));
+        found.note_for(
+            cluster.model.sets(),
+            format!(
+                "Warning: {} starts as a new, empty database. Its old data stays on {}, and \
+                 tsinfra will not offer to rebind that data again.",
+                cluster.model.address,
+                count(cluster.current.len() + cluster.others.len(), "released volume"),
+            ),
+        );
     }
     // The plan that follows a rebinding gets the same consents.
     for model in input.model.clusters.iter().filter(|_| !input.consents.is_empty()) {
@@ -73,8 +76,8 @@ fn has_claims<'a>(input: &PlanInput<'_>, mut sets: impl Iterator<Item = &'a Obje
     sets.any(|set| input.observed.claims_of(set).next().is_some())
 }
 
-/// Warns about stranded volumes in the stack's StorageClasses that match no cluster. PVCs keep their names after a rename, and
-/// the record of the rename was deleted with the state.
+/// Warns about stranded volumes in the stack's StorageClasses that match no cluster. PVCs keep
+/// their names after a rename, and the record of the rename was deleted with the state.
 fn warn_unknown(input: &PlanInput<'_>, mut volumes: Vec<StrandedVolume<'_>>) -> Findings {
     let mut found = Findings::default();
     let tiers = input.stack.storage.values();
@@ -86,9 +89,9 @@ fn warn_unknown(input: &PlanInput<'_>, mut volumes: Vec<StrandedVolume<'_>>) -> 
     let is_new = input.model.clusters.iter().any(|cluster| !has_claims(input, cluster.sets()));
     if is_new && !volumes.is_empty() {
         found.note(format!(
-            "Warning: this plan creates an empty cluster, but released volumes still hold the data of PVCs that were \
-             deleted from this namespace: {}. If the data belongs to a renamed cluster, declare the cluster under the \
-             name in those PVCs, then plan again.",
+            "Warning: this plan creates an empty cluster, but released volumes still hold the \
+             data of PVCs that were deleted from this namespace: {}. If the data belongs to a \
+             renamed cluster, declare the cluster under the name in those PVCs, then plan again.",
             claim_names(volumes.iter()),
         ));
     }
@@ -99,7 +102,8 @@ pub fn refuse(cluster: &StrandedCluster<'_>) -> Findings {
     let StrandedCluster { model, current, others, gaps, is_partly_rebound } = cluster;
     let mut found = Findings::default();
     let problem = format!(
-        "the cluster's PVCs were deleted, but its data remains on {}. This plan would start the cluster without that data",
+        "the cluster's PVCs were deleted, but its data remains on {}. This plan would start the \
+         cluster without that data",
         count(current.len() + others.len(), "volume"),
     );
     let empty = if *is_partly_rebound {
@@ -120,7 +124,8 @@ pub fn refuse(cluster: &StrandedCluster<'_>) -> Findings {
         let incomplete = match current.len() {
             0 => String::new(),
             volumes => format!(
-                ". To rebind only the {} of the other members and accept possible data loss, confirm with --consent {}",
+                ". To rebind only the {} of the other members and accept possible data loss, \
+                 confirm with --consent {}",
                 count(volumes, "volume"),
                 consent(model, REBIND_INCOMPLETE)
             ),
@@ -157,7 +162,8 @@ fn describe_gaps(cluster: &StrandedCluster<'_>) -> Vec<(String, String)> {
             RebindGap::Undeclared(volume) => undeclared.push(volume),
         }
     }
-    let declare = "declare the pools with the original names and the `nodes` that they had before the deletion";
+    let declare = "declare the pools with the original names and the `nodes` that they had before \
+                   the deletion";
     let all = [
         (
             !missing.is_empty(),
@@ -188,7 +194,8 @@ fn describe_gaps(cluster: &StrandedCluster<'_>) -> Vec<(String, String)> {
                 unproven.join(", ")
             ),
             format!(
-                "if one of those volumes holds its member's current data, name it with --consent {}",
+                "if one of those volumes holds its member's current data, name it with --consent \
+                 {}",
                 volume_consent(cluster.model, "VOLUME")
             ),
         ),
@@ -214,18 +221,21 @@ pub fn report_rebinding(input: &PlanInput<'_>, cluster: &StrandedCluster<'_>) ->
     }
     if let Some(secret) = &cluster.model.database.credentials {
         found.note(format!(
-            "Warning: {address} keeps its old password. If Secret `{secret}` was deleted, create it with that password \
-             before the members start. tsinfra cannot log in with a different password."
+            "Warning: {address} keeps its old password. If Secret `{secret}` was deleted, create \
+             it with that password before the members start. tsinfra cannot log in with a \
+             different password."
         ));
     }
     if let Some(secret) = certificates::key(input.stack, declared) {
         found.note(format!(
-            "Unless you restore {secret}, the next plan issues new certificates, and clients need the new `ca.crt`."
+            "Unless you restore {secret}, the next plan issues new certificates, and clients need \
+             the new `ca.crt`."
         ));
     }
     found.note(format!(
-        "This plan only rebinds the volumes of {address}. The next plan starts its members. The state was lost, so \
-         check that the stack has the `engine`, `version`, `durability` and settings that wrote the data."
+        "This plan only rebinds the volumes of {address}. The next plan starts its members. The \
+         state was lost, so check that the stack has the `engine`, `version`, `durability` and \
+         settings that wrote the data."
     ));
     found
 }

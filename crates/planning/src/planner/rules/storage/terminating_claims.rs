@@ -22,12 +22,12 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
         found.block(
             key,
             Rule::LeavingClaim,
-            "data loss: the PVC is being deleted. Restarting the PVC's member would complete the deletion and delete \
-             the data",
+            "data loss: the PVC is being deleted. Restarting the PVC's member would complete the \
+             deletion and delete the data",
             format!(
-                "Kubernetes cannot cancel the deletion. Back up the member's data, revert this change, and run \
-                 `kubectl delete pod -n {} {pod}`. Then follow the advice from `tsinfra status STACK`, and make \
-                 the change again",
+                "Kubernetes cannot cancel the deletion. Back up the member's data, revert this \
+                 change, and run `kubectl delete pod -n {} {pod}`. Then follow the advice from \
+                 `tsinfra status STACK`, and make the change again",
                 input.stack.namespace
             ),
         );
@@ -42,9 +42,10 @@ pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
         if claim.is_terminating() && !pool.names.is_log_claim(key) {
             let pod = input.stack.names.member_of_claim(key).unwrap_or_default();
             found.note(format!(
-                "Warning: possible data loss. {key} is being deleted, and Kubernetes cannot cancel the deletion. \
-                 {pod} can use the PVC until the pod stops, and then restarts empty. Do not restart {pod} \
-                 unless another member has a replica of its data."
+                "Warning: possible data loss. {key} is being deleted, and Kubernetes cannot \
+                 cancel the deletion. {pod} can use the PVC until the pod stops, and then \
+                 restarts empty. Do not restart {pod} unless another member has a replica of its \
+                 data."
             ));
         }
         if let Some((volume, _)) =
@@ -52,9 +53,10 @@ pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
         {
             let pod = input.stack.names.member_of_claim(key).unwrap_or_default();
             found.note(format!(
-                "Warning: possible data loss. {volume}, the volume of {pod}, is being deleted, and Kubernetes cannot \
-                 cancel the deletion. The volume remains as long as PVC {} exists, but a CSI driver may not attach it \
-                 again. Do not delete the PVC or restart {pod} unless another member has a replica of its data.",
+                "Warning: possible data loss. {volume}, the volume of {pod}, is being deleted, \
+                 and Kubernetes cannot cancel the deletion. The volume remains as long as PVC {} \
+                 exists, but a CSI driver may not attach it again. Do not delete the PVC or \
+                 restart {pod} unless another member has a replica of its data.",
                 key.name
             ));
         }

@@ -26,7 +26,8 @@ pub fn check_volumes(input: &PlanInput<'_>) -> Findings {
     found
 }
 
-/// Refuses members that would never get a volume from the tier. Otherwise, notes which volumes new members will get.
+/// Refuses members that would never get a volume from the tier. Otherwise, notes which volumes new
+/// members will get.
 fn check_free_volumes(input: &PlanInput<'_>, found: &mut Findings, tier: &Tier) {
     let supply = TierVolumes::new(input, tier);
     let mut free = supply.free.clone();
@@ -44,8 +45,8 @@ fn check_free_volumes(input: &PlanInput<'_>, found: &mut Findings, tier: &Tier) 
     }
 }
 
-/// Refuses a storage tier that selects nodes by label if the matching nodes provide too few volumes. Returns true if the tier was
-/// refused.
+/// Refuses a storage tier that selects nodes by label if the matching nodes provide too few
+/// volumes. Returns true if the tier was refused.
 fn refuse_too_few_volumes(input: &PlanInput<'_>, found: &mut Findings, tier: &Tier) -> bool {
     let TierKind::LocalOnNodes { labels, per_node, .. } = &tier.kind else { return false };
     let volume_count = storage::volumes(tier, input.observed).len();
@@ -60,8 +61,8 @@ fn refuse_too_few_volumes(input: &PlanInput<'_>, found: &mut Findings, tier: &Ti
             input.stack.tier_address(&tier.name),
             Rule::Volumes,
             format!(
-                "not enough volumes: {nodes} labeled {} with `per_node = {per_node}` can provide {}, but the members \
-                 need {members}",
+                "not enough volumes: {nodes} labeled {} with `per_node = {per_node}` can provide \
+                 {}, but the members need {members}",
                 labels.join(", "),
                 count(volume_count, "volume")
             ),
@@ -71,7 +72,8 @@ fn refuse_too_few_volumes(input: &PlanInput<'_>, found: &mut Findings, tier: &Ti
     too_few
 }
 
-/// Warns when a local tier spans fewer nodes than a pool has members. Members that share a node fail together.
+/// Warns when a local tier spans fewer nodes than a pool has members. Members that share a node
+/// fail together.
 pub fn warn_shared_nodes(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
     for pool in input.model.pools() {
@@ -84,20 +86,24 @@ pub fn warn_shared_nodes(input: &PlanInput<'_>, changes: &Changes) -> Findings {
             let addresses: BTreeSet<String> = local_tiers()
                 .map(|tier| format!("`{}`", input.stack.tier_address(&tier.name)))
                 .collect();
-            found.note_for([&pool.stateful_set], format!(
-                "{} has {}, but the volumes of {} are on only {}. Some members will share a node and will fail \
-                 together if that node fails.",
-                pool.stateful_set,
-                count(members, "member"),
-                addresses.into_iter().collect::<Vec<_>>().join(" and "),
-                count(node_count, "Kubernetes node"),
-            ));
+            found.note_for(
+                [&pool.stateful_set],
+                format!(
+                    "{} has {}, but the volumes of {} are on only {}. Some members will share a \
+                     node and will fail together if that node fails.",
+                    pool.stateful_set,
+                    count(members, "member"),
+                    addresses.into_iter().collect::<Vec<_>>().join(" and "),
+                    count(node_count, "Kubernetes node"),
+                ),
+            );
         }
     }
     found
 }
 
-/// Checks that each StorageClass that the stack uses but does not create exists and has a compatible reclaim policy.
+/// Checks that each StorageClass that the stack uses but does not create exists and has a
+/// compatible reclaim policy.
 pub fn check_classes(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for (class, (reclaim, tier)) in &input.desired.foreign_classes {
@@ -117,7 +123,8 @@ pub fn check_classes(input: &PlanInput<'_>) -> Findings {
             }) {
                 continue;
             }
-            let help = "create the StorageClass, use a different one, or set `provisioner` instead of `class`";
+            let help = "create the StorageClass, use a different one, or set `provisioner` \
+                        instead of `class`";
             found.block(
                 address,
                 Rule::Class,
@@ -133,10 +140,14 @@ pub fn check_classes(input: &PlanInput<'_>) -> Findings {
                 address,
                 Rule::Class,
                 format!(
-                    "StorageClass `{class}` has reclaim policy {live_policy}, but the tier requires {}",
+                    "StorageClass `{class}` has reclaim policy {live_policy}, but the tier \
+                     requires {}",
                     policy(*reclaim)
                 ),
-                format!("set reclaim = \"{}\", or use a different StorageClass", live_policy.to_lowercase()),
+                format!(
+                    "set reclaim = \"{}\", or use a different StorageClass",
+                    live_policy.to_lowercase()
+                ),
             );
         }
     }

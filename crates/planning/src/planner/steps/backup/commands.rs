@@ -24,7 +24,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
             return;
         }
     };
-    // The backups of one cluster use the same Jobs, and those in one repository would lock each other out of retention.
+    // The backups of one cluster use the same Jobs, and those in one repository would lock each
+    // other out of retention.
     let mut last: BTreeMap<String, StepId> = BTreeMap::new();
     for backup in names.iter().filter_map(|name| input.stack.backups.get(name)) {
         let Some(cluster) = input.model.cluster(&backup.cluster) else { continue };

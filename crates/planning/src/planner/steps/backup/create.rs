@@ -54,15 +54,16 @@ pub fn steps(
         "write the manifest",
         "a backup exists only with its manifest",
     );
-    // Only `tsinfra backup` deletes backups. Before a risky step, the older ones are the most valuable.
+    // Only `tsinfra backup` deletes backups. Before a risky step, the older ones are the most
+    // valuable.
     if matches!(input.operation, Operation::Backup { request: BackupRequest::Create(_), .. }) {
         expire(input, plan, backup, &mut chain);
     }
     if !suspect.is_empty() {
         let names: Vec<&str> = suspect.iter().map(String::as_str).collect();
         plan.findings.note(format!(
-            "{} stopped uncleanly, so the backup includes every replica, and a restore checks only that no row is missing. \
-             To avoid this, run `tsinfra repair STACK` first.",
+            "{} stopped uncleanly, so the backup includes every replica, and a restore checks \
+             only that no row is missing. To avoid this, run `tsinfra repair STACK` first.",
             summarize_names(&names)
         ));
     }

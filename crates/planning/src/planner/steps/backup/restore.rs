@@ -1,7 +1,8 @@
-//! Plans restores: of a new cluster from its `restore` key, or of one database from `tsinfra restore`.
+//! Plans restores: of a new cluster from its `restore` key, or of one database from
+//! `tsinfra restore`.
 //!
-//! The state records a restore until it is verified. The client Service of a restored cluster is created last, so a cluster that
-//! has the Service is never restored again.
+//! The state records a restore until it is verified. The client Service of a restored cluster is
+//! created last, so a cluster that has the Service is never restored again.
 
 use std::collections::BTreeSet;
 
@@ -21,8 +22,8 @@ use crate::planner::rules::databases::backups;
 use crate::planner::rules::databases::backups::RestoreRequest;
 use crate::planner::steps::waits;
 
-/// Plans the restore of a whole cluster after the steps in `after`. Returns the step that admits clients, and the step that it must
-/// follow.
+/// Plans the restore of a whole cluster after the steps in `after`. Returns the step that admits
+/// clients, and the step that it must follow.
 pub fn cluster(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -70,10 +71,9 @@ fn steps(
     chain.open(plan, vec![loader.clone()], false);
     let backup = match (&source.id, target) {
         (Some(id), _) => format!("backup {id}"),
-        (None, RestoreTarget::Resumed) => {
-            "the backup that the interrupted restore selected, or else of the newest backup"
-                .to_owned()
-        }
+        (None, RestoreTarget::Resumed) => "the backup that the interrupted restore selected, or \
+                                           else of the newest backup"
+            .to_owned(),
         (None, _) => "the newest backup".to_owned(),
     };
     let select =

@@ -1,5 +1,5 @@
-//! Relates the risky steps of a plan to the backups of their cluster: shows the age of those backups, and takes one first if the
-//! stack sets `before_risky_steps`.
+//! Relates the risky steps of a plan to the backups of their cluster: shows the age of those
+//! backups, and takes one first if the stack sets `before_risky_steps`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,7 +82,8 @@ fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, 
         };
         let steps = all.entry(cluster).or_default();
         steps.acting.push(id.clone());
-        // An expansion cannot be undone either, but it puts no data at risk, and a full disk must not wait for a backup.
+        // An expansion cannot be undone either, but it puts no data at risk, and a full disk must
+        // not wait for a backup.
         if why_irreversible(step).is_some() && !matches!(step.action, Action::Expand { .. }) {
             steps.at_risk.insert(object.clone());
             steps.deletes |= !step.has_effect(StepEffect::RestartsMember);

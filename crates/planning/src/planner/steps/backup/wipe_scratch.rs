@@ -1,6 +1,8 @@
-//! Wipes and deletes the local volumes that remain after the temporary stack of a drill was destroyed.
+//! Wipes and deletes the local volumes that remain after the temporary stack of a drill was
+//! destroyed.
 //!
-//! Each plan advances every volume by one stage, because the Job that wipes a directory needs the released volume.
+//! Each plan advances every volume by one stage, because the Job that wipes a directory needs the
+//! released volume.
 
 use std::collections::BTreeSet;
 

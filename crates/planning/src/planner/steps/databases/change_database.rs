@@ -1,7 +1,9 @@
-//! Plans the statements that make a database match its stack, such as changes to voters and databases. They run one at a time,
-//! after new members have joined and before any member is removed.
+//! Plans the statements that make a database match its stack, such as changes to voters and
+//! databases. They run one at a time, after new members have joined and before any member is
+//! removed.
 //!
-//! A password change runs first. Starting members get the new password, and the TDengine image exits if the database rejects it.
+//! A password change runs first. Starting members get the new password, and the TDengine image
+//! exits if the database rejects it.
 
 use std::collections::BTreeSet;
 
@@ -21,14 +23,15 @@ use crate::planner::steps::restart::handover;
 use crate::planner::steps::waits;
 use crate::planner::timeouts::{IDLE_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
 
-/// The timeout for one change. The longest measured change took 45 s on a nearly empty database, but adding replicas copies all
-/// data.
+/// The timeout for one change. The longest measured change took 45 s on a nearly empty database,
+/// but adding replicas copies all data.
 const CHANGE_SECONDS: u64 = 4 * 3600;
 
 const PASSWORD: &str = "password";
 
-/// Adds a step for each pending database change, and refuses unsupported changes. Adds no steps if the database does not respond.
-/// Every step runs after the steps in `after`, except the one that sets the split size.
+/// Adds a step for each pending database change, and refuses unsupported changes. Adds no steps if
+/// the database does not respond. Every step runs after the steps in `after`, except the one that
+/// sets the split size.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -76,7 +79,8 @@ pub fn steps(
     }
 }
 
-/// Builds the step that applies a database change to its member, or else to `pool`. `None` if a pod to restart is missing.
+/// Builds the step that applies a database change to its member, or else to `pool`. `None` if a pod
+/// to restart is missing.
 pub fn step(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
@@ -122,13 +126,15 @@ pub fn step(
     Some(Step { expects, until, ..step })
 }
 
-/// A dependency on the step that sets the split size, if planned. Pool changes wait for that step, because it is planned only
-/// while new members are pending. If they started first, an interrupted apply would never split the data.
+/// A dependency on the step that sets the split size, if planned. Pool changes wait for that step,
+/// because it is planned only while new members are pending. If they started first, an interrupted
+/// apply would never split the data.
 pub fn split_id(cluster: &str) -> StepId {
     StepId::from(StepName::Execute(cluster, SPLIT)).if_planned()
 }
 
-/// A dependency on the step that changes the database password, if planned. All restarts and joins wait for that step.
+/// A dependency on the step that changes the database password, if planned. All restarts and joins
+/// wait for that step.
 pub fn login_id(cluster: &str) -> StepId {
     StepId::from(StepName::Execute(cluster, PASSWORD)).if_planned()
 }
@@ -153,7 +159,8 @@ pub fn add_password_step(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &
     }
 }
 
-/// Returns the change that sets the database password, or `None` if the declared password is active.
+/// Returns the change that sets the database password, or `None` if the declared password is
+/// active.
 fn password_change(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,

@@ -1,4 +1,5 @@
-//! Clears stalled replication: one step lowers the size of WAL files for a moment, and the next step restores it.
+//! Clears stalled replication: one step lowers the size of WAL files for a moment, and the next
+//! step restores it.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,8 @@ use crate::planner::facts::databases::replication::{Lag, lag};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::databases::change_database;
 
-/// How long the WAL file size stays lowered, in seconds. IoTDB 2.0.1-beta resumed stalled replication within 3 s.
+/// How long the WAL file size stays lowered, in seconds. IoTDB 2.0.1-beta resumed stalled
+/// replication within 3 s.
 const LOWERED_SECONDS: u64 = 5;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -21,8 +23,8 @@ enum Phase {
     Restore,
 }
 
-/// If replication is stalled, adds steps that lower the WAL file size and then restore it. If an interrupted apply left the size
-/// lowered, only restores it. Returns the steps in order.
+/// If replication is stalled, adds steps that lower the WAL file size and then restore it. If an
+/// interrupted apply left the size lowered, only restores it. Returns the steps in order.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -73,8 +75,9 @@ pub fn steps(
     Some(ids)
 }
 
-/// The members whose WAL file size to change. `None` means one statement for all, which IoTDB rejects while a member is down.
-/// After an interrupted apply, the list includes every running data member, because its size may still be lowered.
+/// The members whose WAL file size to change. `None` means one statement for all, which IoTDB
+/// rejects while a member is down. After an interrupted apply, the list includes every running data
+/// member, because its size may still be lowered.
 fn recipients<'a>(
     topology: &'a Topology,
     stalled: &'a BTreeSet<String>,

@@ -1,7 +1,8 @@
 //! Keeps clients away from a database until it has its password.
 //!
-//! A new IoTDB cluster starts with the vendor's default password, so its password is set once its members have joined. The client
-//! Service is created last. After an interruption, the missing Service shows that the password step may still be due.
+//! A new IoTDB cluster starts with the vendor's default password, so its password is set once its
+//! members have joined. The client Service is created last. After an interruption, the missing
+//! Service shows that the password step may still be due.
 
 use std::collections::BTreeSet;
 
@@ -24,8 +25,8 @@ use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 const SET: &str = "initial-password";
 const EXPIRED: &str = "password-cache";
 
-/// Sets the password of a database that cannot be queried yet, after the steps in `joined`. Returns the steps that other
-/// statements must follow.
+/// Sets the password of a database that cannot be queried yet, after the steps in `joined`. Returns
+/// the steps that other statements must follow.
 pub fn set(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -68,8 +69,8 @@ fn step(
     Some(Step { expects: Vec::new(), ..step })
 }
 
-/// Returns the steps that create or update the client Service, and the steps that they must follow. Call this function after the
-/// cluster's pools are planned.
+/// Returns the steps that create or update the client Service, and the steps that they must follow.
+/// Call this function after the cluster's pools are planned.
 pub fn before_clients(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -82,7 +83,8 @@ pub fn before_clients(
     let staying = || cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
     if plan.steps.contains(&initial) {
         let because = "the password can be set only in a running database";
-        // A control pool cannot be seen to join before the other pools start, and those pools would wait for it.
+        // A control pool cannot be seen to join before the other pools start, and those pools would
+        // wait for it.
         let queryable = staying().filter(|pool| pool.role != Role::Control);
         queryable.for_each(|pool| waits::ensure_pool_wait(input, plan, pool, because));
     }

@@ -1,4 +1,5 @@
-//! The plan of `tsinfra repair`: it copies every row of some region groups to every replica, and applies nothing else.
+//! The plan of `tsinfra repair`: it copies every row of some region groups to every replica, and
+//! applies nothing else.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +34,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, named: &BTreeSet<Strin
         }
     }
     if plan.steps.all().next().is_none() && plan.findings.refusals.is_empty() {
-        plan.findings.note("No member has a recorded unclean stop. To repair a member anyway, run `tsinfra repair STACK MEMBER`.".to_owned());
+        plan.findings.note(
+            "No member has a recorded unclean stop. To repair a member anyway, run `tsinfra \
+             repair STACK MEMBER`."
+                .to_owned(),
+        );
     }
 }
 
@@ -65,10 +70,10 @@ fn repair_cluster(
     plan.add_step(StepName::Repaired(cluster.name), check);
     let names: Vec<&str> = addresses.iter().map(|address| host(address)).collect();
     plan.findings.note(format!(
-        "Warning: repairing {} reloads existing data files. The repair can restore a row that one replica failed to \
-         delete, and it reverts overwrites and deletions that clients make during the repair. Until compaction \
-         removes the duplicates, each replica needs free disk space for one extra copy of the affected regions \
-         per replica.",
+        "Warning: repairing {} reloads existing data files. The repair can restore a row that one \
+         replica failed to delete, and it reverts overwrites and deletions that clients make \
+         during the repair. Until compaction removes the duplicates, each replica needs free disk \
+         space for one extra copy of the affected regions per replica.",
         summarize_names(&names)
     ));
 }

@@ -16,8 +16,9 @@ use crate::planner::input::PlanInput;
 use crate::planner::steps::databases::change_database::login_id;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
-/// Adds the statements for one pool, and returns the last one. Call it after the pool's restarts are planned. The statements run one
-/// at a time, so that a value that the database rejects reaches only one member.
+/// Adds the statements for one pool, and returns the last one. Call it after the pool's restarts
+/// are planned. The statements run one at a time, so that a value that the database rejects reaches
+/// only one member.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -71,8 +72,8 @@ pub fn steps(
     }
     if !down.is_empty() {
         let text = format!(
-            "tsinfra cannot send the stack's settings to {} now. Run `apply` again when the database reports all \
-             members as running.",
+            "tsinfra cannot send the stack's settings to {} now. Run `apply` again when the \
+             database reports all members as running.",
             summarize_names(&down)
         );
         plan.findings.note_for([&pool.stateful_set], text);

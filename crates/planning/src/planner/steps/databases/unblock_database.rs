@@ -1,5 +1,6 @@
-//! Recovers a database that is unavailable although its pods are Ready. Either members were scaled away, or the elected leader is
-//! stuck. The leader recovers only if its process restarts while all DNS names resolve.
+//! Recovers a database that is unavailable although its pods are Ready. Either members were scaled
+//! away, or the elected leader is stuck. The leader recovers only if its process restarts while all
+//! DNS names resolve.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +21,9 @@ use crate::planner::steps::teardown::remove::expect_same;
 use crate::planner::steps::waits;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
-/// Adds recovery steps for each database that appears stuck, and returns true if it added any. The caller then plans nothing
-/// else, because the effect of other changes on an unresponsive database is unknown.
+/// Adds recovery steps for each database that appears stuck, and returns true if it added any. The
+/// caller then plans nothing else, because the effect of other changes on an unresponsive database
+/// is unknown.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> bool {
     let clusters = input.model.clusters.iter();
     clusters.filter(|cluster| for_cluster(input, plan, cluster)).count() > 0
@@ -56,8 +58,9 @@ pub fn for_cluster(
     plan.steps.all().len() > planned
 }
 
-/// Scales a manually scaled-down StatefulSet back up, and changes nothing else. A restarted member does not respond until the DNS
-/// names of the missing members resolve, and tsinfra cannot check further restarts without a response.
+/// Scales a manually scaled-down StatefulSet back up, and changes nothing else. A restarted member
+/// does not respond until the DNS names of the missing members resolve, and tsinfra cannot check
+/// further restarts without a response.
 fn restore_members(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -80,9 +83,9 @@ fn restore_members(
         ),
     };
     plan.findings.note(format!(
-        "The database of {address} {problem}. `{}` was scaled down outside tsinfra, and the remaining members \
-         may be waiting for the missing ones. This plan only starts the missing members with their existing \
-         PVCs. The next plan makes any other changes.",
+        "The database of {address} {problem}. `{}` was scaled down outside tsinfra, and the \
+         remaining members may be waiting for the missing ones. This plan only starts the missing \
+         members with their existing PVCs. The next plan makes any other changes.",
         pool.stateful_set.name
     ));
     let expects = vec![expect_same(&object, set)];
@@ -124,9 +127,10 @@ fn restart_suspects(
     }
     let address = &cluster.address;
     plan.findings.note(format!(
-        "The database of {address} does not respond, although most of its pods are ready. The database can stop \
-         responding when a leader is elected while another member's DNS name does not resolve. The leader then \
-         hangs until its process restarts. The next plan makes any other changes."
+        "The database of {address} does not respond, although most of its pods are ready. The \
+         database can stop responding when a leader is elected while another member's DNS name \
+         does not resolve. The leader then hangs until its process restarts. The next plan makes \
+         any other changes."
     ));
     let until = waits::until_idle(cluster);
     let title = format!("wait for the database of cluster `{}` to respond", address.name());
@@ -136,8 +140,8 @@ fn restart_suspects(
     plan.add_idle_wait(cluster.name, "led", step);
 }
 
-/// The pods that may run a stuck database leader, oldest first. The newest pod is excluded: either its unresolved DNS name caused
-/// the hang, or the pod has restarted since the hang began.
+/// The pods that may run a stuck database leader, oldest first. The newest pod is excluded: either
+/// its unresolved DNS name caused the hang, or the pod has restarted since the hang began.
 fn suspects<'a>(
     input: &PlanInput<'a>,
     pool: &PoolModel<'_>,

@@ -1,5 +1,6 @@
-//! Moves a member off the node of its local volumes. The member is drained and decommissioned, as in a scale-in. Its PVCs and pod
-//! are then deleted, and Kubernetes creates an empty member with the same name on another node. The old volumes are kept.
+//! Moves a member off the node of its local volumes. The member is drained and decommissioned, as
+//! in a scale-in. Its PVCs and pod are then deleted, and Kubernetes creates an empty member with
+//! the same name on another node. The old volumes are kept.
 
 use std::collections::BTreeSet;
 
@@ -62,7 +63,8 @@ impl<'a> Relocation<'a> {
         claims.filter(|(_, live)| live.as_claim().volume_name().is_some())
     }
 
-    /// Adds all steps of the move. `is_emptied` is whether other steps move the member's replicas before its removal.
+    /// Adds all steps of the move. `is_emptied` is whether other steps move the member's replicas
+    /// before its removal.
     pub fn steps(
         &self,
         input: &PlanInput<'_>,
@@ -115,7 +117,8 @@ impl<'a> Relocation<'a> {
         }
     }
 
-    /// Deletes the PVCs first, because a pod that is re-created while they exist would wait for the cordoned node.
+    /// Deletes the PVCs first, because a pod that is re-created while they exist would wait for the
+    /// cordoned node.
     fn delete_claims_and_pod(
         &self,
         input: &PlanInput<'_>,

@@ -40,7 +40,8 @@ pub fn scale(
     Step { expects: vec![expect_same(pool.key, pool.live)], ..step }
 }
 
-/// Adds the step that marks a pool as stopped with `replicas` members, or removes the mark. `None` if the mark is already correct.
+/// Adds the step that marks a pool as stopped with `replicas` members, or removes the mark. `None`
+/// if the mark is already correct.
 pub fn mark(
     plan: &mut PlanDraft,
     pool: &LivePool<'_>,

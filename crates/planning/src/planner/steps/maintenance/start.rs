@@ -1,7 +1,8 @@
-//! Starts a stopped cluster with the members and pod templates that it had. Control pools start first.
+//! Starts a stopped cluster with the members and pod templates that it had. Control pools start
+//! first.
 //!
-//! The pools lose their mark before the wait for the database. If a member then fails to start, `status`, `apply` and `replace`
-//! treat it like any other failed member.
+//! The pools lose their mark before the wait for the database. If a member then fails to start,
+//! `status`, `apply` and `replace` treat it like any other failed member.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +40,8 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
     // Control members cannot be queried without the others.
     if pools.iter().all(|pool| pool.is_control) {
         let text = format!(
-            "{address} has no members that serve clients. To create them, run `tsinfra apply STACK`."
+            "{address} has no members that serve clients. To create them, run `tsinfra apply \
+             STACK`."
         );
         return plan.conclusions.push(text);
     }
@@ -65,7 +67,8 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
         return plan.conclusions.push(format!("{address} is running."));
     }
     let text = format!(
-        "{address} cannot run {}, because a Kubernetes node is down. Run `tsinfra status STACK` for the next step.",
+        "{address} cannot run {}, because a Kubernetes node is down. Run `tsinfra status STACK` \
+         for the next step.",
         summarize_names(&lost)
     );
     plan.findings.note(format!("Warning: {text}"));
@@ -92,7 +95,8 @@ fn start_pool(
         let step = if is_awaited { Step { until: ready, timeout_seconds, ..step } } else { step };
         return Some(plan.add_step(StepName::Scale(pool.key), step));
     }
-    // A majority is enough on a second attempt, so that one broken member cannot keep the cluster down.
+    // A majority is enough on a second attempt, so that one broken member cannot keep the cluster
+    // down.
     (is_awaited && 2 * serving <= pool.members.len()).then(|| {
         let members = count(pool.members.len(), pool.title(input));
         let title = format!("wait for {members} of `{}` to be ready", pool.key.name);
@@ -101,7 +105,8 @@ fn start_pool(
     })
 }
 
-/// Waits for the pods that an interrupted stop left behind, so that no later wait mistakes them for started members.
+/// Waits for the pods that an interrupted stop left behind, so that no later wait mistakes them for
+/// started members.
 fn wait_for_old_pods(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,

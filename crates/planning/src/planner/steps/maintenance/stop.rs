@@ -1,5 +1,5 @@
-//! Shuts a cluster down: wait for the replicas, mark the pools as stopped, then scale them to zero. Control pools stop last, so that
-//! the other members can report their shutdown.
+//! Shuts a cluster down: wait for the replicas, mark the pools as stopped, then scale them to zero.
+//! Control pools stop last, so that the other members can report their shutdown.
 
 use std::collections::BTreeSet;
 
@@ -27,8 +27,8 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
     let mut after = BTreeSet::new();
     if running().next().is_some() {
         plan.findings.note(format!(
-            "Warning: downtime. {address} serves no clients until you run `tsinfra start STACK {address}`. Its volumes \
-             and data are kept."
+            "Warning: downtime. {address} serves no clients until you run `tsinfra start STACK \
+             {address}`. Its volumes and data are kept."
         ));
         // Once a pool with data or voters has stopped, no replica can catch up any further.
         let is_compute = |pool: &LivePool<'_>| {
@@ -52,7 +52,8 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
     });
 }
 
-/// Adds the wait for pending operations and lagging replicas, or requires consent if that wait cannot end.
+/// Adds the wait for pending operations and lagging replicas, or requires consent if that wait
+/// cannot end.
 fn wait_for_replicas(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -68,7 +69,8 @@ fn wait_for_replicas(
     Some(plan.add_idle_wait(cluster.name, "stop", step))
 }
 
-/// Stops a pool and waits for its pods, except those whose node is down and cannot confirm the stop. Returns the last steps.
+/// Stops a pool and waits for its pods, except those whose node is down and cannot confirm the
+/// stop. Returns the last steps.
 fn stop_pool(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,

@@ -1,4 +1,5 @@
-//! Prepares a cluster for moving its members off a node, and restarts the members whose volumes can follow them.
+//! Prepares a cluster for moving its members off a node, and restarts the members whose volumes can
+//! follow them.
 
 use std::collections::BTreeSet;
 
@@ -22,8 +23,9 @@ use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
 pub const BECAUSE: &str = "its node is being vacated";
 
-/// Deals with the members that are down: moves them if they are on the node, waits for them if they are starting, and otherwise
-/// refuses. Returns true if every member runs, so that running members can move.
+/// Deals with the members that are down: moves them if they are on the node, waits for them if they
+/// are starting, and otherwise refuses. Returns true if every member runs, so that running members
+/// can move.
 pub fn recover(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -105,7 +107,8 @@ fn wait_for(
     plan.add_step(id, Step::waiting(title, because, after, until, timeout));
 }
 
-/// Restarts the members whose volumes can follow them, one at a time and the leader last. Returns the last steps.
+/// Restarts the members whose volumes can follow them, one at a time and the leader last. Returns
+/// the last steps.
 pub fn restart(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,

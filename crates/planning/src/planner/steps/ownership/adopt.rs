@@ -1,5 +1,5 @@
-//! Plans the adoption of existing objects, which changes only their labels. The inventory is saved first, so that ownership is
-//! clear after an interruption.
+//! Plans the adoption of existing objects, which changes only their labels. The inventory is saved
+//! first, so that ownership is clear after an interruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +42,8 @@ pub fn dry_run_requests(
     requests.collect()
 }
 
-/// True if the stack does not own an object, or if an interrupted adoption recorded the object but did not label it.
+/// True if the stack does not own an object, or if an interrupted adoption recorded the object but
+/// did not label it.
 fn is_adoptable(stack: &Stack, observed: &Observed, key: &ObjectKey, live: &LiveObject) -> bool {
     let is_managed = ownership::is_managed(stack, observed, key, live)
         && live.has_stack_labels(&stack.name, &stack.namespace, key);
@@ -96,7 +97,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     plan.inventory = Some(inventory);
 }
 
-/// The labels that an object needs, or `None` if the stack does not declare it. PVCs take the labels of their claim template.
+/// The labels that an object needs, or `None` if the stack does not declare it. PVCs take the
+/// labels of their claim template.
 fn desired_labels(desired: &Desired, key: &ObjectKey) -> Option<Relabeling> {
     let labels = match key.kind {
         Kind::PersistentVolumeClaim => {

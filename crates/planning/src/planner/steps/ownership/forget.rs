@@ -19,7 +19,8 @@ use crate::planner::rules::objects::adoption;
 use crate::planner::state;
 use crate::planner::steps::ownership::adopt::relabel;
 
-/// True if the stack still declares a volume, and `forget` selects it only through its PVC. The volume then stays managed.
+/// True if the stack still declares a volume, and `forget` selects it only through its PVC. The
+/// volume then stays managed.
 fn is_declared_tier_volume(
     input: &PlanInput<'_>,
     parts: &ObjectOwners,
@@ -35,7 +36,8 @@ fn is_declared_tier_volume(
         && !selection.selects(key, &unclaimed())
 }
 
-/// Plans the release of objects that the stack owns but no longer declares. An eject releases all objects.
+/// Plans the release of objects that the stack owns but no longer declares. An eject releases all
+/// objects.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) {
     let parts = parts::parts(input.stack, input.desired, input.observed);
     let mut inventory = state::current(input);
@@ -71,8 +73,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         warn_ejected(input, plan, &released);
     } else if plan.changes.keys().any(|key| key.kind == Kind::StatefulSet) {
         plan.findings.note(
-            "Pods keep their labels, and any PVCs that the StatefulSet creates later inherit the labels in its \
-             template. `forget` does not change the labels of pods or templates."
+            "Pods keep their labels, and any PVCs that the StatefulSet creates later inherit the \
+             labels in its template. `forget` does not change the labels of pods or templates."
                 .to_owned(),
         );
     }
@@ -92,7 +94,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     plan.inventory = Some(inventory);
 }
 
-/// The address under which the stack declares an object, preferring the address that the user selected.
+/// The address under which the stack declares an object, preferring the address that the user
+/// selected.
 fn declared_address(
     input: &PlanInput<'_>,
     parts: &ObjectOwners,
@@ -125,19 +128,23 @@ fn warn_ejected(input: &PlanInput<'_>, plan: &mut PlanDraft, released: &BTreeSet
         let (address, database) = (&cluster.address, &cluster.database);
         if cluster.engine.info().cluster_id_variable.is_some() {
             plan.findings.note(format!(
-                "Warning: the pods of {address} read the cluster ID from the state, which this plan deletes. Without the ID, a \
-                 first member that loses its volume during a full outage bootstraps a second cluster. The manifests contain \
-                 the ID, so apply them, and then restart the members one at a time."
+                "Warning: the pods of {address} read the cluster ID from the state, which this \
+                 plan deletes. Without the ID, a first member that loses its volume during a full \
+                 outage bootstraps a second cluster. The manifests contain the ID, so apply them, \
+                 and then restart the members one at a time."
             ));
         }
         if let Some(secret) = &database.certificates {
             plan.findings.note(format!(
-                "Warning: tsinfra no longer renews the certificates in Secret `{secret}`, or restarts the members after a \
-                 renewal. Expired certificates cause downtime."
+                "Warning: tsinfra no longer renews the certificates in Secret `{secret}`, or \
+                 restarts the members after a renewal. Expired certificates cause downtime."
             ));
         }
         if let Some(why) = cluster.topology.and_then(|topology| topology.busy_reason()) {
-            plan.findings.note(format!("Warning: {address} has an unfinished operation, which tsinfra will not complete: {why}."));
+            plan.findings.note(format!(
+                "Warning: {address} has an unfinished operation, which tsinfra will not complete: \
+                 {why}."
+            ));
         }
     }
 }

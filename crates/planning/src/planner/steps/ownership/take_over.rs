@@ -1,8 +1,9 @@
 //! Plans the takeover of a cluster that another tool created. No pod restarts.
 //!
-//! An apply cannot convert a foreign StatefulSet: its claim templates are immutable, and the previous field manager would keep its
-//! container beside tsinfra's. The plan therefore deletes the StatefulSet without its pods, and creates a new one that adopts
-//! them. The next plan adds the remaining objects.
+//! An apply cannot convert a foreign StatefulSet: its claim templates are immutable, and the
+//! previous field manager would keep its container beside tsinfra's. The plan therefore deletes the
+//! StatefulSet without its pods, and creates a new one that adopts them. The next plan adds the
+//! remaining objects.
 
 mod patches;
 
@@ -111,7 +112,8 @@ impl Takeover<'_, '_> {
         entry.protect = desired.clusters.get(&cluster.name).is_some_and(|wanted| wanted.protect);
         fixed_settings::store_in_inventory(self.input, &cluster.name, entry);
         self.plan.findings.merge(shape::check_identity(self.input));
-        // Nothing else may delay the StatefulSet of pods that an interrupted takeover left without one.
+        // Nothing else may delay the StatefulSet of pods that an interrupted takeover left without
+        // one.
         let is_missing = |set: &ObjectKey| !observed.objects.contains_key(set);
         let mut after = BTreeSet::new();
         if has_begun && pools.iter().any(|(_, set)| is_missing(set)) {

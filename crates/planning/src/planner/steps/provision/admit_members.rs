@@ -16,8 +16,8 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::stale_claims;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
-/// Adds new members to the database, and cancels the decommissioning of members that the stack still declares. Refuses to add a
-/// previously removed member that still has its old data.
+/// Adds new members to the database, and cancels the decommissioning of members that the stack
+/// still declares. Refuses to add a previously removed member that still has its old data.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     let is_unreachable = database::reported_id(input.observed, cluster.name).is_none();
     if is_unreachable || database::has_cluster_id_mismatch(input, cluster.name) {
@@ -33,7 +33,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
                 Some((_, listed)) => {
                     Some(listed.id).filter(|_| listed.state == MemberState::Leaving)
                 }
-                // A restored volume brings back a removed member under a new PVC, which has no member ID.
+                // A restored volume brings back a removed member under a new PVC, which has no
+                // member ID.
                 None => member
                     .annotated_member_id()
                     .or_else(|| cluster.topology?.decommissioned.get(&address).copied()),

@@ -1,5 +1,5 @@
-//! Bootstraps a cluster that needs an explicit initialization. The first member gets the statement once the whole seed pool has
-//! started.
+//! Bootstraps a cluster that needs an explicit initialization. The first member gets the statement
+//! once the whole seed pool has started.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +48,8 @@ pub fn steps(
     Some(id)
 }
 
-/// Adds a step that waits until a new cluster is fully replicated. `None` if the plan does not wait for the seed pool to join.
+/// Adds a step that waits until a new cluster is fully replicated. `None` if the plan does not wait
+/// for the seed pool to join.
 pub fn wait_for_replication(
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,

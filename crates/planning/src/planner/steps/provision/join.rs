@@ -22,8 +22,8 @@ use crate::planner::steps::waits::{
     wait_rolled_out, {self},
 };
 
-/// Adds waits for members that are not running yet, for example after an interrupted apply, so that the plan is not reported as
-/// empty. Members on failed nodes are excluded.
+/// Adds waits for members that are not running yet, for example after an interrupted apply, so that
+/// the plan is not reported as empty. Members on failed nodes are excluded.
 pub fn wait_for_starting_members(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -48,8 +48,8 @@ pub fn wait_for_starting_members(
     }
 }
 
-/// Suggests replacing a control member whose pod runs but that the database does not list. An IoTDB 2.0.1-beta ConfigNode can
-/// stay unlisted permanently after a first start on an overloaded node.
+/// Suggests replacing a control member whose pod runs but that the database does not list. An IoTDB
+/// 2.0.1-beta ConfigNode can stay unlisted permanently after a first start on an overloaded node.
 fn note_unlisted(plan: &mut PlanDraft, pool: &PoolModel<'_>) {
     if pool.role != Role::Control || pool.topology.is_none() {
         return;
@@ -60,16 +60,17 @@ fn note_unlisted(plan: &mut PlanDraft, pool: &PoolModel<'_>) {
         if member.pod.is_some_and(|pod| pod.is_ready() || was_member) {
             let name = &member.key.name;
             let text = format!(
-                "Pod {name} exists, but the database does not list it as a member. If this persists, run `tsinfra \
-                 replace STACK {name}` to replace it with an empty member."
+                "Pod {name} exists, but the database does not list it as a member. If this \
+                 persists, run `tsinfra replace STACK {name}` to replace it with an empty member."
             );
             plan.findings.note_remedy(name, MemberFix::Replace, text);
         }
     }
 }
 
-/// Suggests restarting the leader if a voting member stays unready after a power loss. The leader keeps using the member's old
-/// address until it restarts, or until TCP times out after 15 minutes. Both were seen with IoTDB 2.0.1-beta.
+/// Suggests restarting the leader if a voting member stays unready after a power loss. The leader
+/// keeps using the member's old address until it restarts, or until TCP times out after 15 minutes.
+/// Both were seen with IoTDB 2.0.1-beta.
 pub fn note_unreachable_voter(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &PoolModel<'_>) {
     let Some(topology) = pool.topology.filter(|_| pool.role == Role::Control) else { return };
     if !pool.engine().info().leader_caches_addresses {
@@ -82,7 +83,8 @@ pub fn note_unreachable_voter(input: &PlanInput<'_>, plan: &mut PlanDraft, pool:
     // With a second voter down, restarting the leader would lose the quorum.
     let [member] = unready.as_slice() else { return };
 
-    // Restarting the leader also loses the quorum if the voter's node is still down. An unreadable Node counts as down.
+    // Restarting the leader also loses the quorum if the voter's node is still down. An unreadable
+    // Node counts as down.
     let is_on_ready_node = |live: &&LiveObject| {
         let host_node = live.as_pod().node_name().and_then(|node| input.observed.node(node));
         !live.is_terminating() && host_node.flatten().is_some_and(LiveObject::is_ready)
@@ -91,16 +93,16 @@ pub fn note_unreachable_voter(input: &PlanInput<'_>, plan: &mut PlanDraft, pool:
     let (pod, was_member) = (&member.key, member.claim_with_member_id().is_some());
     if let Some(since) = since.filter(|_| was_member && pod.name != leader && pool.replicas() > 2) {
         plan.findings.note(format!(
-            "{} has been running since {since} but is not ready. If the member's node lost power, the leader {leader} \
-             may keep using the pod's old address for 15 minutes or longer. To fix this, run `kubectl -n {} \
-             delete pod {leader}`.",
+            "{} has been running since {since} but is not ready. If the member's node lost power, \
+             the leader {leader} may keep using the pod's old address for 15 minutes or longer. \
+             To fix this, run `kubectl -n {} delete pod {leader}`.",
             pod.name, input.stack.namespace
         ));
     }
 }
 
-/// Adds waits for pools whose pods are ready but which the database does not report as running. The cause is an interrupted apply
-/// or a lost member.
+/// Adds waits for pools whose pods are ready but which the database does not report as running. The
+/// cause is an interrupted apply or a lost member.
 pub fn wait_for_missing_members(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -118,7 +120,8 @@ pub fn wait_for_missing_members(
         };
         if missing {
             note_unlisted(plan, pool);
-            let because = "the pool's pods are ready, but the database does not report all of them as running";
+            let because = "the pool's pods are ready, but the database does not report all of \
+                           them as running";
             waits::wait_joined(input, plan, pool, because);
         }
     }
@@ -136,10 +139,10 @@ pub fn wait_for_missing_members(
                 };
                 let cluster_address = &cluster.address;
                 plan.findings.note(format!(
-                    "Some replicas in {cluster_address} are out of sync: {first}{more}. If this persists, the member has lost its \
-                     data (for example, because its volume was replaced), and the database will not restore it \
-                     automatically. To rebuild the member, delete its PVC and its pod, then run `tsinfra \
-                     replace`."
+                    "Some replicas in {cluster_address} are out of sync: {first}{more}. If this \
+                     persists, the member has lost its data (for example, because its volume was \
+                     replaced), and the database will not restore it automatically. To rebuild \
+                     the member, delete its PVC and its pod, then run `tsinfra replace`."
                 ));
             }
         }

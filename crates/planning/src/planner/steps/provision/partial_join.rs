@@ -1,4 +1,5 @@
-//! Waits for only part of a pool, skipping the members on failed nodes, which waiting cannot recover.
+//! Waits for only part of a pool, skipping the members on failed nodes, which waiting cannot
+//! recover.
 
 use std::collections::BTreeSet;
 
@@ -22,8 +23,9 @@ use crate::planner::rules::membership::failed_members;
 use crate::planner::steps::waits::{self};
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
-/// True if a change re-creates a pool or only scales it out, while some members are on failed nodes and none is being replaced.
-/// To re-create a control pool, a majority of its voting members must also be on healthy nodes.
+/// True if a change re-creates a pool or only scales it out, while some members are on failed nodes
+/// and none is being replaced. To re-create a control pool, a majority of its voting members must
+/// also be on healthy nodes.
 pub fn is_partial_start(input: &PlanInput<'_>, pool: &PoolModel<'_>, change: &Change) -> bool {
     let number = |value: &Option<Value>| value.as_ref().and_then(Value::as_u64);
     let grows = |field: &FieldChange| {
@@ -73,7 +75,8 @@ pub fn wait_for_survivors(
     waits::add_join(plan, pool, step);
 }
 
-/// If a pool has members on failed nodes, adds a wait for its other starting members and returns true.
+/// If a pool has members on failed nodes, adds a wait for its other starting members and returns
+/// true.
 pub fn skip_lost_members(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -97,6 +100,7 @@ pub fn skip_lost_members(
         note_skipped_members(input, plan, pool);
         wait_for_survivors(input, plan, cluster, pool);
     }
-    // If the database cannot be queried yet, the wait for the serving members covers this pool, because they depend on it.
+    // If the database cannot be queried yet, the wait for the serving members covers this pool,
+    // because they depend on it.
     true
 }

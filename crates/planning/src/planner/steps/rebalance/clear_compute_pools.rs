@@ -1,5 +1,5 @@
-//! Moves region groups off compute members. IoTDB may place groups on such a member during its startup, or after its status is
-//! manually reset to Running.
+//! Moves region groups off compute members. IoTDB may place groups on such a member during its
+//! startup, or after its status is manually reset to Running.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,8 @@ use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::rebalance::move_regions::runnable_moves;
 
-/// Plans the moves that take all region groups off compute members. If the moves cannot run now, adds a note with the reason.
+/// Plans the moves that take all region groups off compute members. If the moves cannot run now,
+/// adds a note with the reason.
 pub fn plan_moves(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,

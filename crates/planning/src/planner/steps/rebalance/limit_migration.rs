@@ -1,4 +1,5 @@
-//! Applies the stack's migration speed limit before the first region move, and resets it after the last.
+//! Applies the stack's migration speed limit before the first region move, and resets it after the
+//! last.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +10,9 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::databases::change_database;
 
-/// Adds steps that set the migration speed limit before `moves` and reset it afterwards. Also resets a limit that an interrupted
-/// apply left set. Returns the step that the moves must wait for.
+/// Adds steps that set the migration speed limit before `moves` and reset it afterwards. Also
+/// resets a limit that an interrupted apply left set. Returns the step that the moves must wait
+/// for.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,

@@ -1,5 +1,6 @@
-//! Rebalances region groups onto members with less than their share, if the pool's `scale_out` requests it. tsinfra chooses the
-//! targets. Moves run after all other steps, with the concurrency of `EngineInfo::max_concurrent_moves`.
+//! Rebalances region groups onto members with less than their share, if the pool's `scale_out`
+//! requests it. tsinfra chooses the targets. Moves run after all other steps, with the concurrency
+//! of `EngineInfo::max_concurrent_moves`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,12 +32,12 @@ use crate::planner::rules::databases::colocation::{Colocation, ColocationCause, 
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::waits;
 
-/// Rebalancing that would move less than this is skipped. Each move pauses the writes to its region for several seconds, and a
-/// flush or a compaction can change a region's size by about this much.
+/// Rebalancing that would move less than this is skipped. Each move pauses the writes to its region
+/// for several seconds, and a flush or a compaction can change a region's size by about this much.
 const IMBALANCE_MIN_BYTES: u64 = 64 << 20;
 
-/// Plans replica moves that rebalance a pool if it gains members or is far out of balance, as after an interrupted apply. If the
-/// moves cannot run now, adds a note with the reason.
+/// Plans replica moves that rebalance a pool if it gains members or is far out of balance, as after
+/// an interrupted apply. If the moves cannot run now, adds a note with the reason.
 pub fn plan_moves(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -66,7 +67,8 @@ pub fn plan_moves(
     }
     let wanted = shares::balance_goal(&layout, TOLERANCE);
     let mut outcome = fill(&layout, wanted).ok()?;
-    // If sizes are known, moving an empty group (IoTDB's schema regions) does not improve the balance.
+    // If sizes are known, moving an empty group (IoTDB's schema regions) does not improve the
+    // balance.
     outcome.moves.retain(|replica_move| !regions.replica_map.has_sizes || replica_move.bytes > 0);
     outcome.moves.retain(|replica_move| !moved.contains(&replica_move.group));
     // A new member needs regions of any size, because the regions determine where new rows go.
@@ -86,8 +88,9 @@ pub fn plan_moves(
     runnable_moves(input, plan, cluster, regions, departing, planned, note_prefix)
 }
 
-/// Returns the replica moves that the database can run now, and adds waits for starting members. If no move can run, adds a note
-/// with the reason. The note starts with `note_prefix` if the database's state blocks the moves.
+/// Returns the replica moves that the database can run now, and adds waits for starting members. If
+/// no move can run, adds a note with the reason. The note starts with `note_prefix` if the
+/// database's state blocks the moves.
 pub fn runnable_moves(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -130,8 +133,9 @@ pub fn runnable_moves(
     let cause = ColocationCause::for_moves(regions.locations);
     if let ColocationCause::Unscheduled(pods) = &cause {
         let note = format!(
-            "Replicas will move in a second plan, after Kubernetes has scheduled {pods}. tsinfra needs each pod's node \
-             and zone to keep replicas apart. `tsinfra apply STACK` continues with the second plan."
+            "Replicas will move in a second plan, after Kubernetes has scheduled {pods}. tsinfra \
+             needs each pod's node and zone to keep replicas apart. `tsinfra apply STACK` \
+             continues with the second plan."
         );
         plan.findings.note_for(storing().map(|pool| &pool.stateful_set), note);
         return None;
@@ -146,7 +150,8 @@ pub fn runnable_moves(
     (!planned.outcome.moves.is_empty()).then_some(planned)
 }
 
-/// True if a region group has a leader and no running move, so that the locations of its replicas are known.
+/// True if a region group has a leader and no running move, so that the locations of its replicas
+/// are known.
 pub fn is_group_stable(topology: &Topology, regions: &RegionContext<'_>, group: u32) -> bool {
     let id = regions.replica_map.groups.get(group as usize);
     topology.groups.is_empty() || id.is_none_or(|id| topology.groups.contains_key(id))
@@ -203,7 +208,8 @@ pub fn move_blocker(
     if let Some(database) = altered {
         return Some(MoveBlocker::ReplicaCount { database: database.clone() });
     }
-    // Assume that a new member has the lowest limit of the others, until it joins and reports its own.
+    // Assume that a new member has the lowest limit of the others, until it joins and reports its
+    // own.
     let limit = |address: &String| topology.members.get(address)?.regions_max;
     let default_limit =
         replica_map.members.iter().filter_map(limit).filter(|limit| *limit > 0).min();
@@ -219,8 +225,9 @@ pub fn move_blocker(
     })
 }
 
-/// Adds a step for each replica move, in scheduled order, and returns the last steps. A group's replicas move one at a time.
-/// Given several targets at once, the database could choose an order that temporarily colocates two replicas.
+/// Adds a step for each replica move, in scheduled order, and returns the last steps. A group's
+/// replicas move one at a time. Given several targets at once, the database could choose an order
+/// that temporarily colocates two replicas.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -323,15 +330,17 @@ fn step_order(
     order
 }
 
-/// Orders replica moves with queues: each move waits for the previous move in its queues. Sequential moves share one queue.
-/// Otherwise, each member has one queue per concurrent move, and a move joins one at its source and one at its target.
+/// Orders replica moves with queues: each move waits for the previous move in its queues.
+/// Sequential moves share one queue. Otherwise, each member has one queue per concurrent move, and
+/// a move joins one at its source and one at its target.
 struct MoveQueues {
     concurrency: Option<u32>,
     /// The steps that precede all moves.
     first: BTreeSet<StepId>,
     /// The number of moves per member so far.
     counts: BTreeMap<String, u32>,
-    /// The latest move, by member and queue index. The member name is empty for the single shared queue.
+    /// The latest move, by member and queue index. The member name is empty for the single shared
+    /// queue.
     last: BTreeMap<(String, u32), StepId>,
 }
 
@@ -340,7 +349,8 @@ impl MoveQueues {
         Self { concurrency, first, counts: BTreeMap::new(), last: BTreeMap::new() }
     }
 
-    /// Returns the queues that the next replica move between `members` joins, as (member, queue index).
+    /// Returns the queues that the next replica move between `members` joins, as (member, queue
+    /// index).
     fn next_queues(&self, members: &[&String]) -> Vec<(String, u32)> {
         let Some(concurrency) = self.concurrency else { return vec![(String::new(), 0)] };
         let count = |member: &String| self.counts.get(member).copied().unwrap_or(0);
@@ -366,7 +376,8 @@ impl MoveQueues {
         }
     }
 
-    /// Returns the last move of each queue, for later steps to wait for. Without moves, returns the steps that precede all moves.
+    /// Returns the last move of each queue, for later steps to wait for. Without moves, returns the
+    /// steps that precede all moves.
     fn last(self) -> BTreeSet<StepId> {
         if self.last.is_empty() { self.first } else { self.last.into_values().collect() }
     }
@@ -382,7 +393,8 @@ pub fn prepare_moves(plan: &mut PlanDraft, cluster: &ClusterModel<'_>) -> BTreeS
     }
 }
 
-/// The last steps that affect a cluster's members, volumes or databases. Replica moves start only after these steps.
+/// The last steps that affect a cluster's members, volumes or databases. Replica moves start only
+/// after these steps.
 pub fn last_cluster_steps(plan: &PlanDraft, cluster: &ClusterModel<'_>) -> BTreeSet<StepId> {
     let belongs_to_cluster = |key: &ObjectKey| {
         cluster.pools.iter().any(|pool| pool.names.set_of(key).as_ref() == Some(&pool.stateful_set))

@@ -1,4 +1,5 @@
-//! Adds region groups for new series, for pools with `scale_out = "split"` whose engine cannot split existing groups.
+//! Adds region groups for new series, for pools with `scale_out = "split"` whose engine cannot
+//! split existing groups.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,8 @@ use crate::planner::input::PlanInput;
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::rebalance::move_regions::last_cluster_steps;
 
-/// Adds a step for each database that needs more region groups. Returns the group counts, or none if no pool sets `split`.
+/// Adds a step for each database that needs more region groups. Returns the group counts, or none
+/// if no pool sets `split`.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -47,7 +49,8 @@ pub fn steps(
     {
         return configured;
     }
-    // An upgrade in the same plan restarts the members before the statement is sent, so both versions must accept it.
+    // An upgrade in the same plan restarts the members before the statement is sent, so both
+    // versions must accept it.
     let versions = [&topology.version, versions::release(input, cluster.declared)];
     let engine = cluster.engine;
     if let Some(version) =
@@ -56,8 +59,8 @@ pub fn steps(
         plan.findings.note_for(
             [&pool.stateful_set],
             format!(
-                "{} {version} cannot add region groups to a database, so `scale_out = \"split\"` in {} only moves \
-                 regions, like `migrate`.",
+                "{} {version} cannot add region groups to a database, so `scale_out = \"split\"` \
+                 in {} only moves regions, like `migrate`.",
                 cluster.declared.engine.title(),
                 input.stack.pool_address(cluster.name, &pool.name),
             ),

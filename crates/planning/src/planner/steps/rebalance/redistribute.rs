@@ -29,14 +29,16 @@ use crate::planner::steps::rebalance::{
 use crate::planner::steps::scale_in::empty_members::EmptyingError;
 use crate::planner::steps::scale_in::{check_removals, empty_members};
 
-/// Predicts which members receive the replicas of the members being removed. Computed before the removal steps are planned.
+/// Predicts which members receive the replicas of the members being removed. Computed before the
+/// removal steps are planned.
 pub struct EvacuationForecast {
     result: Result<(RegionImpact, Option<PlannedMoves>), EvacuationError>,
     /// Whether the plan moves the replicas itself, provided that the database is idle by then.
     pub can_empty: bool,
 }
 
-/// Calls `action` with a cluster's replica placement and its departing members, if the database reported any groups.
+/// Calls `action` with a cluster's replica placement and its departing members, if the database
+/// reported any groups.
 fn with_regions<T>(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
@@ -60,7 +62,8 @@ fn with_regions<T>(
     action(&context, &departing)
 }
 
-/// Predicts where the replicas of drained members will go. Returns `None` if this plan drains no member of the cluster.
+/// Predicts where the replicas of drained members will go. Returns `None` if this plan drains no
+/// member of the cluster.
 pub fn forecast_evacuation(
     input: &PlanInput<'_>,
     plan: &PlanDraft,
@@ -83,8 +86,9 @@ pub fn forecast_evacuation(
     })
 }
 
-/// Plans and reports the replica moves for a scale-out or scale-in. Refuses to remove a member if its replicas have no target, or
-/// may end up on a node or zone with another replica. Returns the last moves off the members being removed.
+/// Plans and reports the replica moves for a scale-out or scale-in. Refuses to remove a member if
+/// its replicas have no target, or may end up on a node or zone with another replica. Returns the
+/// last moves off the members being removed.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -104,7 +108,8 @@ pub fn steps(
         if may_move() && !departing.is_empty() {
             return drain(plan, cluster, context, departing, evacuation?);
         }
-        // Separation comes before balance. A follow-up plan rebalances, and keeps the replicas apart.
+        // Separation comes before balance. A follow-up plan rebalances, and keeps the replicas
+        // apart.
         let separates = departing.is_empty() && separate(plan, cluster, context);
         if may_move() && !separates {
             fill(plan, cluster, context);
@@ -119,7 +124,8 @@ pub fn steps(
     drained
 }
 
-/// Separates the replicas that share a node or a zone, if the stack requires that. Returns whether any replica moves.
+/// Separates the replicas that share a node or a zone, if the stack requires that. Returns whether
+/// any replica moves.
 fn separate(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, context: &RegionContext<'_>) -> bool {
     let Some(moves) = separate_replicas::plan_moves(plan, cluster, context) else { return false };
     let mut moving = summarize(context, &moves);
@@ -158,7 +164,8 @@ fn add_moves(
     RegionImpact { moving: Some(moving), ..regions::base_impact(context, &BTreeSet::new()) }
 }
 
-/// Rebalances a cluster by splitting or moving region groups. Used only if the plan removes no member.
+/// Rebalances a cluster by splitting or moving region groups. Used only if the plan removes no
+/// member.
 fn fill(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, context: &RegionContext<'_>) {
     let (input, departing) = (context.input, &BTreeSet::new());
     let is_split = split_regions::steps(input, plan, cluster, context, departing);
@@ -185,7 +192,8 @@ fn due_moves(
         .or_else(|| move_regions::plan_moves(context.input, plan, cluster, context, departing))
 }
 
-/// True if only the next plan can move data to new members, because pods are unscheduled. A forecast now would mislead.
+/// True if only the next plan can move data to new members, because pods are unscheduled. A
+/// forecast now would mislead.
 fn is_filled_later(cluster: &ClusterModel<'_>, context: &RegionContext<'_>) -> bool {
     let filled = shares::members_of(cluster.declared, cluster, |choice| choice != ScaleOut::None);
     !context.locations.unscheduled.is_empty()

@@ -1,4 +1,5 @@
-//! Moves replicas apart in a cluster with `spread`. IoTDB and TDengine place new replicas without regard to nodes or zones.
+//! Moves replicas apart in a cluster with `spread`. IoTDB and TDengine place new replicas without
+//! regard to nodes or zones.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,8 @@ use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::rebalance::move_regions::{last_cluster_steps, runnable_moves};
 
-/// Plans the moves that separate co-located replicas. If the moves cannot run now, adds a note with the reason.
+/// Plans the moves that separate co-located replicas. If the moves cannot run now, adds a note with
+/// the reason.
 pub fn plan_moves(
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
@@ -68,7 +70,8 @@ fn blocker(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &ClusterModel<'_>) 
     if !damaged.is_empty() {
         let names = summarize_names(&Vec::from_iter(damaged.iter().map(String::as_str)));
         return Some(format!(
-            "A move could lose rows, because {names} stopped uncleanly. Run `tsinfra repair STACK` first."
+            "A move could lose rows, because {names} stopped uncleanly. Run `tsinfra repair \
+             STACK` first."
         ));
     }
     // A restarted pod may run on a different node, which would make the moves useless or harmful.
@@ -77,8 +80,8 @@ fn blocker(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &ClusterModel<'_>) 
     })
 }
 
-/// Warns about replicas that `spread` would separate, in a cluster without that key. Also warns if the placement is unreadable in
-/// a cluster with the key.
+/// Warns about replicas that `spread` would separate, in a cluster without that key. Also warns if
+/// the placement is unreadable in a cluster with the key.
 pub fn report(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     let name = &cluster.database.cluster;
     let required = required_domain(input.stack, name);
@@ -122,7 +125,8 @@ fn warn(
     plan.findings.note_for(storing.map(|pool| &pool.stateful_set), note);
 }
 
-/// Returns why a replica moves: the node or zone that its source shares with another replica of its group.
+/// Returns why a replica moves: the node or zone that its source shares with another replica of its
+/// group.
 pub fn reason(regions: &RegionContext<'_>, moves: &PlannedMoves, index: usize) -> String {
     let (layout, one) = (&moves.layout, moves.outcome.moves[index]);
     let shared = FailureDomain::ALL.into_iter().find_map(|domain| {

@@ -1,5 +1,5 @@
-//! Splits region groups for pools with `scale_out = "split"` when moving whole groups cannot balance the data. The next plan
-//! moves the halves, because their IDs exist only after the split.
+//! Splits region groups for pools with `scale_out = "split"` when moving whole groups cannot
+//! balance the data. The next plan moves the halves, because their IDs exist only after the split.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +42,8 @@ pub fn steps(
     if groups.is_empty() || topology.busy_reason().is_some() || !is_scheduled {
         return false;
     }
-    // TDengine drops a replica, splits the vgroup, and then chooses dnodes for the missing replicas of both halves.
+    // TDengine drops a replica, splits the vgroup, and then chooses dnodes for the missing replicas
+    // of both halves.
     let placed = context.layout();
     let mut colocations = SeparationLoss::from_new_placement(&placed, &groups);
     let all = groups.iter().copied().collect();
@@ -90,8 +91,9 @@ pub fn steps(
         after = [plan.add_statement(cluster.name, &change_name, step)].into();
     }
     plan.findings.note(
-        "`SPLIT VGROUP` requires the enterprise edition, which tsinfra has not been tested against. Support for \
-         `SPLIT VGROUP` is based only on TDengine's source code. The next plan moves the vgroups that the split creates."
+        "`SPLIT VGROUP` requires the enterprise edition, which tsinfra has not been tested \
+         against. Support for `SPLIT VGROUP` is based only on TDengine's source code. The next \
+         plan moves the vgroups that the split creates."
             .to_owned(),
     );
     true

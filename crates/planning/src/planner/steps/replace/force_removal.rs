@@ -1,4 +1,5 @@
-//! Force-removes a failed member from its database. Labels on its PVCs store the progress, so that a later run can resume.
+//! Force-removes a failed member from its database. Labels on its PVCs store the progress, so that
+//! a later run can resume.
 
 use std::collections::BTreeSet;
 
@@ -15,11 +16,13 @@ use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 pub const BECAUSE: &str = "the member has failed";
 
-/// A PVC label value that starts with this prefix records that a force-removal was sent. The member ID follows the prefix.
+/// A PVC label value that starts with this prefix records that a force-removal was sent. The member
+/// ID follows the prefix.
 const SENT_PREFIX: &str = "told-";
 
-/// Labels a failed member's PVCs with `value`, unless already labeled. `true` marks the member as failed. `told-ID` records that
-/// member ID's force-removal was sent, which the database does not report. Only the last PVC to be deleted gets it.
+/// Labels a failed member's PVCs with `value`, unless already labeled. `true` marks the member as
+/// failed. `told-ID` records that member ID's force-removal was sent, which the database does not
+/// report. Only the last PVC to be deleted gets it.
 pub fn mark_claims(
     plan: &mut PlanDraft,
     work: &ReplacementWork<'_>,
@@ -55,7 +58,8 @@ pub fn mark_claims(
     marked
 }
 
-/// Force-removes the member and waits until the database no longer lists it. Returns the last steps.
+/// Force-removes the member and waits until the database no longer lists it. Returns the last
+/// steps.
 pub fn force_removal(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -93,9 +97,9 @@ pub fn force_removal(
         before = if marked.is_empty() { before } else { marked };
     } else if let Some((claim, _)) = work.claims.last() {
         plan.findings.note(format!(
-            "An earlier run started removing {}. If the member's replica count does not decrease, the database has \
-             abandoned the removal. In that case, run `kubectl label --overwrite -n {} pvc {} \
-             {LABEL_FORCE_REMOVED}=true`, then repeat this command.",
+            "An earlier run started removing {}. If the member's replica count does not decrease, \
+             the database has abandoned the removal. In that case, run `kubectl label --overwrite \
+             -n {} pvc {} {LABEL_FORCE_REMOVED}=true`, then repeat this command.",
             pod.name, input.stack.namespace, claim.name
         ));
     }

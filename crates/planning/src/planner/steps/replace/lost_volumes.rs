@@ -18,8 +18,9 @@ use crate::planner::timeouts::{
     API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN, VOLUME_DELETE_TIMEOUT_SECONDS,
 };
 
-/// True if a failed member's pod must be deleted. An unscheduled pod can stay: it does not block PVC deletion, and mounts the new
-/// PVCs. The exception is an unscheduled seed pod, which would join itself and bootstrap a new cluster.
+/// True if a failed member's pod must be deleted. An unscheduled pod can stay: it does not block
+/// PVC deletion, and mounts the new PVCs. The exception is an unscheduled seed pod, which would
+/// join itself and bootstrap a new cluster.
 pub fn must_delete(input: &PlanInput<'_>, pod: &LiveObject, is_seed: bool) -> bool {
     match node_state(input, pod) {
         PodNodeState::Unscheduled => is_seed && !pod.is_terminating(),
@@ -28,7 +29,8 @@ pub fn must_delete(input: &PlanInput<'_>, pod: &LiveObject, is_seed: bool) -> bo
     }
 }
 
-/// Deletes a failed member's PVCs, then its `pod`, because the pod keeps the PVCs terminating. Returns the last steps.
+/// Deletes a failed member's PVCs, then its `pod`, because the pod keeps the PVCs terminating.
+/// Returns the last steps.
 pub fn delete_claims_and_pod(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -95,7 +97,8 @@ fn describe_claim(input: &PlanInput<'_>, claim: &ObjectKey) -> String {
     }
 }
 
-/// Returns a precondition that a failed member's pod is still not ready, or `None` if the pod is ready or missing.
+/// Returns a precondition that a failed member's pod is still not ready, or `None` if the pod is
+/// ready or missing.
 fn expect_not_ready(lost: &DeadMember<'_>, work: &ReplacementWork<'_>) -> Option<Expect> {
     let uid = work.pod.filter(|pod| !pod.is_ready())?.uid().to_owned();
     Some(Expect::NotReady { object: lost.pod.clone(), uid })

@@ -1,7 +1,9 @@
-//! Replaces a member whose node or disk is permanently lost (safety rules 2, 3 and 7). The database force-removes the member and
-//! rebuilds its replicas elsewhere. The plan deletes its PVCs and pod, and Kubernetes creates an empty member with the same name.
+//! Replaces a member whose node or disk is permanently lost (safety rules 2, 3 and 7). The database
+//! force-removes the member and rebuilds its replicas elsewhere. The plan deletes its PVCs and pod,
+//! and Kubernetes creates an empty member with the same name.
 //!
-//! Only the user can declare the loss permanent, with `tsinfra replace`, which gives consent for the pod.
+//! Only the user can declare the loss permanent, with `tsinfra replace`, which gives consent for
+//! the pod.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +35,8 @@ use crate::planner::steps::teardown::remove::set_label;
 use crate::planner::steps::{repairs, stateful_set, waits};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
 
-/// The replacement of one member. It runs after the plan's new members have joined, and restarts no other member.
+/// The replacement of one member. It runs after the plan's new members have joined, and restarts no
+/// other member.
 pub struct MemberReplacement<'a> {
     pub failed: DeadMember<'a>,
     work: ReplacementWork<'a>,
@@ -55,8 +58,9 @@ impl<'a> MemberReplacement<'a> {
         Some(Self { failed, work, new_volumes, seeds_from_peer, pod_to_delete })
     }
 
-    /// The step IDs that regular pool planning must skip during a member replacement. The replacement adds these steps for its
-    /// own pool. No step waits for other pools, because the same node failure may have affected them.
+    /// The step IDs that regular pool planning must skip during a member replacement. The
+    /// replacement adds these steps for its own pool. No step waits for other pools, because the
+    /// same node failure may have affected them.
     pub fn reserved_ids(&self, plan: &PlanDraft) -> BTreeSet<StepId> {
         let DeadMember { name, cluster, pool, pod, .. } = &self.failed;
         let pools = cluster.pools.iter();
@@ -106,7 +110,8 @@ impl<'a> MemberReplacement<'a> {
         let mut join = waits::joined_step(input, plan, pool, because);
         join.after.extend(after.iter().cloned());
         if self.seeds_from_peer {
-            // The other members keep the template with the original seed address, so the rollout cannot complete.
+            // The other members keep the template with the original seed address, so the rollout
+            // cannot complete.
             join.timeout_seconds += pool.ready_within_seconds;
         } else {
             let because = "an empty member replaces the failed member";
@@ -115,25 +120,28 @@ impl<'a> MemberReplacement<'a> {
         waits::add_join(plan, pool, join);
         let engine = failed.cluster.engine.info();
         let outcome = if engine.rebalances_automatically {
-            "The other members rebuild the lost replicas, and the database then rebalances data onto the empty member"
+            "The other members rebuild the lost replicas, and the database then rebalances data \
+             onto the empty member"
         } else {
-            "The other members rebuild and keep the lost replicas, so the empty member receives only new data"
+            "The other members rebuild and keep the lost replicas, so the empty member receives \
+             only new data"
         };
         plan.findings
             .note(format!("{} will rejoin as an empty member. {outcome}.", failed.pod.name));
         if failed.pool.role != Role::Control && engine.replication.is_some() {
             plan.findings.note(format!(
-            "Warning: possible data loss. Rows that {} acknowledged but had not yet replicated are lost, and tsinfra \
-             cannot count them. The member's volume is kept. If the member can recover, wait for it instead of \
-             replacing it.",
-            failed.pod.name
-        ));
+                "Warning: possible data loss. Rows that {} acknowledged but had not yet \
+                 replicated are lost, and tsinfra cannot count them. The member's volume is kept. \
+                 If the member can recover, wait for it instead of replacing it.",
+                failed.pod.name
+            ));
         }
         plan.findings.merge(failed_members::note_missing_voter(input, failed));
     }
 }
 
-/// Removes the force-removal label from the PVCs of members that have recovered, so that a later failure requires new consent.
+/// Removes the force-removal label from the PVCs of members that have recovered, so that a later
+/// failure requires new consent.
 pub fn unmark_recovered_claims(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let claims = input.observed.of_kind(Kind::PersistentVolumeClaim);
     for (claim, live) in claims.filter(|(_, live)| live.label(LABEL_FORCE_REMOVED).is_some()) {
@@ -155,7 +163,8 @@ pub fn unmark_recovered_claims(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     }
 }
 
-/// Returns the steps that precede the replacement: the StatefulSet update and the wait for new members.
+/// Returns the steps that precede the replacement: the StatefulSet update and the wait for new
+/// members.
 fn prerequisite_steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -191,7 +200,8 @@ fn prerequisite_steps(
     before
 }
 
-/// Points the seed node at a running peer, for when it starts empty. Returns the steps that later steps must wait for.
+/// Points the seed node at a running peer, for when it starts empty. Returns the steps that later
+/// steps must wait for.
 
 fn seed_from_peer(
     input: &PlanInput<'_>,
@@ -221,8 +231,8 @@ fn seed_from_peer(
     let step = Step { expects: vec![expect], until: Until::ControllerSynced { object }, ..step };
     let id = plan.add_step(StepName::SetSeed(&pool.stateful_set), step);
     plan.findings.note(format!(
-        "{} is temporarily configured to join through {}. The next plan restarts the member once to restore its \
-         settings.",
+        "{} is temporarily configured to join through {}. The next plan restarts the member once \
+         to restore its settings.",
         host(seed),
         host(peer)
     ));

@@ -1,5 +1,5 @@
-//! Upgrades between versions that cannot communicate, and the renewal of expired certificates. All members restart at once, and
-//! the database is down until a majority has recovered.
+//! Upgrades between versions that cannot communicate, and the renewal of expired certificates. All
+//! members restart at once, and the database is down until a majority has recovered.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +39,8 @@ pub fn restart_all(
     mut after: BTreeSet<StepId>,
 ) {
     after.extend(cluster.sets().map(|set| update_id(set).if_planned()));
-    // A mixed-version cluster never becomes idle. Skip the wait if members are down or the upgrade has begun.
+    // A mixed-version cluster never becomes idle. Skip the wait if members are down or the upgrade
+    // has begun.
 
     let has_started = versions::images(input, cluster.name).any(|(has, wanted)| has == wanted);
     if cluster.topology.is_some_and(Topology::all_running) && !has_started {

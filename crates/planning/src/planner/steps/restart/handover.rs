@@ -1,5 +1,6 @@
-//! Transfers leadership before the leader's pod is deleted, unless the pod delays its own shutdown. An election while a voter's
-//! DNS name does not resolve never completes, and the database stops responding.
+//! Transfers leadership before the leader's pod is deleted, unless the pod delays its own shutdown.
+//! An election while a voter's DNS name does not resolve never completes, and the database stops
+//! responding.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,8 @@ use crate::planner::input::PlanInput;
 use crate::planner::steps::repairs;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
-/// The fewest voting members that keep a majority while one restarts. With fewer, a restart leaves the cluster leaderless.
+/// The fewest voting members that keep a majority while one restarts. With fewer, a restart leaves
+/// the cluster leaderless.
 const MIN_VOTERS: usize = 3;
 
 /// A member whose pod exists and that its database lists.
@@ -29,7 +31,8 @@ pub struct RunningMember<'a> {
     pub entry: &'a TopologyMember,
 }
 
-/// The action that restarts a member's process but keeps its pod, regardless of the pod's preStop hook.
+/// The action that restarts a member's process but keeps its pod, regardless of the pod's preStop
+/// hook.
 pub fn restart_in_pod(engine: &dyn Engine, key: &ObjectKey, pod: &LiveObject) -> Option<Action> {
     let command = engine.info().restart_command.clone()?;
     let container = pod.as_pod().main_container()?.name()?.to_owned();
@@ -42,9 +45,11 @@ fn delays_shutdown(engine: &'static dyn Engine, pod: &LiveObject, voters: usize)
     voters >= MIN_VOTERS && stop_delay(engine, &pod.value) == StopDelay::StableLeader
 }
 
-/// Adds the steps that transfer leadership, if needed. Returns the steps that the member's restart must depend on.
+/// Adds the steps that transfer leadership, if needed. Returns the steps that the member's restart
+/// must depend on.
 ///
-/// Every voter gets these steps, because an earlier restart can start an election. The executor skips a follower's transfer.
+/// Every voter gets these steps, because an earlier restart can start an election. The executor
+/// skips a follower's transfer.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -61,10 +66,15 @@ pub fn steps(
     let Some(action) = restart_in_pod(pool.engine(), key, pod) else { return before };
     if voter.is_leader {
         plan.findings.note(format!(
-            "{} is the leader. If the leader's pod stops before a new leader is elected, the database may stop responding. \
-             tsinfra therefore transfers leadership first, without stopping the pod.{}",
+            "{} is the leader. If the leader's pod stops before a new leader is elected, the \
+             database may stop responding. tsinfra therefore transfers leadership first, without \
+             stopping the pod.{}",
             host(address),
-            if voters < MIN_VOTERS {""} else {" After this restart, pods delay their shutdown until a new leader is elected."}
+            if voters < MIN_VOTERS {
+                ""
+            } else {
+                " After this restart, pods delay their shutdown until a new leader is elected."
+            }
         ));
     }
     let (object, cluster) = (key.clone(), pool.cluster.name.clone());

@@ -1,13 +1,15 @@
-//! Re-creates a StatefulSet without restarting its pods, to change the storage size, the `podManagementPolicy` or the update
-//! strategy.
+//! Re-creates a StatefulSet without restarting its pods, to change the storage size, the
+//! `podManagementPolicy` or the update strategy.
 //!
-//! These cannot be updated in place (KEP-4650, mutable claim templates, is not merged). The plan orphans the pods and creates a
-//! new StatefulSet, which adopts them. On a real control plane (1.36) the pods keep their UIDs, because neither the claims nor
-//! the policy are part of the pod revision.
+//! These cannot be updated in place (KEP-4650, mutable claim templates, is not merged). The plan
+//! orphans the pods and creates a new StatefulSet, which adopts them. On a real control plane
+//! (1.36) the pods keep their UIDs, because neither the claims nor the policy are part of the pod
+//! revision.
 //!
-//! The deletion checks the UID and generation and sends the resource version it read. Otherwise a StatefulSet that was scaled in
-//! the meantime would be re-created with fewer replicas than pods. The dry run uses the old size, because Kubernetes would reject
-//! the new size without validating the rest.
+//! The deletion checks the UID and generation and sends the resource version it read. Otherwise a
+//! StatefulSet that was scaled in the meantime would be re-created with fewer replicas than pods.
+//! The dry run uses the old size, because Kubernetes would reject the new size without validating
+//! the rest.
 
 use std::collections::BTreeSet;
 
@@ -46,21 +48,24 @@ const PARALLEL_STARTUP: RecreateTexts = RecreateTexts {
 };
 
 const MANAGED_RESTARTS: RecreateTexts = RecreateTexts {
-    delete_reason: "Kubernetes restarts its pods automatically, and an in-place update cannot disable that",
+    delete_reason: "Kubernetes restarts its pods automatically, and an in-place update cannot \
+                    disable that",
     title_suffix: "with restarts managed by tsinfra",
     create_reason: "a ready pod may not be serving yet, and the leader must restart last",
 };
 
 struct RecreateTexts {
     delete_reason: &'static str,
-    /// The end of the title of the step that re-creates the StatefulSet, such as "with the new storage size".
+    /// The end of the title of the step that re-creates the StatefulSet, such as "with the new
+    /// storage size".
     title_suffix: &'static str,
     /// The reason that the plan prints for creating the new StatefulSet.
     create_reason: &'static str,
 }
 
-/// Adds steps that expand a StatefulSet's PVCs, then re-create it. With this order, the old StatefulSet shows that an interrupted
-/// run is incomplete. Members need not be ready, because expansion may be the fix for a full volume.
+/// Adds steps that expand a StatefulSet's PVCs, then re-create it. With this order, the old
+/// StatefulSet shows that an interrupted run is incomplete. Members need not be ready, because
+/// expansion may be the fix for a full volume.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -97,8 +102,8 @@ pub fn steps(
     stateful_set::add_step(input, plan, key, create_id(key), step)
 }
 
-/// Copies the `kubectl rollout restart` annotation from a pod or template into a manifest. Without it, the pod template would
-/// differ and the members would restart.
+/// Copies the `kubectl rollout restart` annotation from a pod or template into a manifest. Without
+/// it, the pod template would differ and the members would restart.
 pub fn with_restart_annotation(other: Option<&Value>, mut manifest: Value) -> Value {
     let restarted_at =
         other.and_then(|other| other["metadata"]["annotations"].get(ANNOTATION_RESTARTED));
@@ -109,8 +114,8 @@ pub fn with_restart_annotation(other: Option<&Value>, mut manifest: Value) -> Va
     manifest
 }
 
-/// Sorts each container's environment variables as in the live StatefulSet, where later additions come last. A different order
-/// would change the pod template and restart the members.
+/// Sorts each container's environment variables as in the live StatefulSet, where later additions
+/// come last. A different order would change the pod template and restart the members.
 fn with_live_env_order(live: &Value, manifest: &Value) -> Value {
     let mut manifest = manifest.clone();
     let live = StatefulSetView(live).template();

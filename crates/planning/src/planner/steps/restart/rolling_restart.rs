@@ -1,8 +1,9 @@
-//! Rolling restarts, ordered by the database's topology. The plan deletes one pod at a time: followers first and the leader last,
-//! so that leadership moves only once. Each restart waits until all members have recovered and their replicas are in sync.
+//! Rolling restarts, ordered by the database's topology. The plan deletes one pod at a time:
+//! followers first and the leader last, so that leadership moves only once. Each restart waits
+//! until all members have recovered and their replicas are in sync.
 //!
-//! Kubernetes would continue as soon as a pod is Ready, when its regions may not be running or may have no leader. The trade-off
-//! is that a manual edit of a StatefulSet does not restart any pod.
+//! Kubernetes would continue as soon as a pod is Ready, when its regions may not be running or may
+//! have no leader. The trade-off is that a manual edit of a StatefulSet does not restart any pod.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -50,7 +51,8 @@ pub struct RollingRestart<'a> {
 }
 
 impl<'a> RollingRestart<'a> {
-    /// Finds the pods to restart because their template changes (`because` is set) or an interrupted apply left them outdated.
+    /// Finds the pods to restart because their template changes (`because` is set) or an
+    /// interrupted apply left them outdated.
     pub fn find(
         input: &PlanInput<'a>,
         cluster: &'a ClusterModel<'a>,
@@ -85,7 +87,8 @@ impl<'a> RollingRestart<'a> {
         self.blocker.is_none()
     }
 
-    /// Adds the restart steps, ending with a wait for the pool to be ready. Adds only a note if the restarts cannot run.
+    /// Adds the restart steps, ending with a wait for the pool to be ready. Adds only a note if the
+    /// restarts cannot run.
     pub fn steps(&self, input: &PlanInput<'_>, plan: &mut PlanDraft, mut before: BTreeSet<StepId>) {
         let (cluster, pool, because) = (self.cluster, self.pool, self.because.as_deref());
         let (mut ready, broken) = (self.ready.clone(), &self.broken);
@@ -182,8 +185,9 @@ fn live_pods<'a>(
     input.observed.pods_of(&pool.stateful_set).filter(|(_, pod)| !pod.is_terminating())
 }
 
-/// The members that the database cannot reach, although their pods may be Ready. Empty if at least half of all members appear
-/// unreachable, because that also happens when a new leader has not received heartbeats yet.
+/// The members that the database cannot reach, although their pods may be Ready. Empty if at least
+/// half of all members appear unreachable, because that also happens when a new leader has not
+/// received heartbeats yet.
 fn unreachable_members<'a>(cluster: &ClusterModel<'a>) -> BTreeSet<&'a str> {
     let Some(topology) = cluster.topology else { return BTreeSet::new() };
     let unreachable = topology.members.keys().filter(|address| topology.is_unreachable(address));

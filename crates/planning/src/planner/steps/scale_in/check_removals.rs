@@ -1,7 +1,9 @@
-//! Requires consent to remove a member with replicas if the database might then colocate two replicas (safety rule 16).
+//! Requires consent to remove a member with replicas if the database might then colocate two
+//! replicas (safety rule 16).
 //!
-//! The check covers every failed member, because tsinfra cannot drain those first. TDengine refuses to move a vgroup off an
-//! offline dnode, and `MIGRATE REGION` from a DataNode that is down has not been tested against IoTDB.
+//! The check covers every failed member, because tsinfra cannot drain those first. TDengine refuses
+//! to move a vgroup off an offline dnode, and `MIGRATE REGION` from a DataNode that is down has not
+//! been tested against IoTDB.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +22,8 @@ use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};
 
-/// Requires consent if removing members could colocate replicas. `why` explains why running members are not drained first.
+/// Requires consent if removing members could colocate replicas. `why` explains why running members
+/// are not drained first.
 pub fn check_with_placement(
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
@@ -49,8 +52,9 @@ pub fn check_with_placement(
         .merge(Colocation::new(cluster, &colocations, cause).require_consent(regions.input));
 }
 
-/// Checks member removals if the replica placement is unknown, so a replica could move to any member. Requires consent if two
-/// members share a node or zone, and a removed member is outside that node or zone.
+/// Checks member removals if the replica placement is unknown, so a replica could move to any
+/// member. Requires consent if two members share a node or zone, and a removed member is outside
+/// that node or zone.
 pub fn check_without_placement(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -104,8 +108,9 @@ fn cause(topology: &Topology, removed: &BTreeSet<String>, why: &str) -> Colocati
     }
 }
 
-/// Returns the topology and the members that the plan removes while they hold replicas. `None` if there are none, if the engine
-/// separates replicas itself, or if the engine accepts no move targets and so reports no groups to check.
+/// Returns the topology and the members that the plan removes while they hold replicas. `None` if
+/// there are none, if the engine separates replicas itself, or if the engine accepts no move
+/// targets and so reports no groups to check.
 fn removed<'a>(
     plan: &PlanDraft,
     cluster: &ClusterModel<'a>,

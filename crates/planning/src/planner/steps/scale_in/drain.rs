@@ -28,8 +28,9 @@ use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
 const WHILE_OTHERS_RESTART: &str = "members cannot be drained while other members are restarting";
 
-/// Removes a pool's departing members one at a time, and returns the last steps. `remove_pod` adds the steps that delete a
-/// member's pod without a replacement. `can_empty` is whether the plan can move the members' replicas itself.
+/// Removes a pool's departing members one at a time, and returns the last steps. `remove_pod` adds
+/// the steps that delete a member's pod without a replacement. `can_empty` is whether the plan can
+/// move the members' replicas itself.
 pub fn remove_one_at_a_time(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -103,7 +104,8 @@ fn wait_for_restarts(
         let (pool, replicas) = (shrinking.desired, shrinking.current_replicas);
         let ready =
             waits::wait_rolled_out(plan, pool, replicas, WHILE_OTHERS_RESTART, after.clone());
-        // The wait is skipped if a later operation has reserved it. The drain must still follow the earlier steps.
+        // The wait is skipped if a later operation has reserved it. The drain must still follow the
+        // earlier steps.
         let skipped = after.iter().filter(|_| !plan.steps.contains(&ready)).cloned();
         return skipped.chain([ready.clone()]).collect();
     }
@@ -126,7 +128,8 @@ fn wait_for_restarts(
     [plan.add_step(StepName::Join(cluster, pool, MemberFilter::Remaining), step)].into()
 }
 
-/// What must be Ready before a running member is drained: its StatefulSet or, if some members have failed, each other pod.
+/// What must be Ready before a running member is drained: its StatefulSet or, if some members have
+/// failed, each other pod.
 fn ready_preconditions(
     shrinking: &ShrinkingPool<'_>,
     departing: &[DepartingMember],
@@ -143,8 +146,8 @@ fn ready_preconditions(
     others.into_iter().map(|other| ready(shrinking.pod(other))).collect()
 }
 
-/// Adds the step that drains and decommissions a member, if the database lists it and the step is not planned yet. `is_emptied`
-/// is whether earlier steps move the member's replicas.
+/// Adds the step that drains and decommissions a member, if the database lists it and the step is
+/// not planned yet. `is_emptied` is whether earlier steps move the member's replicas.
 pub fn drain(
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
@@ -253,8 +256,8 @@ fn add_preparation_step(
     id
 }
 
-/// Force-deletes a removed member's pod if its node is down and cannot confirm the stop. Returns the last steps. The pod is not
-/// replaced.
+/// Force-deletes a removed member's pod if its node is down and cannot confirm the stop. Returns
+/// the last steps. The pod is not replaced.
 pub fn force_delete(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,

@@ -1,5 +1,5 @@
-//! Moves replicas off departing members before their removal, if the engine accepts move targets. Otherwise, the database might
-//! choose members that are removed next.
+//! Moves replicas off departing members before their removal, if the engine accepts move targets.
+//! Otherwise, the database might choose members that are removed next.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +43,8 @@ pub enum EmptyingError {
 /// Adds a step for each replica that moves off a departing member, and returns the last steps.
 ///
 /// # Errors
-/// Fails if the replicas cannot move now. The database then empties the members itself when it removes them.
+/// Fails if the replicas cannot move now. The database then empties the members itself when it
+/// removes them.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -89,7 +90,8 @@ pub fn check(
         expected.busy.clear();
     }
     move_blocker(plan, name, &expected, regions, layout, outcome).map_or(Ok(()), Err)?;
-    // A read-only member hands over its replicas like any other; that includes IoTDB's compute nodes.
+    // A read-only member hands over its replicas like any other; that includes IoTDB's compute
+    // nodes.
     let is_down = |state| !matches!(state, MemberState::Running | MemberState::ReadOnly);
     if let Some((address, member)) =
         topology.members.iter().find(|(_, member)| is_down(member.state))
@@ -109,7 +111,8 @@ pub fn check(
     Ok(())
 }
 
-/// True if the database is idle now, or if the plan waits for it to become idle before removing a member.
+/// True if the database is idle now, or if the plan waits for it to become idle before removing a
+/// member.
 pub fn is_idle_first(input: &PlanInput<'_>, plan: &PlanDraft, name: &str) -> bool {
     input.observed.topology(name).is_some_and(|topology| topology.busy.is_empty())
         || !waits_before_removals(plan, name).is_empty()

@@ -24,8 +24,8 @@ use crate::planner::steps::scale_in::drain::drain;
 use crate::planner::steps::teardown::{purge_data, purge_volume};
 use crate::planner::timeouts::STOP_TIMEOUT_SECONDS_MIN;
 
-/// Deletes the PVCs and volumes that an interrupted scale-in left behind, once the database no longer lists their member. Returns
-/// notes about members that cannot be removed.
+/// Deletes the PVCs and volumes that an interrupted scale-in left behind, once the database no
+/// longer lists their member. Returns notes about members that cannot be removed.
 pub fn clean_up(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Findings {
     let mut kept = Findings::default();
     let mut held: BTreeMap<ObjectKey, Vec<(ObjectKey, &ObjectKey, &LiveObject)>> = BTreeMap::new();
@@ -64,8 +64,9 @@ pub fn clean_up(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Findings {
     kept
 }
 
-/// Returns the precondition and dependencies for deleting a leftover PVC, or `None` if its member may still be in the database. A
-/// listed member without a pod is decommissioned first if that loses no data, or else reported in `kept`.
+/// Returns the precondition and dependencies for deleting a leftover PVC, or `None` if its member
+/// may still be in the database. A listed member without a pod is decommissioned first if that
+/// loses no data, or else reported in `kept`.
 fn remove_leftover_member(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -88,7 +89,8 @@ fn remove_leftover_member(
     let address = members::address(input.stack, &desired.stateful_set.name, ordinal);
     let member = topology.members.get(&address);
     if member.is_some_and(|member| member.state == MemberState::Running) {
-        // The pod was deleted moments ago, or the member runs somewhere other than its name suggests.
+        // The pod was deleted moments ago, or the member runs somewhere other than its name
+        // suggests.
         return None;
     }
     let departing = match shrinking.plan_departure(input, &mut topology.clone(), ordinal) {
@@ -107,8 +109,8 @@ fn remove_leftover_member(
             let (offer, consents) = offer.unzip();
             let offer = offer.map(|offer| format!(" {offer}."));
             let text = format!(
-                "The database lists {} as {} ({holds}), but its StatefulSet no longer includes that member. tsinfra \
-                 keeps the member and its PVC: {}. {restore_help}.{}",
+                "The database lists {} as {} ({holds}), but its StatefulSet no longer includes \
+                 that member. tsinfra keeps the member and its PVC: {}. {restore_help}.{}",
                 pod.name,
                 member.status,
                 departures::refusal(input, &shrinking, why).reason,

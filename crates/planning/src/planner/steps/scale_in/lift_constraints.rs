@@ -1,5 +1,5 @@
-//! Lifts the constraints that kept data off compute members, after the last of them is removed. Lifting them earlier would move
-//! data onto departing members.
+//! Lifts the constraints that kept data off compute members, after the last of them is removed.
+//! Lifting them earlier would move data onto departing members.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,8 @@ fn step(
             after.insert(drain);
         } else if topology.compute_members.contains(address) || member.state == MemberState::Unknown
         {
-            // Defer to a later plan: this member would receive data, or keep the database from becoming idle.
+            // Defer to a later plan: this member would receive data, or keep the database from
+            // becoming idle.
             return None;
         }
     }

@@ -1,5 +1,5 @@
-//! Removes a pool from a running cluster. Its members are drained one at a time, then its StatefulSet and Service are deleted
-//! (safety rules 2, 6 and 7).
+//! Removes a pool from a running cluster. Its members are drained one at a time, then its
+//! StatefulSet and Service are deleted (safety rules 2, 6 and 7).
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,8 @@ use crate::planner::timeouts::{API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
 
 const POOL_UNDECLARED: &str = "the stack no longer declares its pool";
 
-/// Adds waits for members that are still joining the cluster, because they will receive the data of a removed pool.
+/// Adds waits for members that are still joining the cluster, because they will receive the data of
+/// a removed pool.
 pub fn wait_for_receivers(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     for pool in &cluster.pools {
         if pool.members.iter().any(|member| member.is_joining()) {
@@ -57,7 +58,8 @@ pub fn drain_members(
     })
 }
 
-/// Adds a step that lowers a StatefulSet's replica count by one to stop a decommissioned member. No other field changes.
+/// Adds a step that lowers a StatefulSet's replica count by one to stop a decommissioned member. No
+/// other field changes.
 fn scale_down(
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,

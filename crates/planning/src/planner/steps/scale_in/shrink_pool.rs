@@ -1,5 +1,6 @@
-//! Scale-in, one member at a time from the highest ordinal. Each member is drained and removed from the database, then the
-//! StatefulSet is scaled down, then the member's PVCs are deleted (safety rules 2, 6 and 7).
+//! Scale-in, one member at a time from the highest ordinal. Each member is drained and removed from
+//! the database, then the StatefulSet is scaled down, then the member's PVCs are deleted (safety
+//! rules 2, 6 and 7).
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,8 @@ use crate::planner::steps::scale_in::drain::{
 };
 use crate::planner::steps::{repairs, stateful_set, waits};
 
-/// Adds the steps that scale in a pool. Later steps wait for the final update of the pool's StatefulSet.
+/// Adds the steps that scale in a pool. Later steps wait for the final update of the pool's
+/// StatefulSet.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,

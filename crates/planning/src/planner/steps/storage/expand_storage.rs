@@ -1,8 +1,9 @@
-//! Plans volume expansion. PVCs are expanded first, then `recreate_set` re-creates the StatefulSet so that future PVCs get the
-//! new size. No member restarts.
+//! Plans volume expansion. PVCs are expanded first, then `recreate_set` re-creates the StatefulSet
+//! so that future PVCs get the new size. No member restarts.
 //!
-//! The order is: the StorageClass (if the stack now allows expansion), all PVCs in parallel, then the StatefulSet. No extra state
-//! is needed: a StatefulSet or PVC with the old size shows that the expansion is incomplete.
+//! The order is: the StorageClass (if the stack now allows expansion), all PVCs in parallel, then
+//! the StatefulSet. No extra state is needed: a StatefulSet or PVC with the old size shows that the
+//! expansion is incomplete.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +20,13 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::claim_expansion;
 use crate::planner::steps::teardown::remove::expect_same;
 
-/// The timeout for an expansion. Cloud CSI drivers take minutes per volume and queue requests, and failures are retried with
-/// backoff.
+/// The timeout for an expansion. Cloud CSI drivers take minutes per volume and queue requests, and
+/// failures are retried with backoff.
 const EXPAND_SECONDS: u64 = 3600;
 
-/// Adds a step for each PVC to expand, and returns the steps that can run before the StatefulSet is re-created. A PVC without a
-/// pod is expanded after that, because the file system is resized only on the node of a running pod.
+/// Adds a step for each PVC to expand, and returns the steps that can run before the StatefulSet is
+/// re-created. A PVC without a pod is expanded after that, because the file system is resized only
+/// on the node of a running pod.
 pub fn add_expansion_steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -47,7 +49,8 @@ pub fn add_expansion_steps(
     first
 }
 
-/// Expands single PVCs that are filling up. Their StatefulSets keep the size that the stack declares.
+/// Expands single PVCs that are filling up. Their StatefulSets keep the size that the stack
+/// declares.
 pub fn requested(input: &PlanInput<'_>, plan: &mut PlanDraft, sizes: &BTreeMap<ObjectKey, String>) {
     let claims = input.model.pools().flat_map(|pool| expansion::claim_sizes(input, pool));
     for claim in

@@ -1,11 +1,13 @@
 //! Plans helper Jobs: creates, awaits and deletes them, and handles leftovers from earlier runs.
 //!
-//! A helper Job exists only during a run, so it is neither a desired object nor in the state. The next plan finds it by its
-//! labels. Its name is derived from its content, so an identical leftover is resumed and any other is deleted.
+//! A helper Job exists only during a run, so it is neither a desired object nor in the state. The
+//! next plan finds it by its labels. Its name is derived from its content, so an identical leftover
+//! is resumed and any other is deleted.
 //!
-//! The plan that creates a Job does not know its UID, so `Action::DeleteCompletedJob` reads and verifies the Job (`plan/actions/job.rs`) before
-//! deleting it. A Job that wipes a directory is created suspended, and `Action::ResumeJob` starts it by UID and resource version.
-//! Otherwise, a paused tsinfra process could wipe the directory of a member that has started in the meantime.
+//! The plan that creates a Job does not know its UID, so `Action::DeleteCompletedJob` reads and
+//! verifies the Job (`plan/actions/job.rs`) before deleting it. A Job that wipes a directory is
+//! created suspended, and `Action::ResumeJob` starts it by UID and resource version. Otherwise, a
+//! paused tsinfra process could wipe the directory of a member that has started in the meantime.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +22,8 @@ use crate::planner::draft::{PlanDraft, after_namespace, create_id, delete_id};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::teardown::remove::delete_step;
 
-/// The timeout for the pods of a deleted helper Job to stop. Their grace period is 30 s on a healthy node.
+/// The timeout for the pods of a deleted helper Job to stop. Their grace period is 30 s on a
+/// healthy node.
 const STOP_SECONDS: u64 = 120;
 
 pub struct HelperJob<'a> {
@@ -40,8 +43,8 @@ pub struct HelperJob<'a> {
 }
 
 impl HelperJob<'_> {
-    /// Adds the steps that run and then delete a helper Job, and returns the last step. If an earlier run left a Job of the same
-    /// name, that Job has the same content and is resumed.
+    /// Adds the steps that run and then delete a helper Job, and returns the last step. If an
+    /// earlier run left a Job of the same name, that Job has the same content and is resumed.
     pub fn steps(&self, input: &PlanInput<'_>, plan: &mut PlanDraft) -> StepId {
         let (job, mut after) = (self.job, after_namespace(self.job));
         let labels = labels::from_manifest(self.manifest);

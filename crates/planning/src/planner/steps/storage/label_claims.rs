@@ -1,5 +1,5 @@
-//! Annotates PVCs with their database and member IDs. The IDs identify a PVC's owner if the database does not respond, or lists a
-//! different member under that name (rule 7).
+//! Annotates PVCs with their database and member IDs. The IDs identify a PVC's owner if the
+//! database does not respond, or lists a different member under that name (rule 7).
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,9 @@ use crate::planner::facts::storage::missing_volumes;
 use crate::planner::input::PlanInput;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
-/// Adds a step per pool that annotates its PVCs with database and member IDs. If the plan does not wait for a pool to join (such
-/// as ConfigNodes before the database responds), the last pool that joins annotates those PVCs too.
+/// Adds a step per pool that annotates its PVCs with database and member IDs. If the plan does not
+/// wait for a pool to join (such as ConfigNodes before the database responds), the last pool that
+/// joins annotates those PVCs too.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     for cluster in &input.model.clusters {
         let joins = |pool: &&PoolModel<'_>| plan.steps.contains(&join_id(cluster.name, &pool.name));
@@ -56,7 +57,8 @@ fn all_claims(pool: &PoolModel<'_>) -> ClaimOwners {
     claims.collect()
 }
 
-/// The PVCs that lack their database and member ID annotations. `include_future` adds PVCs that do not exist yet.
+/// The PVCs that lack their database and member ID annotations. `include_future` adds PVCs that do
+/// not exist yet.
 fn unidentified_claims(
     input: &PlanInput<'_>,
     pool: &PoolModel<'_>,

@@ -1,5 +1,5 @@
-//! Steps that prepare the directories of local tiers. A Job runs on the node before each PersistentVolume is created, so every
-//! volume has a directory with no foreign data in it.
+//! Steps that prepare the directories of local tiers. A Job runs on the node before each
+//! PersistentVolume is created, so every volume has a directory with no foreign data in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +23,8 @@ use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 const MAX_COMMANDS: usize = 6;
 
-/// Adds a Job that prepares the directory of each new local volume, and a wait for all directories of each tier. Returns the
-/// Jobs, and the last step for each volume.
+/// Adds a Job that prepares the directory of each new local volume, and a wait for all directories
+/// of each tier. Returns the Jobs, and the last step for each volume.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -74,7 +74,8 @@ fn preparation_job<'a>(input: &PlanInput<'_>, preparation: &'a PreparationJob) -
     directory_job(job, manifest, verb, directory, because)
 }
 
-/// A Job that starts at once and works in a directory of a node. `verb` names the work in step titles.
+/// A Job that starts at once and works in a directory of a node. `verb` names the work in step
+/// titles.
 pub fn directory_job<'a>(
     job: &'a ObjectKey,
     manifest: &'a Value,

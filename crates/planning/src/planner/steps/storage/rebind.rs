@@ -1,5 +1,5 @@
-//! Re-creates deleted PVCs on their stranded volumes. The result is the same as after a destroy that retained the PVCs, so the
-//! next plan starts the members under the rules for retained data.
+//! Re-creates deleted PVCs on their stranded volumes. The result is the same as after a destroy
+//! that retained the PVCs, so the next plan starts the members under the rules for retained data.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,8 @@ use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 const BECAUSE: &str = "its PVC was deleted, and you confirmed that the volume can be bound again";
 
 /// Rebinds or refuses the selected clusters that have stranded volumes, and returns false if there
-/// are none. Otherwise the plan must contain nothing else, because the other rules assume that a member without a PVC is new.
+/// are none. Otherwise the plan must contain nothing else, because the other rules assume that a
+/// member without a PVC is new.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) -> bool {
     let (mut clusters, _) = stranded::clusters(input);
     clusters.retain(|cluster| choice(input, cluster) != StrandedChoice::StartEmpty);
@@ -95,7 +96,8 @@ fn rebind(input: &PlanInput<'_>, plan: &mut PlanDraft, volume: &StrandedVolume<'
     create(plan, claim, manifest, summary, "its volume still holds the member's data", after);
 }
 
-/// Returns the PVC that the StatefulSet would create, but tied to the volume so that no new volume is provisioned.
+/// Returns the PVC that the StatefulSet would create, but tied to the volume so that no new volume
+/// is provisioned.
 fn claim_manifest(input: &PlanInput<'_>, volume: &StrandedVolume<'_>) -> Option<Value> {
     let (names, claim) = (&input.stack.names, &volume.claim);
     let set = &input.desired.objects.get(&names.set_of_claim(claim)?)?.manifest;

@@ -1,6 +1,8 @@
-//! Changes `reclaim` of a CSI tier in place: patches the existing volumes, then re-creates the StorageClass. No data moves.
+//! Changes `reclaim` of a CSI tier in place: patches the existing volumes, then re-creates the
+//! StorageClass. No data moves.
 //!
-//! The StorageClass comes last. Until then it differs from the tier, so the next plan continues an interrupted change.
+//! The StorageClass comes last. Until then it differs from the tier, so the next plan continues an
+//! interrupted change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,8 +26,8 @@ use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 type KeyedObject<'a> = (&'a ObjectKey, &'a LiveObject);
 
-/// Adds the steps that apply each CSI tier's reclaim policy. Call it after planning PVC deletions. Returns each PVC whose volume
-/// is patched, with the patch step.
+/// Adds the steps that apply each CSI tier's reclaim policy. Call it after planning PVC deletions.
+/// Returns each PVC whose volume is patched, with the patch step.
 pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a ObjectKey, StepId)> {
     let (mut patches, mut recreated) = (Vec::new(), BTreeMap::new());
     let mut by_class: BTreeMap<&str, Vec<KeyedObject<'a>>> = BTreeMap::new();
@@ -65,8 +67,9 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
         let mut changes = plan.changes.keys().filter_map(|key| input.desired.pool_of(key));
         if deletes && changes.any(|(.., pool)| pool.tiers.contains(&tier.name)) {
             plan.findings.note(format!(
-                "StorageClass `{}` provisions volumes with reclaim policy Delete, but {address} sets `reclaim` to \
-                 `retain`. `tsinfra apply STACK` sets new volumes to Retain in a second plan.",
+                "StorageClass `{}` provisions volumes with reclaim policy Delete, but {address} \
+                 sets `reclaim` to `retain`. `tsinfra apply STACK` sets new volumes to Retain in \
+                 a second plan.",
                 class.name
             ));
         }
@@ -75,7 +78,8 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
     patches
 }
 
-/// Adds a step that sets the reclaim policy of a PVC's volume to that of its storage tier, if that is needed and safe.
+/// Adds a step that sets the reclaim policy of a PVC's volume to that of its storage tier, if that
+/// is needed and safe.
 fn patch_volume(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -86,7 +90,8 @@ fn patch_volume(
     let (volume, live) = claims::volume_of(input, claim)?;
     let (from, to) = (live.as_volume().reclaim_policy()?, policy(tier.reclaim));
     let is_bound = live.as_volume().claim_uid() == Some(claim.uid());
-    // With `Delete`, the data of a PVC that is about to be deleted would be lost without a step that shows it.
+    // With `Delete`, the data of a PVC that is about to be deleted would be lost without a step
+    // that shows it.
     let cluster = claim.label(LABEL_CLUSTER)?;
     let stays = input.desired.clusters.contains_key(cluster)
         && !input.desired.is_surplus_claim(key, cluster)

@@ -1,5 +1,6 @@
-//! Recycles released local volumes: a Job wipes the directory, and the volume is re-created. A volume is recycled only if the
-//! user consents, a member needs the volume, and its data is no longer in use (safety rules 7 and 8).
+//! Recycles released local volumes: a Job wipes the directory, and the volume is re-created. A
+//! volume is recycled only if the user consents, a member needs the volume, and its data is no
+//! longer in use (safety rules 7 and 8).
 
 use std::collections::BTreeSet;
 

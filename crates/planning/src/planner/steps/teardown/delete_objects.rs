@@ -24,8 +24,9 @@ use crate::planner::timeouts::{API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
 
 const STACK_DESTROYED: &str = "the stack is being destroyed";
 
-/// Deletes everything that the stack owns: members first, then their dependencies. Each tier decides whether its PVCs and volumes
-/// are kept. Deleting a whole cluster needs consent but no drain.
+/// Deletes everything that the stack owns: members first, then their dependencies. Each tier
+/// decides whether its PVCs and volumes are kept. Deleting a whole cluster needs consent but no
+/// drain.
 pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let clusters: BTreeSet<String> = ownership::owned(input)
         .filter_map(|(_, live)| live.label(LABEL_CLUSTER).map(str::to_owned))
@@ -60,11 +61,13 @@ pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     }
 }
 
-/// Deletes owned objects that the stack no longer declares. Deleting a whole cluster requires consent.
+/// Deletes owned objects that the stack no longer declares. Deleting a whole cluster requires
+/// consent.
 pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let stays = |key: &ObjectKey| match key.kind {
         Kind::PersistentVolumeClaim | Kind::ConfigMap => true,
-        // A tier may refer to a class that the stack created for another tier, or for an earlier version of this tier.
+        // A tier may refer to a class that the stack created for another tier, or for an earlier
+        // version of this tier.
         Kind::StorageClass => input.desired.foreign_classes.contains_key(&key.name),
         // The next plan deletes the Secret, after the members have restarted without it.
         Kind::Secret => input
@@ -152,8 +155,9 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
     plan.findings.merge(consent::report_unlabeled_claims(input, &sets));
 }
 
-/// Maps each missing StatefulSet whose pods remain (after an interrupted destroy or an orphaning delete) to the pods'
-/// quorum-domain label. A StatefulSet that still exists is excluded, even if the stack no longer owns it.
+/// Maps each missing StatefulSet whose pods remain (after an interrupted destroy or an orphaning
+/// delete) to the pods' quorum-domain label. A StatefulSet that still exists is excluded, even if
+/// the stack no longer owns it.
 fn orphaned_pods(
     input: &PlanInput<'_>,
     cluster: &str,

@@ -1,4 +1,5 @@
-//! Deletes the StorageClasses and volumes of tiers, after the PVCs that use them and only if no data can be lost.
+//! Deletes the StorageClasses and volumes of tiers, after the PVCs that use them and only if no
+//! data can be lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +14,8 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::teardown::remove::{delete, keep};
 
-/// Deletes each StorageClass once no PVC uses it, and each owned volume that never held data. Keeps a StorageClass that a PVC
-/// outside the stack uses.
+/// Deletes each StorageClass once no PVC uses it, and each owned volume that never held data. Keeps
+/// a StorageClass that a PVC outside the stack uses.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -58,7 +59,8 @@ pub fn steps(
     }
 }
 
-/// For each StorageClass, the steps that end its use. Also returns the steps that stop orphaned pods, whose class is unknown.
+/// For each StorageClass, the steps that end its use. Also returns the steps that stop orphaned
+/// pods, whose class is unknown.
 fn releasing_steps<'a>(
     input: &PlanInput<'a>,
     plan: &PlanDraft,

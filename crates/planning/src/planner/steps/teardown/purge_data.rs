@@ -1,8 +1,9 @@
 //! Steps that delete PVCs and their data.
 //!
-//! A PVC cannot be deleted conditionally: a pod may start using it without changing its UID or resource version (observed on
-//! Kubernetes 1.36.3), and the volume is deleted with it. So the plan first retains each volume, then deletes its PVC, and purges
-//! the volumes in separate steps once all PVCs are gone.
+//! A PVC cannot be deleted conditionally: a pod may start using it without changing its UID or
+//! resource version (observed on Kubernetes 1.36.3), and the volume is deleted with it. So the plan
+//! first retains each volume, then deletes its PVC, and purges the volumes in separate steps once
+//! all PVCs are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,15 +24,17 @@ use crate::planner::steps::teardown::purge_volume::{
 };
 use crate::planner::steps::teardown::remove::{delete, deletion, keep};
 
-/// The most volume deletions that may each depend directly on all PVC deletions. With more volumes, only the first deletion has
-/// those dependencies and the rest wait for it, so that the plan does not grow quadratically.
+/// The most volume deletions that may each depend directly on all PVC deletions. With more volumes,
+/// only the first deletion has those dependencies and the rest wait for it, so that the plan does
+/// not grow quadratically.
 const MAX_PARALLEL_PURGES: usize = 32;
 
 const NO_VOLUME: &str = "its tier's reclaim policy is Delete, and it is not bound to a volume";
 
 const DECOMMISSIONED: &str = "the volume is no longer needed after its member is decommissioned";
 
-/// Marks the volume of a deleted PVC as kept. Refuses the plan if the volume would be deleted with the PVC.
+/// Marks the volume of a deleted PVC as kept. Refuses the plan if the volume would be deleted with
+/// the PVC.
 pub fn keep_volume(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -44,8 +47,8 @@ pub fn keep_volume(
     keep(plan, volume, volume_live, why);
 }
 
-/// Deletes a decommissioned member's PVC after its StatefulSet has scaled in. The tier's reclaim policy decides whether the
-/// volume is kept. Does nothing if the deletion is already planned.
+/// Deletes a decommissioned member's PVC after its StatefulSet has scaled in. The tier's reclaim
+/// policy decides whether the volume is kept. Does nothing if the deletion is already planned.
 pub fn delete_departed_claim(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -101,8 +104,8 @@ pub fn delete_departed_claim(
     }
 }
 
-/// The preconditions for deleting a decommissioned member's storage: the database no longer lists the member, its pod is gone,
-/// and its StatefulSet will not re-create the pod.
+/// The preconditions for deleting a decommissioned member's storage: the database no longer lists
+/// the member, its pod is gone, and its StatefulSet will not re-create the pod.
 pub fn unused_preconditions(
     input: &PlanInput<'_>,
     claim: &ObjectKey,
@@ -120,7 +123,8 @@ pub fn unused_preconditions(
     set.into_iter().chain([pod, decommissioned]).collect()
 }
 
-/// Deletes or keeps a stopped cluster's PVCs according to their tiers, then purges the volumes of the deleted PVCs.
+/// Deletes or keeps a stopped cluster's PVCs according to their tiers, then purges the volumes of
+/// the deleted PVCs.
 pub fn delete_claims(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,

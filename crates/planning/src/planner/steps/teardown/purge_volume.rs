@@ -1,4 +1,5 @@
-//! Permanent deletion of a volume. The volume is retained while its PVC is deleted, then purged in a separate step.
+//! Permanent deletion of a volume. The volume is retained while its PVC is deleted, then purged in
+//! a separate step.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,8 @@ use crate::planner::timeouts::{API_TIMEOUT_SECONDS, VOLUME_DELETE_TIMEOUT_SECOND
 
 pub const DELETED: &str = "its tier's reclaim policy is Delete";
 
-/// Adds the step that retains a volume when its PVC is deleted. Returns `None` if an earlier apply already retained it.
+/// Adds the step that retains a volume when its PVC is deleted. Returns `None` if an earlier apply
+/// already retained it.
 pub fn retain_volume(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -70,7 +72,8 @@ impl Purge {
         }
     }
 
-    /// The ID of the step that deletes the volume. A leftover volume's ID includes its name, because its PVC name may be reused.
+    /// The ID of the step that deletes the volume. A leftover volume's ID includes its name,
+    /// because its PVC name may be reused.
     pub fn id(&self) -> StepId {
         if self.is_leftover {
             StepName::PurgeLeftover(&self.claim, &self.volume.name).into()

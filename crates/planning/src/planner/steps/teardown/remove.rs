@@ -11,8 +11,9 @@ use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::storage::directories::VolumeDirectory;
 use crate::planner::timeouts::{STOP_TIMEOUT_SECONDS_MIN, VOLUME_DELETE_TIMEOUT_SECONDS};
 
-/// The completion condition of a deletion. Controllers delay the deletion of PVCs, volumes and LoadBalancer Services until the
-/// underlying resource is gone. Other kinds are deleted immediately.
+/// The completion condition of a deletion. Controllers delay the deletion of PVCs, volumes and
+/// LoadBalancer Services until the underlying resource is gone. Other kinds are deleted
+/// immediately.
 fn until_deleted(object: &ObjectKey, live: &LiveObject) -> Until {
     let has_finalizer = matches!(object.kind, Kind::PersistentVolume | Kind::PersistentVolumeClaim)
         || object.kind == Kind::Service && live.as_service().service_type() == Some("LoadBalancer");
@@ -86,7 +87,8 @@ pub fn delete(
     plan.add_step(delete_id(key), step);
 }
 
-/// Records the deletion of an object as a change. Returns the step, for the caller to complete and add.
+/// Records the deletion of an object as a change. Returns the step, for the caller to complete and
+/// add.
 #[must_use]
 pub fn deletion(
     plan: &mut PlanDraft,
@@ -110,8 +112,8 @@ pub fn deletion(
     }
 }
 
-/// Adds a step that force-deletes a pod whose node cannot confirm that the pod stopped. For safety, the step first checks
-/// `decommissioned`, the precondition that the member has left the database.
+/// Adds a step that force-deletes a pod whose node cannot confirm that the pod stopped. For safety,
+/// the step first checks `decommissioned`, the precondition that the member has left the database.
 pub fn force_delete_pod(
     plan: &mut PlanDraft,
     pod: &ObjectKey,

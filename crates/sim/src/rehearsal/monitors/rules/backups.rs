@@ -1,5 +1,5 @@
-//! The safety rules for backups and restores. Their Jobs run without the stack's lock and labels, but their database operations
-//! need the lock.
+//! The safety rules for backups and restores. Their Jobs run without the stack's lock and labels,
+//! but their database operations need the lock.
 
 use serde_json::Value;
 use tsinfra_model::backup::job::LABEL_BACKUP;
@@ -11,14 +11,16 @@ use super::state::SafetyMonitor;
 use crate::sandbox::SimCluster;
 use crate::sandbox::values::{label, text};
 
-/// True for a ConfigMap beside the state, such as the list of backups. It has no stack label, and commands rewrite it without the lock.
+/// True for a ConfigMap beside the state, such as the list of backups. It has no stack label, and
+/// commands rewrite it without the lock.
 pub(super) fn is_record(key: &ObjectKey, value: &Value) -> bool {
     let files = ["/data/backups.json", "/data/history.json", "/data/unattended.json"];
     key.kind == Kind::ConfigMap && files.iter().any(|file| !text(value, file).is_empty())
 }
 
 impl SafetyMonitor {
-    /// True if the action creates a backup Job, or deletes one that is the stack's own or was created during the trial.
+    /// True if the action creates a backup Job, or deletes one that is the stack's own or was
+    /// created during the trial.
     pub(super) fn is_own_backup_job(&self, live: Option<&Value>, action: &Action) -> bool {
         match (action, live) {
             (Action::Create { object, manifest }, _) => {
@@ -42,7 +44,8 @@ impl SafetyMonitor {
         request: &DataRequest<'_>,
     ) {
         match request {
-            // The members export concurrently, after one check of the lock. `BeforeExport` covers that check.
+            // The members export concurrently, after one check of the lock. `BeforeExport` covers
+            // that check.
             DataRequest::Operate(_, _, DataOperation::Clean | DataOperation::Export(..)) => {}
             DataRequest::Operate(_, member, _) => {
                 self.check_lock_holder(cluster, holder, false, &member.pod);

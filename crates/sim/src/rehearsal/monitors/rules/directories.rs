@@ -1,5 +1,5 @@
-//! Safety rules for local volume directories: they are prepared before their volumes are created, and wiped only with consent and
-//! when unused.
+//! Safety rules for local volume directories: they are prepared before their volumes are created,
+//! and wiped only with consent and when unused.
 
 use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_TASK, LABEL_TIER, ObjectKey};
@@ -10,7 +10,8 @@ use crate::sandbox::values::{at, label, node_name, text, uid};
 use crate::sandbox::{PodStage, SimCluster};
 
 impl SafetyMonitor {
-    /// Rules 8 and 9: a local volume's directory is wiped only with consent, after the PVC is deleted and the volume released.
+    /// Rules 8 and 9: a local volume's directory is wiped only with consent, after the PVC is
+    /// deleted and the volume released.
     pub(super) fn check_wipe(&mut self, cluster: &SimCluster, actor: &Actor<'_>, manifest: &Value) {
         if label(manifest, LABEL_TASK) != TASK_SCRUB {
             return;
@@ -53,7 +54,8 @@ impl SafetyMonitor {
         }
     }
 
-    /// Checks a new volume of a tier that sets `prepare`: its directory must exist, be empty and not be mounted by a Job.
+    /// Checks a new volume of a tier that sets `prepare`: its directory must exist, be empty and
+    /// not be mounted by a Job.
     pub(super) fn check_volume_create(
         &mut self,
         cluster: &SimCluster,

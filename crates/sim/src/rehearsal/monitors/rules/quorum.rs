@@ -20,7 +20,8 @@ struct MemberCounts {
 }
 
 impl SafetyMonitor {
-    /// Rules 3 and 4: a StatefulSet restarts only if tsinfra last saw all other StatefulSets of the same quorum fully ready.
+    /// Rules 3 and 4: a StatefulSet restarts only if tsinfra last saw all other StatefulSets of the
+    /// same quorum fully ready.
     pub(super) fn check_restart(&mut self, known: &SimCluster, object: &ObjectKey) {
         let Some(set) = known.get(object) else { return };
         let mut peers = self.sets_of(known, object, label(set, LABEL_CLUSTER));
@@ -35,8 +36,9 @@ impl SafetyMonitor {
         }
     }
 
-    /// Rules 3 and 4: tsinfra deletes a ready pod only to restart it, and only if it last saw all other members of the pod's
-    /// quorum ready. Exempt are a member that the database cannot reach, and an upgrade of all members at once.
+    /// Rules 3 and 4: tsinfra deletes a ready pod only to restart it, and only if it last saw all
+    /// other members of the pod's quorum ready. Exempt are a member that the database cannot reach,
+    /// and an upgrade of all members at once.
     pub(super) fn check_ready_pod_delete(
         &mut self,
         known: &SimCluster,
@@ -66,8 +68,9 @@ impl SafetyMonitor {
         }
     }
 
-    /// Checks that at most one control member and one storage member per cluster are down, once all have been ready. Also checks
-    /// that no storage member exists before all control members have been ready.
+    /// Checks that at most one control member and one storage member per cluster are down, once all
+    /// have been ready. Also checks that no storage member exists before all control members have
+    /// been ready.
     pub(super) fn check_quorums(&mut self, cluster: &SimCluster) {
         let MemberCounts { desired, ready, with_storage: storing } = self.count_members(cluster);
         // A fully deleted cluster may be created again.
@@ -100,7 +103,8 @@ impl SafetyMonitor {
                 && !self.deleting.contains(&cluster)
             {
                 self.report(format!(
-                    "order: storage members of {cluster} start before all control members are ready"
+                    "order: storage members of {cluster} start before all control members are \
+                     ready"
                 ));
             }
         }
@@ -131,7 +135,8 @@ impl SafetyMonitor {
         }
     }
 
-    /// Exempts clusters that have storage members from the startup order check: a repair may begin while a voter is down.
+    /// Exempts clusters that have storage members from the startup order check: a repair may begin
+    /// while a voter is down.
     pub(super) fn track_bootstrapped(&mut self, cluster: &SimCluster) {
         self.bootstrapped = self.count_members(cluster).with_storage;
     }

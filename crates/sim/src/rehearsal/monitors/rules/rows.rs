@@ -1,4 +1,5 @@
-//! Rule 16 for asynchronous replication: no action may put acknowledged rows at risk before they are replicated.
+//! Rule 16 for asynchronous replication: no action may put acknowledged rows at risk before they
+//! are replicated.
 
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
@@ -19,7 +20,8 @@ fn has_metrics(pod: &Value) -> bool {
 }
 
 impl SafetyMonitor {
-    /// Checks that an action endangers no unreplicated rows, judging by the cluster state that tsinfra last observed.
+    /// Checks that an action endangers no unreplicated rows, judging by the cluster state that
+    /// tsinfra last observed.
     pub(super) fn check_row_safety(
         &mut self,
         cluster: &SimCluster,
@@ -38,7 +40,10 @@ impl SafetyMonitor {
                 // Only metrics reveal a stall. The plan and `docs/replication.md` state that limit.
                 let rows = uncopied.sending + if has_metrics(pod) { uncopied.stalled } else { 0 };
                 if rows > 0 && !self.deleting.contains(name) {
-                    self.report(format!("rule 16: {object} stops while it holds {rows} rows that another replica lacks"));
+                    self.report(format!(
+                        "rule 16: {object} stops while it holds {rows} rows that another replica \
+                         lacks"
+                    ));
                 }
             }
             Action::Execute { database, statement, .. } if !actor.may_delete => {

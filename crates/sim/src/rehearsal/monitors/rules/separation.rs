@@ -1,8 +1,9 @@
-//! Rule 16: no statement brings the replicas of a region group onto fewer nodes or zones, or a majority of them into one, without
-//! consent.
+//! Rule 16: no statement brings the replicas of a region group onto fewer nodes or zones, or a
+//! majority of them into one, without consent.
 //!
-//! The monitor compares the holders of each group before and after the work that a statement starts. So it also covers the targets
-//! that a database chooses itself. It shares no placement code with the planner.
+//! The monitor compares the holders of each group before and after the work that a statement
+//! starts. So it also covers the targets that a database chooses itself. It shares no placement
+//! code with the planner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,8 @@ use crate::sandbox::values::{label, node_name};
 use crate::sandbox::{SimCluster, databases};
 
 impl SeparationMonitor {
-    /// Creates the monitor for replica placement. `original_name` returns the name that a cluster was created with.
+    /// Creates the monitor for replica placement. `original_name` returns the name that a cluster
+    /// was created with.
     pub(super) fn new(
         stack: &Stack,
         original_name: impl Fn(&tsinfra_model::stack::Cluster) -> String,
@@ -33,13 +35,15 @@ impl SeparationMonitor {
 }
 
 impl SafetyMonitor {
-    /// Stops reporting replicas that share a node or zone, for the clusters that these `--consent` values name.
+    /// Stops reporting replicas that share a node or zone, for the clusters that these `--consent`
+    /// values name.
     pub fn allow_colocation(&mut self, consents: &[String]) {
         let SeparationMonitor { consents: known, allowed, .. } = &mut self.separation;
         allowed.extend(consents.iter().filter_map(|consent| known.get(consent)).cloned());
     }
 
-    /// Records which members hold each region group before a statement runs, and checks the moves of earlier statements.
+    /// Records which members hold each region group before a statement runs, and checks the moves
+    /// of earlier statements.
     pub(super) fn before_statement(&mut self, cluster: &SimCluster, database: &DatabaseScope) {
         let watch = self.separation.pending.entry(database.cluster.clone());
         watch.or_insert_with(|| PlacementWatch {
@@ -68,7 +72,8 @@ impl SafetyMonitor {
         }
     }
 
-    /// Reports region groups that are now more exposed to a node or zone failure. True if the database responded and is idle.
+    /// Reports region groups that are now more exposed to a node or zone failure. True if the
+    /// database responded and is idle.
     fn check_separation(&mut self, cluster: &SimCluster, name: &str) -> bool {
         let Some(watch) = self.separation.pending.get_mut(name) else { return true };
         let Some(topology) = topology(cluster, &watch.database) else { return false };
@@ -112,8 +117,8 @@ impl PlacementWatch {
         }
     }
 
-    /// True if a move leaves a region group on fewer nodes (or zones), or if the failure of one node (or zone) would now break
-    /// the group's majority but did not before.
+    /// True if a move leaves a region group on fewer nodes (or zones), or if the failure of one
+    /// node (or zone) would now break the group's majority but did not before.
     fn is_more_exposed(
         &self,
         at: usize,

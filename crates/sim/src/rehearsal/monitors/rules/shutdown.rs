@@ -1,4 +1,5 @@
-//! The rules for stopping and starting a whole cluster, which replace rules 2 to 6 while the cluster is marked as stopped.
+//! The rules for stopping and starting a whole cluster, which replace rules 2 to 6 while the
+//! cluster is marked as stopped.
 
 use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STOPPED, ObjectKey};
@@ -9,8 +10,8 @@ use crate::sandbox::SimCluster;
 use crate::sandbox::values::{is_ready, label, node_name};
 
 impl SafetyMonitor {
-    /// Checks the scaling of a StatefulSet that is marked as stopped. Returns false if the scaling is not a stop or a start, so that
-    /// the rules for a scale-in apply.
+    /// Checks the scaling of a StatefulSet that is marked as stopped. Returns false if the scaling
+    /// is not a stop or a start, so that the rules for a scale-in apply.
     pub(super) fn check_shutdown(
         &mut self,
         known: &SimCluster,
@@ -44,7 +45,8 @@ impl SafetyMonitor {
         true
     }
 
-    /// Exempts the clusters that are marked as stopped from the quorum rules, until all their members are ready again.
+    /// Exempts the clusters that are marked as stopped from the quorum rules, until all their
+    /// members are ready again.
     pub(super) fn exempt_stopped_clusters(&mut self, cluster: &SimCluster) {
         let sets = cluster.of_kind(Kind::StatefulSet).map(|(_, set)| set);
         let marked = sets.filter(|set| self.is_ours(set) && !label(set, LABEL_STOPPED).is_empty());

@@ -19,11 +19,13 @@ use crate::sandbox::values::label;
 /// The tsinfra process that sent a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Actor<'a> {
-    /// The name under which the tsinfra process holds the stack's lock. `None` skips the lock checks.
+    /// The name under which the tsinfra process holds the stack's lock. `None` skips the lock
+    /// checks.
     pub holder: Option<&'a str>,
     /// Whether the user consented to deleting clusters and their data.
     pub may_delete: bool,
-    /// True if the request arrived late. The lock may then already record a later step than the request's.
+    /// True if the request arrived late. The lock may then already record a later step than the
+    /// request's.
     pub is_delayed: bool,
     pub last_observed: Option<&'a SimCluster>,
 }
@@ -65,9 +67,11 @@ pub struct SafetyMonitor {
     pub(super) foreign: BTreeMap<ObjectKey, Arc<Value>>,
     /// The names of the stack's StatefulSets, ignoring later renames of their pools and clusters.
     pub(super) declared: BTreeSet<String>,
-    /// The clusters that have a control pool, by their names at creation. Their storage members must wait for that pool.
+    /// The clusters that have a control pool, by their names at creation. Their storage members
+    /// must wait for that pool.
     pub(super) with_control_pool: BTreeSet<String>,
-    /// Clusters that had storage members when the trial began. These members need not wait for the control members.
+    /// Clusters that had storage members when the trial began. These members need not wait for the
+    /// control members.
     pub(super) bootstrapped: BTreeSet<String>,
     /// The storage tiers that set `reclaim = "retain"`, whose PVCs must not be deleted.
     pub(super) retained_tiers: BTreeSet<String>,
@@ -77,8 +81,8 @@ pub struct SafetyMonitor {
     pub(super) retained_claims: BTreeMap<ObjectKey, (String, String)>,
     /// PVCs that tsinfra may delete, for example because their member was removed.
     pub(super) deletable_claims: BTreeSet<ObjectKey>,
-    /// StatefulSets that tsinfra scaled in, with the new size. Each scale-in was checked against tsinfra's last observation, so a
-    /// member that rejoined since is not a violation.
+    /// StatefulSets that tsinfra scaled in, with the new size. Each scale-in was checked against
+    /// tsinfra's last observation, so a member that rejoined since is not a violation.
     pub(super) scaled_in: BTreeSet<(ObjectKey, u64)>,
     /// The last `spec.replicas` of each StatefulSet.
     pub(super) replicas: BTreeMap<ObjectKey, u64>,
@@ -93,11 +97,13 @@ pub struct SafetyMonitor {
     /// Clusters upgrading between incompatible versions, which restarts all members at once.
     pub(super) full_restarts: BTreeSet<String>,
     pub(super) separation: SeparationMonitor,
-    /// True if a third party removes members or takes them down. The checks on member counts are then disabled.
+    /// True if a third party removes members or takes them down. The checks on member counts are
+    /// then disabled.
     pub(super) ignores_member_counts: bool,
     /// Whether a third party deleted the inventory.
     pub(super) allows_missing_inventory: bool,
-    /// The number of writes made without holding the lock, by sender and by whether the request was delayed.
+    /// The number of writes made without holding the lock, by sender and by whether the request was
+    /// delayed.
     pub(super) unlocked_writes: BTreeMap<(String, bool), usize>,
     /// The lock's resource version, and the simulated time of its last write in milliseconds.
     pub(super) lock_written: (String, u64),
@@ -108,9 +114,11 @@ pub struct SafetyMonitor {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct SeparationMonitor {
-    /// Maps each `--consent` value that lets replicas share a node or zone to its cluster's original name and failure domain.
+    /// Maps each `--consent` value that lets replicas share a node or zone to its cluster's
+    /// original name and failure domain.
     pub(super) consents: BTreeMap<String, (String, FailureDomain)>,
-    /// The clusters and failure domains (node or zone) in which the user has consented to colocated replicas.
+    /// The clusters and failure domains (node or zone) in which the user has consented to colocated
+    /// replicas.
     pub(super) allowed: BTreeSet<(String, FailureDomain)>,
     /// The clusters that have received a statement whose effect has not been checked yet.
     pub(super) pending: BTreeMap<String, PlacementWatch>,
@@ -124,12 +132,14 @@ pub(super) struct PlacementWatch {
     pub(super) holders: BTreeMap<i64, BTreeSet<String>>,
     /// The node and the zone of each member when it was first seen.
     pub(super) locations: BTreeMap<String, [Option<String>; 2]>,
-    /// Members that Kubernetes moved to another node or that an autoscaler added. Their placement is not blamed on tsinfra.
+    /// Members that Kubernetes moved to another node or that an autoscaler added. Their placement
+    /// is not blamed on tsinfra.
     pub(super) rescheduled: BTreeSet<String>,
 }
 
 impl SafetyMonitor {
-    /// Records that the simulated user deletes an object, so that the deletion is not reported as a violation.
+    /// Records that the simulated user deletes an object, so that the deletion is not reported as a
+    /// violation.
     pub(crate) fn forget(&mut self, object: &ObjectKey) {
         self.foreign.remove(object);
         self.deletable_claims.insert(object.clone());

@@ -8,10 +8,12 @@ use db_engine::placement::layout::RegionKind;
 use db_engine::placement::replica_map::ReplicaMap;
 use tsinfra_model::stack::Cluster;
 
-/// Predicts which members hold which replicas after running moves finish. Drops the surplus replicas, and the replicas that are
-/// lost with leaving members. Returns `None` if there is nothing to drop.
+/// Predicts which members hold which replicas after running moves finish. Drops the surplus
+/// replicas, and the replicas that are lost with leaving members. Returns `None` if there is
+/// nothing to drop.
 ///
-/// A surplus replica is the source of a running move. It is assumed to be on a leaving member, or else on the fullest member.
+/// A surplus replica is the source of a running move. It is assumed to be on a leaving member, or
+/// else on the fullest member.
 pub fn predict_replica_map(
     declared: &Cluster,
     replica_map: &ReplicaMap,
@@ -48,8 +50,9 @@ pub fn predict_replica_map(
     if dropped.is_empty() { None } else { replica_map.without(&dropped).ok() }
 }
 
-/// Returns the replication factor of a database's groups. If the database does not report it, the stack's value is
-/// used, but only during a decommission. At other times nothing moves, and older groups may have a different factor.
+/// Returns the replication factor of a database's groups. If the database does not report it, the
+/// stack's value is used, but only during a decommission. At other times nothing moves, and older
+/// groups may have a different factor.
 fn replicas(declared: &Cluster, topology: &Topology, name: &str, kind: RegionKind) -> Option<u32> {
     if let Some(database) = topology.databases.get(name) {
         return Some(database.replicas);

@@ -11,7 +11,8 @@ use crate::planner::facts::databases::regions::TOLERANCE;
 
 const ROWS: usize = 6;
 
-/// Forecasts the share of data that new members gain over time. `None` unless the database reports time partitions and sizes.
+/// Forecasts the share of data that new members gain over time. `None` unless the database reports
+/// time partitions and sizes.
 pub fn growth_forecast(replica_map: &ReplicaMap, layout: &Layout) -> Option<GrowthForecast> {
     let partitions = replica_map
         .partitions
@@ -54,10 +55,11 @@ pub fn growth_forecast(replica_map: &ReplicaMap, layout: &Layout) -> Option<Grow
     })
 }
 
-/// Forecasts how data spreads over the members, and how many more time partitions must be written until they are balanced.
+/// Forecasts how data spreads over the members, and how many more time partitions must be written
+/// until they are balanced.
 ///
-/// If the stored data does not fill the retention period yet, the forecast stops when data first expires. The members are then
-/// balanced at the latest when all current data has expired.
+/// If the stored data does not fill the retention period yet, the forecast stops when data first
+/// expires. The members are then balanced at the latest when all current data has expired.
 fn forecast_with_retention(
     holders: &[ForecastMember],
     partitions: Partitions,

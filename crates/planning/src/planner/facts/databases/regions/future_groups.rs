@@ -1,5 +1,5 @@
-//! Future region groups. If an IoTDB database is configured with more groups, it creates them as new series are
-//! written, on the members with the fewest. Rebalancing reserves space for them.
+//! Future region groups. If an IoTDB database is configured with more groups, it creates them as
+//! new series are written, on the members with the fewest. Rebalancing reserves space for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,8 @@ pub struct FutureGroups {
     pub desired: u64,
 }
 
-/// Returns the current and configured number of data region groups of each database that reports a configured number.
+/// Returns the current and configured number of data region groups of each database that reports a
+/// configured number.
 pub fn as_configured(context: &RegionContext<'_>, topology: &Topology) -> Vec<FutureGroups> {
     let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
     let layout = &context.replica_map.layout;
@@ -34,7 +35,8 @@ pub fn as_configured(context: &RegionContext<'_>, topology: &Topology) -> Vec<Fu
     counts.into_iter().filter_map(configured).collect()
 }
 
-/// Returns each database's target number of region groups: as configured, or scaled with the storage members if that is more.
+/// Returns each database's target number of region groups: as configured, or scaled with the
+/// storage members if that is more.
 pub fn scaled_with_members(context: &RegionContext<'_>, topology: &Topology) -> Vec<FutureGroups> {
     let layout = context.layout();
     let holders: BTreeSet<u32> = layout.all_holders().iter().copied().collect();
@@ -51,8 +53,8 @@ pub fn scaled_with_members(context: &RegionContext<'_>, topology: &Topology) -> 
     as_configured(context, topology).into_iter().map(with_more).collect()
 }
 
-/// Reserves space for future groups. Each has the average size of its database's groups, and is assigned to the members
-/// that hold the least by then.
+/// Reserves space for future groups. Each has the average size of its database's groups, and is
+/// assigned to the members that hold the least by then.
 pub fn reserve(layout: &mut Layout, future_groups: &[FutureGroups]) {
     let held = layout.bytes_per_member();
     let can_receive = |index: &u32| {

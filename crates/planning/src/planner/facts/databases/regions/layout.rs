@@ -11,9 +11,9 @@ use tsinfra_model::plan::actions::expansion::bytes;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::input::PlanInput;
 
-/// The share of a volume that replicas must not use, in thousandths. IoTDB rejects writes when only 5% is free
-/// (`disk_space_warning_threshold`). Another 5% is for its log, and for files that it rewrites before deleting the
-/// originals.
+/// The share of a volume that replicas must not use, in thousandths. IoTDB rejects writes when only
+/// 5% is free (`disk_space_warning_threshold`). Another 5% is for its log, and for files that it
+/// rewrites before deleting the originals.
 const RESERVED_PER_MILLE: u64 = 100;
 
 /// Returns the layout of the current and joining members, each with its node, zone and capacity.
@@ -32,7 +32,8 @@ pub fn build(
             layout.set_location(index, node, zone);
         }
     }
-    // Without sizes, the layout counts replicas, and a disk's capacity cannot be expressed in that unit.
+    // Without sizes, the layout counts replicas, and a disk's capacity cannot be expressed in that
+    // unit.
     if replica_map.has_sizes {
         let size = |address: &String| {
             let (set, ordinal) = names::split_address(address)?;
@@ -48,8 +49,9 @@ pub fn build(
     layout
 }
 
-/// Returns two counts of replicated region groups: those with all replicas on one node, and the remaining groups with all
-/// replicas in one zone. The second count is zero if the cluster has only one zone.
+/// Returns two counts of replicated region groups: those with all replicas on one node, and the
+/// remaining groups with all replicas in one zone. The second count is zero if the cluster has only
+/// one zone.
 pub fn count_colocated(layout: &Layout) -> (u64, u64) {
     let members = layout.members();
     let has_zones = members.iter().any(|member| member.zone != members[0].zone);

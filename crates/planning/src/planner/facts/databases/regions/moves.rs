@@ -12,7 +12,8 @@ use tsinfra_model::plan::region_impact::{MoveSummary, RegionMove};
 use crate::planner::facts::databases::regions::{RegionContext, count};
 use crate::planner::facts::membership::durations::migration_speed;
 
-/// Schedules the moves off leaving members. Members drain one at a time, with one transfer at a time.
+/// Schedules the moves off leaving members. Members drain one at a time, with one transfer at a
+/// time.
 pub fn schedule_sequentially(moves: &[ReplicaMove]) -> Rounds {
     let mut order: Vec<usize> = (0..moves.len()).collect();
     order.sort_by_key(|index| std::cmp::Reverse(moves[*index].from));

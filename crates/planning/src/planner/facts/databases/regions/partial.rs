@@ -1,4 +1,5 @@
-//! The effect of a partial plan on regions, counting only the joins, removals and moves in the selected steps.
+//! The effect of a partial plan on regions, counting only the joins, removals and moves in the
+//! selected steps.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::{RegionContext, expected_layout, impact};
 use crate::planner::input::PlanInput;
 
-/// Recomputes a partial plan's effect on each cluster's regions. `full_plan_moves` is the result of [`moves`] for the full plan.
+/// Recomputes a partial plan's effect on each cluster's regions. `full_plan_moves` is the result of
+/// [`moves`] for the full plan.
 pub fn restrict_impacts(
     input: &PlanInput<'_>,
     plan: &mut Plan,

@@ -9,7 +9,8 @@ use tsinfra_model::stack::{Spread, Stack};
 
 use crate::desired::DesiredCluster;
 
-/// Returns a cluster's replica locations if tsinfra can move replicas, and some replicated group has a member to move to.
+/// Returns a cluster's replica locations if tsinfra can move replicas, and some replicated group
+/// has a member to move to.
 pub fn movable_replicas<'a>(
     observed: &'a Observed,
     cluster: &DesiredCluster,
@@ -22,7 +23,8 @@ pub fn movable_replicas<'a>(
     (has_choice && driver(cluster.database.engine).info().can_move_groups).then_some(map)
 }
 
-/// Returns the failure domain across which a cluster's `spread` key requires replicas to be separated.
+/// Returns the failure domain across which a cluster's `spread` key requires replicas to be
+/// separated.
 pub fn required_domain(stack: &Stack, name: &str) -> Option<FailureDomain> {
     Some(match stack.clusters.get(name)?.spread? {
         Spread::Node => FailureDomain::Host,

@@ -16,32 +16,36 @@ use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE, future_groups};
 
-/// Region groups are split, even without a scale-out, if a member deviates from its fair share of data by more than this many
-/// thousandths. The value exceeds the imbalance that remains after moving whole groups.
+/// Region groups are split, even without a scale-out, if a member deviates from its fair share of
+/// data by more than this many thousandths. The value exceeds the imbalance that remains after
+/// moving whole groups.
 const SPLIT_THRESHOLD: u32 = 250;
 
-/// Returns the goal that each member holds its share within `tolerance` thousandths, with replicas as far apart as the
-/// layout allows.
+/// Returns the goal that each member holds its share within `tolerance` thousandths, with replicas
+/// as far apart as the layout allows.
 pub fn balance_goal(layout: &Layout, tolerance: u32) -> PlacementGoal {
     PlacementGoal { separation: Separation::widest(layout), tolerance }
 }
 
 /// A set of replica moves, and the replica layout before the moves.
 ///
-/// To support user-specified moves, add a function to `db_engine::placement` that returns their [`PlacementOutcome`]: users see
-/// the outcome's certificate, which only that crate can compute. Use the requested moves as `bound`, since nothing less fulfills
-/// the request, and take the shares from `Shares::new`. Refuse manual placement combined with rebalancing in one cluster
+/// To support user-specified moves, add a function to `db_engine::placement` that returns their
+/// [`PlacementOutcome`]: users see the outcome's certificate, which only that crate can compute.
+/// Use the requested moves as `bound`, since nothing less fulfills the request, and take the shares
+/// from `Shares::new`. Refuse manual placement combined with rebalancing in one cluster
 /// (`language::check`), or plans would move groups back and forth.
 pub struct PlannedMoves {
     /// The current and joining members, and their replicas.
     pub layout: Layout,
-    /// The goal of the moves: how far apart replicas must be, and how far a member may deviate from its share of data.
+    /// The goal of the moves: how far apart replicas must be, and how far a member may deviate from
+    /// its share of data.
     pub goal: PlacementGoal,
     pub outcome: PlacementOutcome,
 }
 
 impl PlannedMoves {
-    /// Returns the region groups that the moves put on fewer nodes or zones, or might if a member's location is unknown.
+    /// Returns the region groups that the moves put on fewer nodes or zones, or might if a member's
+    /// location is unknown.
     pub fn separation_losses(&self, locations: &Locations) -> SeparationLoss {
         let mut closer = SeparationLoss::from_moves(&self.layout, &self.outcome.moves);
         let groups = self.outcome.moves.iter().map(|one| one.group).collect();
@@ -52,7 +56,8 @@ impl PlannedMoves {
         closer
     }
 
-    /// Cancels the moves of the region groups in `closer`, whose replicas would end up on fewer nodes or zones.
+    /// Cancels the moves of the region groups in `closer`, whose replicas would end up on fewer
+    /// nodes or zones.
     pub fn drop_groups(&mut self, closer: &SeparationLoss) {
         let PlacementOutcome { moves, certificate } = &mut self.outcome;
         let dropped = moves.iter().filter(|one| closer.contains(one.group));
@@ -61,8 +66,8 @@ impl PlannedMoves {
         moves.retain(|one| !closer.contains(one.group));
     }
 
-    /// Returns the indexes of the moves, by region group. The largest group comes first, so that an interrupted apply has moved
-    /// as much data as possible.
+    /// Returns the indexes of the moves, by region group. The largest group comes first, so that an
+    /// interrupted apply has moved as much data as possible.
     pub fn by_group(&self) -> Vec<Vec<usize>> {
         let moves = &self.outcome.moves;
         let mut groups: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
@@ -92,7 +97,8 @@ pub fn members_of<'a>(
     cluster.pools.iter().filter(is_selected).flat_map(|pool| &pool.addresses).collect()
 }
 
-/// Returns the replica layout to rebalance. Members not in `receivers` get no replicas, and only give up their surplus.
+/// Returns the replica layout to rebalance. Members not in `receivers` get no replicas, and only
+/// give up their surplus.
 pub fn rebalance_layout(context: &RegionContext<'_>, receivers: &BTreeSet<&String>) -> Layout {
     let layout = context.layout();
     // Report reasons and sizes with the same replica sizes that rebalancing uses.
@@ -107,8 +113,8 @@ pub fn rebalance_layout(context: &RegionContext<'_>, receivers: &BTreeSet<&Strin
     layout
 }
 
-/// True if a member that may receive replicas has fewer than the average number. If false, any imbalance comes from regions that
-/// grew unevenly, which plans do not correct.
+/// True if a member that may receive replicas has fewer than the average number. If false, any
+/// imbalance comes from regions that grew unevenly, which plans do not correct.
 pub fn has_underfilled_member(layout: &Layout) -> bool {
     let counts = layout.counts();
     let roles = || layout.members().iter().map(|member| member.move_role);
@@ -143,7 +149,8 @@ pub fn moved_groups(context: &RegionContext<'_>) -> Vec<u32> {
         .collect()
 }
 
-/// Returns the groups to split to improve the balance, if moving whole groups leaves a clear imbalance.
+/// Returns the groups to split to improve the balance, if moving whole groups leaves a clear
+/// imbalance.
 pub fn groups_to_split(context: &RegionContext<'_>, receivers: &BTreeSet<&String>) -> Vec<u32> {
     let layout = rebalance_layout(context, receivers);
     let has_joining = context.joining.iter().any(|(address, _)| receivers.contains(address));

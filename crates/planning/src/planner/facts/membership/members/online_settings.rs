@@ -1,7 +1,9 @@
-//! Compares the settings that a member runs with those of its pod template, for settings that can change online.
+//! Compares the settings that a member runs with those of its pod template, for settings that can
+//! change online.
 //!
-//! The database does not report the values. A member runs with its pod's variables, unless the state records a statement. A
-//! container that restarts inside its pod reads the pod's old variables again, so a record holds only for one container start.
+//! The database does not report the values. A member runs with its pod's variables, unless the
+//! state records a statement. A container that restarts inside its pod reads the pod's old
+//! variables again, so a record holds only for one container start.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +43,8 @@ fn record<'a>(
     state.online_settings.get(pod.metadata().name()?).filter(|record| record.uid == pod.uid())
 }
 
-/// True if a statement gave the pod a setting that the stack has since removed. Only a new pod returns to the default.
+/// True if a statement gave the pod a setting that the stack has since removed. Only a new pod
+/// returns to the default.
 pub fn has_removed(input: &PlanInput<'_>, pool: &DesiredPool, pod: &LiveObject) -> bool {
     record(input, pool, pod).is_some_and(|record| {
         let wanted = wanted(input, &pool.stateful_set);
@@ -49,8 +52,9 @@ pub fn has_removed(input: &PlanInput<'_>, pool: &DesiredPool, pod: &LiveObject) 
     })
 }
 
-/// Returns the record that a statement would leave, if the member's values differ from the stack or are unknown. The statement
-/// repeats the values of earlier statements, so that one record describes them all.
+/// Returns the record that a statement would leave, if the member's values differ from the stack or
+/// are unknown. The statement repeats the values of earlier statements, so that one record
+/// describes them all.
 pub fn pending(
     input: &PlanInput<'_>,
     pool: &DesiredPool,

@@ -32,7 +32,8 @@ pub struct AvailableVolumes<'a> {
 }
 
 impl<'a> AvailableVolumes<'a> {
-    /// Collects the free volumes on each node, for members that each need the volumes in `local`. `select` defines "free".
+    /// Collects the free volumes on each node, for members that each need the volumes in `local`.
+    /// `select` defines "free".
     pub fn new(
         input: &PlanInput<'a>,
         local: Vec<&'a Storage>,
@@ -52,15 +53,17 @@ impl<'a> AvailableVolumes<'a> {
         Self { local, free, slots, needed }
     }
 
-    /// Counts a pool's members that have no volumes at all. A member that still has a volume returns to that volume's node.
+    /// Counts a pool's members that have no volumes at all. A member that still has a volume
+    /// returns to that volume's node.
     pub fn new_member_count(&self, pool: &DesiredPool) -> usize {
         let is_new =
             |ordinal: &u32| pool.claims_of(*ordinal).all(|claim| self.needed.contains(&claim));
         (0..pool.replicas()).filter(is_new).count()
     }
 
-    /// True if a quick check finds volumes for all of a pool's new members. `false` is inconclusive, because topology spread lets
-    /// members share a node once every node has a member.
+    /// True if a quick check finds volumes for all of a pool's new members. `false` is
+    /// inconclusive, because topology spread lets members share a node once every node has a
+    /// member.
     pub fn has_obvious_capacity(&self, input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
         let spread = PoolSpread::for_pool(input, pool);
         let mut lacking = self.new_member_count(pool);

@@ -1,5 +1,5 @@
-//! Finds the nodes that can run a pool's new members. A node must accept the pod and have all its local volumes
-//! available, or the pod stays Pending indefinitely.
+//! Finds the nodes that can run a pool's new members. A node must accept the pod and have all its
+//! local volumes available, or the pod stays Pending indefinitely.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,8 @@ pub fn local_volumes<'a>(input: &PlanInput<'a>, pool: &'a Pool) -> Vec<&'a Stora
     free_volumes::local_storage(input, pool).map(|(storage, _)| storage).collect()
 }
 
-/// True if a pool's new members need wiped volumes, because too few nodes have a full set of unused volumes for a member.
+/// True if a pool's new members need wiped volumes, because too few nodes have a full set of unused
+/// volumes for a member.
 pub fn needs_recycled_volumes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     let local = local_volumes(input, pool.declared);
     if local.len() < 2 {
@@ -30,7 +31,8 @@ pub fn needs_recycled_volumes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bo
     stock.new_member_count(pool) > NodeCapacity::new(input, pool, &stock).capacity()
 }
 
-/// Returns how many new members of a pool the free volumes can hold, not counting the volumes in `without`.
+/// Returns how many new members of a pool the free volumes can hold, not counting the volumes in
+/// `without`.
 pub fn capacity_without<'a>(
     input: &'a PlanInput<'a>,
     pool: &DesiredPool,
@@ -46,8 +48,8 @@ pub fn capacity_without<'a>(
     NodeCapacity::new(input, pool, &stock).capacity()
 }
 
-/// Returns whether a volume's node has a full set of volumes for a member, counting unused volumes and those that the
-/// user has consented to wipe.
+/// Returns whether a volume's node has a full set of volumes for a member, counting unused volumes
+/// and those that the user has consented to wipe.
 pub fn has_all_volumes_on_node(input: &PlanInput<'_>, declared: &Pool, volume: &ObjectKey) -> bool {
     let local = local_volumes(input, declared);
     let desired_volume = input.desired.objects.get(volume);
@@ -73,12 +75,14 @@ pub struct NodeCapacity<'a> {
     pub stock: &'a AvailableVolumes<'a>,
     /// The nodes that have free volumes but reject the pods, with the reason.
     pub unschedulable: BTreeMap<String, NodeRejection>,
-    /// How many new members fit on each node that accepts the pods. Topology spread can make this lower than the volumes allow.
+    /// How many new members fit on each node that accepts the pods. Topology spread can make this
+    /// lower than the volumes allow.
     pub accepted: BTreeMap<String, usize>,
 }
 
 impl<'a> NodeCapacity<'a> {
-    /// Computes how many of a pool's new members fit on each node that has a free volume in `stock`.
+    /// Computes how many of a pool's new members fit on each node that has a free volume in
+    /// `stock`.
     pub fn new(
         input: &'a PlanInput<'a>,
         pool: &'a PoolModel<'a>,
@@ -107,13 +111,15 @@ impl<'a> NodeCapacity<'a> {
         self.accepted.values().sum()
     }
 
-    /// If topology spread limits a node, returns how many members its volumes could hold and how many the spread allows.
+    /// If topology spread limits a node, returns how many members its volumes could hold and how
+    /// many the spread allows.
     pub fn spread_limit(&self, node: &str) -> Option<(usize, usize)> {
         let (all, accepted) = (*self.stock.slots.get(node)?, *self.accepted.get(node)?);
         (accepted < all).then_some((all, accepted))
     }
 
-    /// Returns the released volumes that must be wiped to fit one more member, on the first node where wiping is enough.
+    /// Returns the released volumes that must be wiped to fit one more member, on the first node
+    /// where wiping is enough.
     pub fn volumes_to_wipe(&self) -> Vec<String> {
         let released = group_by_node(self.input, &self.stock.local, &free_volumes::recyclable);
         let open = released.iter().filter(|(node, _)| !self.unschedulable.contains_key(*node));
@@ -122,7 +128,8 @@ impl<'a> NodeCapacity<'a> {
         to_wipe.next().into_iter().flatten().map(ToString::to_string).collect()
     }
 
-    /// Returns the released volumes that one member needs on a node, in addition to the free volumes.
+    /// Returns the released volumes that one member needs on a node, in addition to the free
+    /// volumes.
     fn released_for_member<'v>(
         &self,
         node: &str,

@@ -1,5 +1,5 @@
-//! Required topology spread: Kubernetes never schedules a member on a node that has more of the pool's members than
-//! another eligible node.
+//! Required topology spread: Kubernetes never schedules a member on a node that has more of the
+//! pool's members than another eligible node.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,8 @@ use crate::planner::input::PlanInput;
 pub struct PoolSpread(pub BTreeMap<String, usize>);
 
 impl PoolSpread {
-    /// Counts a pool's members on each node. `None` if the pool's topology spread constraint is not `DoNotSchedule`.
+    /// Counts a pool's members on each node. `None` if the pool's topology spread constraint is not
+    /// `DoNotSchedule`.
     pub fn for_pool(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<Self> {
         if StatefulSetView(pool.manifest).template().spread_policy() != Some("DoNotSchedule") {
             return None;
@@ -56,8 +57,8 @@ impl PoolSpread {
         self
     }
 
-    /// Lowers each node's capacity in `slots` to what kube-scheduler's `PodTopologySpread` allows with a `maxSkew` of 1: at most
-    /// one member more than the node that fills up first.
+    /// Lowers each node's capacity in `slots` to what kube-scheduler's `PodTopologySpread` allows
+    /// with a `maxSkew` of 1: at most one member more than the node that fills up first.
     pub fn limit(&self, slots: &mut BTreeMap<String, usize>) {
         let with_slots = slots.iter().filter(|(_, slots)| **slots > 0).map(|(name, _)| name);
         let when_full = |name: &String| self.members_on(name) + slots.get(name).unwrap_or(&0);
@@ -72,7 +73,8 @@ impl PoolSpread {
     }
 }
 
-/// Lowers each node's capacity in `slots` to what the cluster's `spread` allows: one member per node, or even zones.
+/// Lowers each node's capacity in `slots` to what the cluster's `spread` allows: one member per
+/// node, or even zones.
 pub fn limit_to_spread_key(
     input: &PlanInput<'_>,
     pool: &PoolModel<'_>,

@@ -22,8 +22,8 @@ pub struct TierVolumes<'a> {
     pub is_new: bool,
     /// The unused volumes, including those that the plan creates.
     pub free: Vec<&'a ObjectKey>,
-    /// The volumes that still hold the data of a deleted PVC. Kubernetes never rebinds them, so a member that depends
-    /// on one would wait indefinitely.
+    /// The volumes that still hold the data of a deleted PVC. Kubernetes never rebinds them, so a
+    /// member that depends on one would wait indefinitely.
     pub released: Vec<&'a ObjectKey>,
     pub on_down_nodes: Vec<&'a ObjectKey>,
 }
@@ -38,8 +38,8 @@ impl<'a> TierVolumes<'a> {
         for (key, object) in desired_volumes {
             let live = input.observed.objects.get(key);
             match live.and_then(|live| Some((live, live.as_volume().phase()?))) {
-                // A volume becomes Bound shortly before its PVC does, and stays Bound briefly after the PVC is
-                // deleted.
+                // A volume becomes Bound shortly before its PVC does, and stays Bound briefly after
+                // the PVC is deleted.
                 Some((live, "Bound")) => match live.claim_ref() {
                     Some(claim) if all.contains(&claim) && is_claim_gone(input, &claim, live) => {
                         released.push(key);
@@ -71,8 +71,8 @@ impl<'a> TierVolumes<'a> {
         Self { is_new: needed.len() == all.len(), needed, free, released, on_down_nodes }
     }
 
-    /// Returns the released volumes to recycle: as many as are needed, among those that the user has consented to wipe.
-    /// Prefers volumes on nodes that have a member's other volumes.
+    /// Returns the released volumes to recycle: as many as are needed, among those that the user
+    /// has consented to wipe. Prefers volumes on nodes that have a member's other volumes.
     pub fn recycled(&self, input: &PlanInput<'_>, tier: &Tier) -> Vec<&'a ObjectKey> {
         let mut consented = self.released.clone();
         consented.retain(|key| {

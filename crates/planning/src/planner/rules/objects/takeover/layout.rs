@@ -1,4 +1,5 @@
-//! Checks that tsinfra's StatefulSet for an inherited pool would adopt the same pods, and mount the same data.
+//! Checks that tsinfra's StatefulSet for an inherited pool would adopt the same pods, and mount the
+//! same data.
 
 use db_engine::cluster::VolumeContent;
 use db_engine::engine::Unsupported;
@@ -13,7 +14,8 @@ use crate::desired::members;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
-/// Returns the name under which the new StatefulSet gets its dry run, because its own name is still in use.
+/// Returns the name under which the new StatefulSet gets its dry run, because its own name is still
+/// in use.
 pub fn dry_run_key(set: &ObjectKey) -> ObjectKey {
     ObjectKey { name: format!("{}-new", set.name), ..set.clone() }
 }
@@ -72,7 +74,8 @@ fn compare(
     };
     same("the role", config.role.as_str().to_owned(), pool.role.as_str().to_owned())?;
     let replicas = set.live.as_set().replicas().unwrap_or(1);
-    // A cluster that is partly taken over cannot be imported again. The next plan restores the declared size.
+    // A cluster that is partly taken over cannot be imported again. The next plan restores the
+    // declared size.
     if !has_begun {
         same("the number of members", replicas.to_string(), pool.nodes.to_string())?;
     }

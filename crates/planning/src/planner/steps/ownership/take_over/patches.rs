@@ -1,4 +1,5 @@
-//! The steps of a takeover that patch objects: they disarm the previous owner, and add tsinfra's labels.
+//! The steps of a takeover that patch objects: they disarm the previous owner, and add tsinfra's
+//! labels.
 
 use std::collections::BTreeSet;
 
