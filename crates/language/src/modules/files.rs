@@ -17,13 +17,16 @@ const FILES_MAX: usize = 1000;
 /// The name of the file that defines a module in its directory.
 pub const FILE: &str = "module.toml";
 
+/// The result of a callback that loads a module. Its error is only displayed.
+type Loaded<T> = Result<T, Box<dyn Error>>;
+
 /// Everything that reading a stack needs besides its own file.
 pub struct ReadContext<'a> {
     /// The base directory for relative module paths.
     pub dir: PathBuf,
-    pub read: &'a dyn Fn(&Path) -> Result<String, Box<dyn Error>>,
+    pub read: &'a dyn Fn(&Path) -> Loaded<String>,
     /// Fetches a remote module and returns its local directory.
-    pub fetch: &'a dyn Fn(&RemoteModule) -> Result<PathBuf, Box<dyn Error>>,
+    pub fetch: &'a dyn Fn(&RemoteModule) -> Loaded<PathBuf>,
     /// The input values set outside the stack file, such as with `--set`. For duplicate names, the
     /// last value wins.
     pub inputs: Vec<ExternalInput>,

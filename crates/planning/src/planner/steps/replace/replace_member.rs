@@ -202,7 +202,6 @@ fn prerequisite_steps(
 
 /// Points the seed node at a running peer, for when it starts empty. Returns the steps that later
 /// steps must wait for.
-
 fn seed_from_peer(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
