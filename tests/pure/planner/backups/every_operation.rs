@@ -153,13 +153,18 @@ fn every_operation_passes_every_safeguard() {
         let waits = |step: &Step| step.waits_for_replicas() && step.repair.is_none();
         unstalled += usize::from(assert_protected(&name, &plan, waits, clears_stall));
 
-        let state = &plan.inventory.clusters["history"];
-        assert_eq!(state.unclean_stops.len(), 1, "{name}");
+        // Only an eject removes the cluster from the state.
+        let state = plan.inventory.clusters.get("history");
+        assert_eq!(
+            state.map(|state| state.unclean_stops.len()),
+            (!name.starts_with("Eject")).then_some(1),
+            "{name}"
+        );
 
         // The refusal of a running member's replacement stands alone.
         if plan.refusals.iter().all(|refusal| refusal.rule != Rule::Replace) {
             let lowers_wal = plan.steps.iter().any(|(id, step)| step.clears_stall(id));
-            assert_eq!(state.is_wal_size_lowered, lowers_wal, "{name}");
+            assert_eq!(state.is_some_and(|state| state.is_wal_size_lowered), lowers_wal, "{name}");
             let has_note = |words: &str| plan.notes.iter().any(|note| note.contains(words));
             assert!(has_note("--consent cluster.typo has no effect"), "{name}");
             let runs_restic = plan.backup_actions().next().is_some();
