@@ -63,9 +63,8 @@ pub(super) async fn watch<T>(
     let deadline = world.elapsed().saturating_add(timeout);
     let interval = if context.heartbeats.is_some() { STOP_INTERVAL } else { POLL_INTERVAL };
     let mut response = pin!(response);
+    tick(context, activity).await?;
     while world.elapsed() < deadline {
-        // A renewal must not be canceled halfway, so only the pause races with the response.
-        tick(context, activity).await?;
         let pause = pin!(pause(world, &nothing, interval));
         if let Either::Left((response, _)) = select(response.as_mut(), pause).await {
             return Ok(response);
@@ -73,6 +72,12 @@ pub(super) async fn watch<T>(
         // Heartbeats report the activity themselves, with the progress of the transfers.
         if context.heartbeats.is_none() {
             context.report(StepEventKind::waiting(activity.to_owned()));
+        }
+        // The request continues during a renewal, because it may be writing the Lease itself. A
+        // renewal is never canceled halfway.
+        match select(pin!(tick(context, activity)), response.as_mut()).await {
+            Either::Left((ticked, _)) => ticked?,
+            Either::Right((response, tick)) => return tick.await.map(|()| response),
         }
     }
     Err(timed_out(timeout, activity))
