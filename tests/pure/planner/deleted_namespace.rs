@@ -82,7 +82,8 @@ fn rebound_cluster_has_its_identity() {
         assert!(refusal(&refused).contains(&format!("cluster.{name}.start-empty")));
         assert_eq!(refused.refusals[0].consents, std::slice::from_ref(&rebind));
         let world = MonitoredWorld::new(world, &stack);
-        apply_with(&world, &stack, &[&rebind]);
+        let rebinding = apply_with(&world, &stack, &[&rebind]);
+        assert!(rebinding.notes.iter().all(|note| !note.contains("has no effect")));
         let started = with(&world, &stack, &[&rebind]);
         // Asynchronous replication can stall after a full restart. The next plan clears the stall.
         if !run(&world, &started).is_complete(&started) {

@@ -54,7 +54,15 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
             ),
         );
     }
-    // The plan that follows a rebinding gets the same consents.
+    found.merge(use_consents(input, &clusters));
+    found.merge(warn_unknown(input, unknown));
+    found
+}
+
+/// Records the consents about stranded volumes as used. The plan that follows a rebinding gets the
+/// same consents.
+pub fn use_consents(input: &PlanInput<'_>, clusters: &[StrandedCluster<'_>]) -> Findings {
+    let mut found = Findings::default();
     for model in input.model.clusters.iter().filter(|_| !input.consents.is_empty()) {
         let prefixes =
             [consent(model, REBIND), volume_consent(model, ""), consent(model, START_EMPTY)];
@@ -68,7 +76,6 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
             found.used_consents.extend(own.cloned());
         }
     }
-    found.merge(warn_unknown(input, unknown));
     found
 }
 

@@ -18,7 +18,9 @@ use crate::planner::facts::storage::stranded::{
     StrandedVolume, {self},
 };
 use crate::planner::input::PlanInput;
-use crate::planner::rules::storage::stranded::{StrandedChoice, choice, refuse, report_rebinding};
+use crate::planner::rules::storage::stranded::{
+    StrandedChoice, choice, refuse, report_rebinding, use_consents,
+};
 use crate::planner::state;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
@@ -29,6 +31,7 @@ const BECAUSE: &str = "its PVC was deleted, and you confirmed that the volume ca
 /// member without a PVC is new.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) -> bool {
     let (mut clusters, _) = stranded::clusters(input);
+    let consents = use_consents(input, &clusters);
     clusters.retain(|cluster| choice(input, cluster) != StrandedChoice::StartEmpty);
     let namespace = ObjectKey::cluster_scoped(Kind::Namespace, &input.stack.namespace);
     let live_namespace = input.observed.objects.get(&namespace);
@@ -40,6 +43,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     if clusters.is_empty() {
         return false;
     }
+    plan.findings.merge(consents);
     let mut inventory = state::refreshed(input);
     for cluster in &clusters {
         if choice(input, cluster) != StrandedChoice::Rebind {
