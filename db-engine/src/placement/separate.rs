@@ -1,6 +1,6 @@
 //! Moves apart the replicas of groups that share a host or a zone.
 //!
-//! Each move takes a replica from a group's fullest failure domain to its emptiest, which evens out
+//! Each move takes a replica from a group's fullest failure domain to its emptiest, which balances
 //! the group with the fewest moves. No move makes a group less even across hosts or across zones,
 //! so an apply may stop after any move.
 
@@ -116,7 +116,7 @@ impl<'a> SeparationDraft<'a> {
         (count(FailureDomain::Zone), count(FailureDomain::Host))
     }
 
-    /// Returns the replica and the target of the move that best evens out a group across `domain`,
+    /// Returns the replica and the target of the move that best balances a group across `domain`,
     /// if any move does.
     fn best_move(
         &self,

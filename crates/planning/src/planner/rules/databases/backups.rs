@@ -36,7 +36,7 @@ enum BackupObstacle {
 
 const SEE_STATUS: &str = "run `tsinfra status STACK` for the next step";
 
-/// Returns the pods of the members that store data, if all of them are running.
+/// Returns the pods of the storage members, if all of them are running.
 fn running_members(cluster: &ClusterModel<'_>) -> Result<Vec<String>, BackupObstacle> {
     let topology = cluster.topology.ok_or(BackupObstacle::Unresponsive)?;
     let mut pods = Vec::new();
