@@ -51,8 +51,7 @@ impl Store {
             ("MINIO_BROWSER", "off"),
             ("MINIO_UPDATE", "off"),
         ]);
-        let server =
-            server.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("MinIO starts");
+        let server = server.stdout(Stdio::null()).spawn().expect("MinIO starts");
         let (store, started) =
             (Self { bed: Arc::clone(bed), server, directory, tools }, Instant::now());
         while TcpStream::connect(ADDRESS).is_err() {
