@@ -3,7 +3,9 @@
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use tsinfra::inventory::control::Control;
-use tsinfra::inventory::history::{History, PLAN_BYTES_MAX, RUNS_MAX, RunEntry, RunResult};
+use tsinfra::inventory::history::{
+    CommandKind, History, PLAN_BYTES_MAX, RUNS_MAX, RunEntry, RunResult,
+};
 use tsinfra::inventory::record::ClusterRecord;
 use tsinfra::observed::usage::VolumeUsage;
 use tsinfra::plan::saved;
@@ -19,7 +21,13 @@ fn records_of_format_1_0_open() {
     let runs = History::from_config_map(Some(&history)).unwrap().runs;
     let repair = runs.iter().find(|it| it.repair == Some(Repair::RestoreObjects)).unwrap();
     assert_eq!(repair.result, RunResult::Complete);
-    assert_eq!(saved::from_history(repair.plan.as_ref().unwrap()).unwrap().steps.len(), 1);
+    let plan = saved::from_history(repair.plan.as_ref().unwrap()).unwrap();
+    assert_eq!(Vec::from_iter(plan.steps.values().map(|step| step.repair)), [repair.repair]);
+    let kinds = Vec::from_iter(runs.iter().map(RunEntry::command_kind));
+    assert_eq!(
+        kinds,
+        [CommandKind::Apply, CommandKind::Apply, CommandKind::Apply, CommandKind::Pause]
+    );
 
     let control = stored(include_str!("../../released/unattended-1.0.json"));
     let control = Control::from_config_map(Some(&control)).unwrap();

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::json;
 use tsinfra::plan::graph::StepGraph;
 use tsinfra::plan::impact::why_irreversible;
 use tsinfra::plan::operation::Maintenance;
 use tsinfra::plan::rule::Rule;
+use tsinfra::plan::saved;
 use tsinfra::plan::step::{Step, StepId};
+use tsinfra::sealed;
 use tsinfra::stack::DatabaseRestore;
 
 use super::super::injected_faults::within;
@@ -200,4 +203,28 @@ fn overwriting_restore_never_selects_its_own_safety_backup() {
     complete(world, &named);
     assert_eq!(listed(world).len(), 2);
     assert_no_workers(world);
+}
+
+/// Format 1.17 stores neither the subcommand nor the purposes of the steps.
+#[test]
+fn plans_of_format_1_17_regain_their_purposes() {
+    let plans = Scene::new().plans(&[OVERWRITE]);
+    assert!(plans.iter().any(|(_, plan)| plan.steps.values().any(|step| step.upgrades)));
+    for (name, plan) in plans {
+        let mut old = serde_json::to_value(&plan).unwrap();
+        old.as_object_mut().unwrap().remove("command_kind");
+        (old["format"], old["repairs"]) = (json!("1.17"), json!({}));
+        for id in plan.steps.keys() {
+            let step = old["steps"][&id.0].as_object_mut().unwrap();
+            step.remove("upgrades");
+            if let Some(repair) = step.remove("repair") {
+                old["repairs"][&id.0] = repair;
+            }
+        }
+        let read = saved::read(sealed::seal(old).to_string().as_bytes()).unwrap();
+        assert_eq!(read.steps, plan.steps, "{name}");
+        if name == "Apply" || name.starts_with("Maintenance") {
+            assert_eq!(read.command_kind, plan.command_kind, "{name}");
+        }
+    }
 }
