@@ -84,9 +84,9 @@ impl Policy {
         let earlier = self.unfinished.iter().filter(|(repair, _)| allows(*repair));
         let continued: BTreeSet<&StepId> =
             earlier.flat_map(|(_, approved)| plan.steps_approved_by(approved)).collect();
-        // A restart, a move or a backup first clears stalled replication, which changes no data and
-        // no object.
-        let needs_replication = plan.steps.values().any(Step::needs_current_replicas);
+        // A restart or a move first clears stalled replication, which changes no data and no
+        // object.
+        let needs_replication = plan.steps.values().any(|step| step.catch_up_before().is_some());
         let is_allowed = |id: &StepId| {
             let step = &plan.steps[id];
             let deletes_rows =

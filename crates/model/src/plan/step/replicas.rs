@@ -49,16 +49,11 @@ impl Step {
 
     /// Returns whether stalled replication would keep the step from starting or completing.
     pub fn waits_for_replicas(&self) -> bool {
-        self.needs_current_replicas() || self.catch_up_after().is_some()
-    }
-
-    /// Returns whether replicas must be in sync before the step restarts, moves or exports one.
-    pub fn needs_current_replicas(&self) -> bool {
-        self.catch_up_before().is_some()
-            || self
-                .action
-                .backup()
-                .is_some_and(|action| matches!(action.task, BackupTask::Cut { .. }))
+        let exports = self
+            .action
+            .backup()
+            .is_some_and(|action| matches!(action.task, BackupTask::Cut { .. }));
+        exports || self.catch_up_before().is_some() || self.catch_up_after().is_some()
     }
 
     /// Returns the region groups whose replicas must be in sync before a step runs its action.
