@@ -128,3 +128,14 @@ pub(crate) fn step_id_fragment(action: &Action, object: &ObjectKey) -> String {
         _ => object.to_string(),
     }
 }
+
+/// True if an object has changed in more than its status, which only its controller writes.
+pub(super) fn is_edited(before: &Value, after: &Value) -> bool {
+    let without_status = |object: &Value| {
+        let mut object = object.clone();
+        object["status"].take();
+        object["metadata"]["resourceVersion"].take();
+        object
+    };
+    before != after && without_status(before) != without_status(after)
+}

@@ -29,9 +29,9 @@ use tsinfra_planning::planner::facts::membership::residents::VACATING;
 use tsinfra_planning::survey::names::with_initial_names;
 
 use crate::rehearsal::monitors::queries::{
-    claim_of, domain, holds_data, is_abandoned, is_decommissioned, is_force_removed, is_member,
-    is_orphaned, is_unlisted, lease_holder, pods_of, read_inventory, replicas, restart_fields,
-    step_id_fragment,
+    claim_of, domain, holds_data, is_abandoned, is_decommissioned, is_edited, is_force_removed,
+    is_member, is_orphaned, is_unlisted, lease_holder, pods_of, read_inventory, replicas,
+    restart_fields, step_id_fragment,
 };
 use crate::sandbox::SimCluster;
 use crate::sandbox::values::{at, is_ready, is_terminating, label, list, text, uid};
@@ -450,7 +450,7 @@ impl SafetyMonitor {
             .foreign
             .iter()
             .filter(|(key, before)| {
-                cluster.objects.get(key).map(|object| &object.value) != Some(*before)
+                cluster.objects.get(key).is_none_or(|object| is_edited(before, &object.value))
             })
             .map(|(key, _)| format!("rule 1: {key} has changed although the stack does not own it"))
             .collect();
