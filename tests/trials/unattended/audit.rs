@@ -69,6 +69,10 @@ impl Audit {
             matches!(action, Action::Create { .. } | Action::Update { .. }),
         );
         let restarts = is_pod && matches!(action, Action::Delete { .. } | Action::Restart { .. });
+        // After an unclean stop, a new log file ends a stall of IoTDB's replication. A rolling
+        // restart waits for replication, so it needs that too.
+        let clears_stall = matches!(action, Action::Execute { statement, .. }
+            if statement.text.contains("wal_file_size"));
         let is_lost = |name: &String| {
             object.name.ends_with(name) || matches!(action, Action::SetReclaim { .. })
         };
@@ -81,16 +85,13 @@ impl Audit {
             ),
             (RestoreObjects, writes && self.damaged.contains(object)),
             (RestartStuck, restarts && self.hung.contains(object)),
-            // After an unclean stop, a new log file ends a stall of IoTDB's replication.
-            (
-                RestartStuck,
-                matches!(action, Action::Execute { statement, .. } if statement.text.contains("wal_file_size")),
-            ),
+            (RestartStuck, clears_stall),
             (ExpandVolumes, matches!(action, Action::Expand { .. }) && self.full.contains(object)),
             (
                 RenewCertificates,
                 self.has_old_certificates
                     && (restarts
+                        || clears_stall
                         || writes && matches!(object.kind, Kind::Secret | Kind::StatefulSet)),
             ),
             (ReplaceMember, self.lost.as_ref().is_some_and(is_lost)),
