@@ -1,6 +1,6 @@
 //! What needs a person, and when each cause is announced.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest as _, Sha256};
 
@@ -100,7 +100,13 @@ impl Causes {
             let previous = control.heartbeat.as_ref().map_or(now, |heartbeat| heartbeat.at);
             let is_recent = |at: i64| at >= previous.min(now - QUIET_SECONDS);
             control.attention.retain(|_, cause| is_recent(cause.last_seen));
-            control.attempts.retain(|_, attempts| is_recent(attempts.last_needed));
+            // Other drift can add steps to a repair, which changes its key. Its attempts therefore
+            // count until no repair of its kind is needed.
+            let kind = |key: &str| key.split(' ').next().map(str::to_owned);
+            let recent =
+                control.attempts.iter().filter(|(_, attempts)| is_recent(attempts.last_needed));
+            let needed: BTreeSet<_> = recent.map(|(key, _)| kind(key)).collect();
+            control.attempts.retain(|key, _| needed.contains(&kind(key)));
         }
     }
 }

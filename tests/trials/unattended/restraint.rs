@@ -226,6 +226,22 @@ fn repair_without_effect_stops_until_resume() {
 }
 
 #[test]
+fn stopped_repair_stays_stopped_after_other_drift() {
+    let mut site = Site::allowing("tdengine", &REPAIRS);
+    let sabotaged_runs = |site: &mut Site, count: usize, names: &[&str]| -> usize {
+        let run = |_| {
+            names.iter().for_each(|name| site.cluster.delete(&key(Kind::Service, name)));
+            site.runs(1).len()
+        };
+        (0..count).map(run).sum()
+    };
+    assert_eq!(sabotaged_runs(&mut site, 4, &["db"]), 2);
+    site.wait(1800);
+    assert_eq!(sabotaged_runs(&mut site, 2, &["db", "db-data"]), 4);
+    assert_eq!(sabotaged_runs(&mut site, 4, &["db"]), 0);
+}
+
+#[test]
 fn failed_message_is_sent_again_and_then_never_again() {
     let mut site = Site::allowing("tdengine", &[]);
     site.cluster.delete(&key(Kind::Service, "db"));
