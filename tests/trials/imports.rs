@@ -20,7 +20,7 @@ use tsinfra::survey::{
 use crate::layouts::{
     LAYOUTS, REQUEST, {self},
 };
-use crate::named_requests::{assert_survives, first};
+use crate::named_requests::{LOCK_TAKEN, Request, STATE_SAVED_AGAIN, assert_survives, first};
 use crate::simulated::block_on;
 
 /// Returns the operations on each layout. The takeover replaces the operation that creates the cluster.
@@ -77,6 +77,19 @@ fn imported_clusters_survive_faults() {
     );
     let orphaned = (first("relabel/Pod/tsdb/confignode-2"), Fault::SetOrphaned);
     assert_survives(&operations, "iotdb-chart: take over", &[replaced, orphaned]);
+    // A node fails before the takeover, which changes the status of the foreign objects.
+    let killed = (first("take over Secret/tsdb/sh.helm"), Fault::CrashBefore);
+    let lost = (first("save the state"), Fault::NodeLost);
+    assert_survives(&operations, "tdengine-chart: take over", &[lost, killed]);
+    // The StatefulSet is deleted before the last PVC is taken over.
+    let lost =
+        (first("take over PersistentVolumeClaim/tsdb/taosdata-tdengine-2"), Fault::RequestLost);
+    let orphaned = (STATE_SAVED_AGAIN, Fault::SetOrphaned);
+    assert_survives(&operations, "tdengine-manifests: take over", &[lost, orphaned]);
+    // The moves need a repair first, and the repair needs a ConfigNode that was scaled away.
+    let scaled = (Request { nth: 4, ..LOCK_TAKEN }, Fault::Scaled);
+    let replaced = (Request { nth: 8, ..LOCK_TAKEN }, Fault::AnotherDatabase);
+    assert_survives(&operations, "iotdb-2022-chart: scale out with migration", &[scaled, replaced]);
     let mut cases = exhaustive_cases(&operations);
     // Every fault at every request of two takeovers, and a random sample of all operations.
     let is_exhaustive =

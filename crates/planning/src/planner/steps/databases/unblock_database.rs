@@ -8,18 +8,48 @@ use db_engine::cluster::Role;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database;
+use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::restart::handover;
 use crate::planner::steps::teardown::remove::expect_same;
 use crate::planner::steps::waits;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
+
+/// Why a database needs all of its members before any other change.
+struct Blockage {
+    problem: &'static str,
+    because: &'static str,
+}
+
+impl Blockage {
+    fn find(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Option<Self> {
+        let Some(topology) = cluster.topology else {
+            let because = "a restarted member does not respond until all other members are up";
+            return Some(Self { problem: "does not respond", because });
+        };
+        // Every restart waits until all regions have a leader, even the restart of a different pool.
+        let has_control_pool = cluster.pools.iter().any(|pool| pool.role == Role::Control);
+        if has_control_pool && !topology.leaderless.is_empty() {
+            let because = "no member can restart until every region has a leader";
+            return Some(Self { problem: "has regions without a leader", because });
+        }
+        // The same plan could be refused until after the repair.
+        let needs_repair = *input.operation == Operation::Apply
+            && !unrepaired(input.observed, &cluster.database).is_empty();
+        needs_repair.then_some(Self {
+            problem: "needs a repair after an unclean stop",
+            because: "a repair requires all members to be running",
+        })
+    }
+}
 
 /// Adds recovery steps for each database that appears stuck, and returns true if it added any. The
 /// caller then plans nothing else, because the effect of other changes on an unresponsive database
@@ -36,16 +66,13 @@ pub fn for_cluster(
     cluster: &ClusterModel<'_>,
 ) -> bool {
     let topology = cluster.topology;
-    // Every restart waits until all regions have a leader, even the restart of a different pool.
-    let has_control_pool = cluster.pools.iter().any(|pool| pool.role == Role::Control);
-    let is_blocked =
-        topology.is_none_or(|topology| has_control_pool && !topology.leaderless.is_empty());
-    if !is_blocked || input.observed.shutdown(&input.stack.name, cluster.name).is_some() {
+    let is_stopped = input.observed.shutdown(&input.stack.name, cluster.name).is_some();
+    let Some(blockage) = Blockage::find(input, cluster).filter(|_| !is_stopped) else {
         return false;
-    }
+    };
     // Members that were scaled away come first: a restarted process waits for their DNS names.
     let planned = plan.steps.all().len();
-    cluster.pools.iter().for_each(|pool| restore_members(input, plan, cluster, pool));
+    cluster.pools.iter().for_each(|pool| restore_members(input, plan, cluster, pool, &blockage));
     let sets = cluster.sets();
     if plan.steps.all().len() == planned
         && topology.is_none()
@@ -66,22 +93,13 @@ fn restore_members(
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
+    Blockage { problem, because }: &Blockage,
 ) {
     let scaled_down = members::external_scale_down(input, pool);
 
     let Some(((from, to), set)) = scaled_down.zip(pool.live) else { return };
     let (object, uid) = (pool.stateful_set.clone(), set.uid().to_owned());
     let address = &cluster.address;
-    let (problem, because) = match cluster.topology {
-        Some(_) => (
-            "has regions without a leader",
-            "no member can restart until every region has a leader",
-        ),
-        None => (
-            "does not respond",
-            "a restarted member does not respond until all other members are up",
-        ),
-    };
     plan.findings.note(format!(
         "The database of {address} {problem}. `{}` was scaled down outside tsinfra, and the \
          remaining members may be waiting for the missing ones. This plan only starts the missing \
@@ -93,7 +111,7 @@ fn restore_members(
     let action = Action::Scale { object, uid, from, to };
     let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
     let until = waits::until_idle(cluster);
-    let step = Step::immediate(action, title, because, BTreeSet::new(), timeout);
+    let step = Step::immediate(action, title, *because, BTreeSet::new(), timeout);
     plan.add_step(StepName::Scale(&pool.stateful_set), Step { expects, until, ..step });
 }
 
