@@ -14,14 +14,10 @@ use tsinfra::plan::graph::StepGraph;
 use tsinfra::plan::operation::Operation;
 use tsinfra::plan::step::{Step, StepId, Until};
 use tsinfra::plan::{Plan, PlanPurpose};
-use tsinfra::rehearsal::forecast::{
-    RehearsalRequest, {self},
-};
+use tsinfra::rehearsal::forecast::{self, RehearsalRequest};
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;
-use tsinfra::survey::{
-    PlanRequest, {self},
-};
+use tsinfra::survey::{self, PlanRequest};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

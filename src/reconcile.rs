@@ -24,9 +24,7 @@ pub use saved::SavedApplyError;
 
 use crate::apply::event::{ReplanEvent, StepEvent};
 use crate::apply::lock_guard::{LockEvent, LockRequest};
-use crate::apply::{
-    ApplyOutcome, {self},
-};
+use crate::apply::{self, ApplyOutcome};
 use crate::permissions::missing;
 use crate::plan::operation::Operation;
 use crate::plan::policy::window::Postponement;

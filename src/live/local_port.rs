@@ -13,9 +13,7 @@ use tokio::time::sleep;
 
 use super::LiveWorld;
 use super::client::request::ApiClient;
-use super::port_forward::{
-    is_ready, open_forward, {self},
-};
+use super::port_forward::{self, is_ready, open_forward};
 use crate::observed::ListRequest;
 use crate::world::ReadError;
 

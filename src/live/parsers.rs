@@ -4,9 +4,7 @@ use db_engine::cluster::EngineKind;
 use serde_json::Value;
 
 use crate::k8s::object::{Kind, ObjectKey};
-use crate::live::client::errors::{
-    ApiError, RequestAttributes, {self},
-};
+use crate::live::client::errors::{self, ApiError, RequestAttributes};
 use crate::live::client::warning;
 use crate::live::database;
 use crate::live::read::diagnostics;

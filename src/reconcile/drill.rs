@@ -18,9 +18,7 @@ use crate::inventory::history::CommandKind;
 use crate::plan::operation::Operation;
 use crate::plan::{Plan, PlanPurpose};
 use crate::stack::{BackupRequest, BackupSpec, Cluster, Stack};
-use crate::survey::{
-    PlanError, PlanRequest, StackSurvey, {self},
-};
+use crate::survey::{self, PlanError, PlanRequest, StackSurvey};
 use crate::world::StepOutput;
 use crate::world::records::StackRecords;
 

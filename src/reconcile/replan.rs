@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use crate::apply::event::{ReplanEvent, StepEvent};
 use crate::apply::lock_guard::{LockEvent, LockRequest};
-use crate::apply::{
-    ApplyOutcome, StepOutcome, Supervisor, {self},
-};
+use crate::apply::{self, ApplyOutcome, StepOutcome, Supervisor};
 use crate::observed::ReadScope;
 use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;

@@ -14,9 +14,7 @@ use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::live::parsers;
 use tsinfra::lock::StackLock;
 use tsinfra::observed::{DatabaseView, LiveObject, Observed, WarningEvent};
-use tsinfra::plan::drift::{
-    Drift, StateUpdate, StateUpdateKind, {self},
-};
+use tsinfra::plan::drift::{self, Drift, StateUpdate, StateUpdateKind};
 use tsinfra::plan::rule::Rule;
 use tsinfra::plan::selection::PlanSelection;
 use tsinfra::plan::step::{Action, Step, StepId, Until};

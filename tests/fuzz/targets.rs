@@ -30,9 +30,7 @@ use tsinfra::inventory::control::Control;
 use tsinfra::inventory::history::History;
 use tsinfra::inventory::record::ClusterRecord as _;
 use tsinfra::k8s::fields::path::PathElement;
-use tsinfra::k8s::fields::{
-    merge, {self},
-};
+use tsinfra::k8s::fields::{self, merge};
 use tsinfra::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra::language::modules::{ExternalInput, no_fetch};
 use tsinfra::language::{ReadContext, StackErrors};
@@ -45,9 +43,7 @@ use tsinfra::plan::{MembershipSnapshot, Plan, PlanBasis, PlanPurpose, saved};
 use tsinfra::planner::input::{PlanInput, Previewed};
 use tsinfra::render::paint::Paint;
 use tsinfra::render::text::wrap;
-use tsinfra::render::{
-    status, {self},
-};
+use tsinfra::render::{self, status};
 use tsinfra::stack::quantity::Quantity;
 use tsinfra::stack::{Stack, duration};
 use tsinfra::world::Preview;

@@ -7,9 +7,7 @@ use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 use db_engine::statement::Statement;
 use serde_json::{Value, json};
-use tsinfra::import::{
-    ImportError, ImportRequest, Imported, {self},
-};
+use tsinfra::import::{self, ImportError, ImportRequest, Imported};
 use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::observed::foreign;
 use tsinfra::plan::step::Action;

@@ -9,9 +9,7 @@ use tsinfra::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra::observed::{ListRequest, Observed, ReadScope};
 
 use crate::harness::small_stack;
-use crate::kubernetes::{
-    KubernetesEnv, {self},
-};
+use crate::kubernetes::{self, KubernetesEnv};
 use crate::stage::{Run, TestEnv};
 
 const APPLY: [&str; 2] = ["apply", "--auto-approve"];

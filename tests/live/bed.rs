@@ -5,9 +5,7 @@
 //! and processes inherit it. There, the API server is at 127.0.0.1:6443 and every pod IP is local. A listener on 0.0.0.0
 //! therefore serves all pods, and identifies the pod by the connection's local address.
 
-use std::fs::{
-    File, {self},
-};
+use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write as _};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -7,9 +7,7 @@ use tsinfra::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra::observed::{ListRequest, ReadScope};
 
 use crate::harness::small_stack;
-use crate::kubernetes::{
-    KubernetesEnv, {self},
-};
+use crate::kubernetes::{self, KubernetesEnv};
 use crate::stage::TestEnv;
 
 /// The UID and the generation of each pod and StatefulSet.

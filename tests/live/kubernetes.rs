@@ -19,9 +19,7 @@ use tsinfra::world::World;
 
 use crate::bed::bed;
 use crate::permissions::{RestrictedUser, namespace_of};
-use crate::stage::{
-    DriverBehavior, TestEnv, lock, {self},
-};
+use crate::stage::{self, DriverBehavior, TestEnv, lock};
 use crate::twin::Twin;
 
 /// The time that controllers get to react to an external change.

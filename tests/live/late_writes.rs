@@ -9,9 +9,7 @@ use tsinfra::observed::{ObjectVersion, Observed, ReadScope};
 use tsinfra::plan::step::Action;
 use tsinfra::world::{World, WriteError};
 
-use crate::kubernetes::{
-    KubernetesEnv, {self},
-};
+use crate::kubernetes::{self, KubernetesEnv};
 use crate::large;
 
 /// A delayed write must not re-create a destroyed stack's lock. The `resourceVersion` alone does not prevent that.

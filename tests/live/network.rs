@@ -5,9 +5,7 @@ use serde_json::json;
 use crate::harness::small_stack;
 use crate::kubernetes::KubernetesEnv;
 use crate::process::pause;
-use crate::stage::{
-    Run, TestEnv, {self},
-};
+use crate::stage::{self, Run, TestEnv};
 
 const KEYS: &str = r#"metrics = { discovery = "pod-monitor", labels = { release = "prometheus" } }
 network_policy.clients = [{ namespace = "ingest" }, { labels = {} }, { cidr = "192.0.2.0/24" }]

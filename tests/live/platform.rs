@@ -10,9 +10,7 @@ use tsinfra::k8s::object::{Kind, LABEL_HOSTNAME, ObjectKey};
 use tsinfra::observed::ReadScope;
 
 use crate::harness::small_stack;
-use crate::kubernetes::{
-    KubernetesEnv, {self},
-};
+use crate::kubernetes::{self, KubernetesEnv};
 use crate::process::{KillHandle, Process, pause};
 use crate::stage::{Run, TestEnv};
 

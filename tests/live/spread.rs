@@ -6,9 +6,7 @@ use serde_json::json;
 use tsinfra::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra::observed::{LiveObject, ReadScope};
 
-use crate::kubernetes::{
-    KubernetesEnv, {self},
-};
+use crate::kubernetes::{self, KubernetesEnv};
 use crate::process::pause;
 use crate::stage::TestEnv;
 

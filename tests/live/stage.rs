@@ -7,9 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use serde_json::Value;
-use tsinfra::apply::lock_guard::{
-    LockRequest, {self},
-};
+use tsinfra::apply::lock_guard::{self, LockRequest};
 use tsinfra::k8s::object::ObjectKey;
 use tsinfra::observed::{Observed, ReadScope};
 use tsinfra::render::text::unwrap_lines;

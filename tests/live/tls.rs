@@ -8,9 +8,7 @@ use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::observed::ReadScope;
 
 use crate::kubernetes::KubernetesEnv;
-use crate::stage::{
-    Run, TestEnv, {self},
-};
+use crate::stage::{self, Run, TestEnv};
 
 const IOTDB: &str = include_str!("stacks/cloud.toml");
 

@@ -5,9 +5,7 @@ use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::observed::ReadScope;
 
-use crate::kubernetes::{
-    KubernetesEnv, {self},
-};
+use crate::kubernetes::{self, KubernetesEnv};
 use crate::permissions::{is_allowed, write_kubeconfig};
 use crate::stage::{Run, TestEnv};
 

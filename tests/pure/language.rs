@@ -4,9 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use tsinfra::language::keys::{
-    KeyEntry, ValueType, {self},
-};
+use tsinfra::language::keys::{self, KeyEntry, ValueType};
 use tsinfra::plan::rule::Rule;
 use tsinfra::render;
 

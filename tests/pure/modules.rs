@@ -10,9 +10,7 @@ use std::path::{Path, PathBuf};
 use tsinfra::language;
 use tsinfra::language::StackErrors;
 use tsinfra::language::modules::ExternalInput;
-use tsinfra::stack::{
-    Stack, {self},
-};
+use tsinfra::stack::{self, Stack};
 
 use crate::fuzzed::targets::with_modules;
 use crate::golden_file;

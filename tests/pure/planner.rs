@@ -85,9 +85,7 @@ use proptest::prelude::ProptestConfig;
 use serde_json::Value;
 use tsinfra::apply::event::StepEvent;
 use tsinfra::apply::lock_guard::LockRequest;
-use tsinfra::apply::{
-    ApplyOutcome, {self},
-};
+use tsinfra::apply::{self, ApplyOutcome};
 use tsinfra::k8s::object::{Kind, LABEL_STACK, Labels, ObjectKey};
 use tsinfra::language::ReadContext;
 use tsinfra::language::modules::no_fetch;
@@ -95,9 +93,7 @@ use tsinfra::plan::operation::Operation;
 use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;
-use tsinfra::survey::{
-    PlanRequest, {self},
-};
+use tsinfra::survey::{self, PlanRequest};
 use tsinfra::world::World;
 use tsinfra::{language, render};
 

@@ -14,9 +14,7 @@ use tsinfra::plan::operation::Operation;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::drill::DrillRequest;
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
-use tsinfra::rehearsal::faults::fault::Fault::{
-    *, {self},
-};
+use tsinfra::rehearsal::faults::fault::Fault::{self, *};
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
 use tsinfra::rehearsal::matrix;
 use tsinfra::rehearsal::trial_context::TrialContext;

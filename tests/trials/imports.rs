@@ -4,22 +4,16 @@
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use tsinfra::apply;
 use tsinfra::apply::lock_guard::LockRequest;
-use tsinfra::apply::{self};
 use tsinfra::plan::PlanPurpose;
 use tsinfra::plan::operation::Operation;
 use tsinfra::rehearsal::faults::fault::Fault;
-use tsinfra::rehearsal::matrix::{
-    TrialOperation, {self},
-};
+use tsinfra::rehearsal::matrix::{self, TrialOperation};
 use tsinfra::rehearsal::soak::{exhaustive_cases, random_case, run_all};
-use tsinfra::survey::{
-    PlanRequest, {self},
-};
+use tsinfra::survey::{self, PlanRequest};
 
-use crate::layouts::{
-    LAYOUTS, REQUEST, {self},
-};
+use crate::layouts::{self, LAYOUTS, REQUEST};
 use crate::named_requests::{LOCK_TAKEN, Request, STATE_SAVED_AGAIN, assert_survives, first};
 use crate::simulated::block_on;
 

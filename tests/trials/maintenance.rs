@@ -4,9 +4,7 @@
 use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::plan::operation::Operation;
 use tsinfra::rehearsal::faults::fault::Fault;
-use tsinfra::rehearsal::matrix::{
-    TrialOperation, {self},
-};
+use tsinfra::rehearsal::matrix::{self, TrialOperation};
 use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::sandbox::{Prerequisites, Sandbox, SimCluster};
 use tsinfra::stack::Stack;

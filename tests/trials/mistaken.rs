@@ -11,17 +11,13 @@ use std::time::Duration;
 
 use serde_json::json;
 use tsinfra::apply::lock_guard::LockRequest;
-use tsinfra::apply::{
-    ApplyOutcome, {self},
-};
+use tsinfra::apply::{self, ApplyOutcome};
 use tsinfra::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra::plan::step::Action;
 use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
-use tsinfra::rehearsal::matrix::{
-    TrialOperation, {self},
-};
+use tsinfra::rehearsal::matrix::{self, TrialOperation};
 use tsinfra::rehearsal::trial::Executor;
 use tsinfra::sandbox::{Sandbox, SimCluster};
 use tsinfra::stack::Stack;

@@ -3,9 +3,7 @@
 
 use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::faults::fault::Fault;
-use tsinfra::rehearsal::matrix::{
-    TrialOperation, {self},
-};
+use tsinfra::rehearsal::matrix::{self, TrialOperation};
 use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::sandbox::{Load, SimCluster};
 

@@ -10,9 +10,7 @@ use tsinfra::apply::lock_guard::LockRequest;
 use tsinfra::plan::step::{Action, Until};
 use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
-use tsinfra::rehearsal::matrix::{
-    TrialOperation, {self},
-};
+use tsinfra::rehearsal::matrix::{self, TrialOperation};
 use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::rehearsal::trial::{Executor, RealExecutor};
 use tsinfra::sandbox::{Load, Sandbox};

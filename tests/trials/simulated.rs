@@ -12,15 +12,11 @@ use tsinfra::apply::lock_guard::LockRequest;
 use tsinfra::k8s::object::Kind;
 use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::faults::fault::Fault;
-use tsinfra::rehearsal::matrix::{
-    TrialOperation, operations, {self},
-};
+use tsinfra::rehearsal::matrix::{self, TrialOperation, operations};
 use tsinfra::rehearsal::soak::{TrialCase, exhaustive_cases, random_case, run_all};
 use tsinfra::rehearsal::trial::RealExecutor;
 use tsinfra::sandbox::Sandbox;
-use tsinfra::survey::{
-    PlanRequest, {self},
-};
+use tsinfra::survey::{self, PlanRequest};
 
 use crate::named_requests::{
     LOCK_CONFIRMED, LOCK_TAKEN, Request, STATE_SAVED_AGAIN, STEPS_ENDED, assert_survives, first,

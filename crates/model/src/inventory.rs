@@ -20,12 +20,8 @@ use sha2::{Digest, Sha256};
 
 use crate::k8s::fields;
 use crate::k8s::object::{FIELD_MANAGER, Kind, LABEL_MANAGED_BY, LABEL_STACK, ObjectKey};
-use crate::names::{
-    NameIndex, {self},
-};
-use crate::sealed::{
-    Format, SealError, {self},
-};
+use crate::names::{self, NameIndex};
+use crate::sealed::{self, Format, SealError};
 use crate::stack::addresses::RenameMap;
 
 /// The state format that this program writes. It reads any state with the same major version.

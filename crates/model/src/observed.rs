@@ -35,9 +35,7 @@ use crate::k8s::views::{
     ClaimView, ContainerStatusView, JobView, NodeView, ObjectView, PodView, ServiceView,
     StatefulSetView, StorageClassView, VolumeView,
 };
-use crate::names::{
-    NameIndex, {self},
-};
+use crate::names::{self, NameIndex};
 
 /// A snapshot of everything in a [`ReadScope`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -36,9 +36,7 @@ pub use tls::TlsSource;
 pub use unattended::{Repair, Unattended};
 
 use crate::k8s::object::{Kind, ObjectKey};
-use crate::names::{
-    NameIndex, ResourceNames, {self},
-};
+use crate::names::{self, NameIndex, ResourceNames};
 use crate::stack::addresses::RenameMap;
 use crate::stack::moves::ModuleMove;
 use crate::stack::quantity::Quantity;

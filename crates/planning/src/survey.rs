@@ -24,17 +24,13 @@ use tsinfra_model::stack::{Stack, Target};
 use tsinfra_model::world::{DryRunRequest, Preview, ReadError, World};
 
 use crate::desired::naming::{Renames, renames};
-use crate::desired::{
-    Desired, members, scope, {self},
-};
+use crate::desired::{self, Desired, members, scope};
 use crate::model::Model;
 use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::{field_managers, parts};
 use crate::planner::input::{PlanInput, Previewed};
 use crate::planner::rules::membership::capacity;
-use crate::planner::{
-    state, {self},
-};
+use crate::planner::{self, state};
 use crate::survey::member_name::MemberNameError;
 
 /// The maximum number of concurrent dry runs. A dry run costs the API server ten times as much as a

@@ -1,8 +1,6 @@
 //! The confirmation prompt. Fails if standard input is not a terminal.
 
-use std::io::{
-    BufRead, IsTerminal, {self},
-};
+use std::io::{self, BufRead, IsTerminal};
 
 use crate::cli::exit::CommandError;
 use crate::cli::output::screen::Screen;

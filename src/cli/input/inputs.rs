@@ -9,9 +9,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::cli::exit::CommandError;
-use crate::cli::input::file::{
-    digest_of, {self},
-};
+use crate::cli::input::file::{self, digest_of};
 use crate::language;
 use crate::language::diagnostics::line_and_column;
 use crate::language::encoding;

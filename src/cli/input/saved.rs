@@ -9,9 +9,7 @@ use serde::de::IgnoredAny;
 use crate::cli::exit::CommandError;
 use crate::cli::input::file;
 use crate::cli::output::atomic_file;
-use crate::plan::saved::{
-    SavedPlanError, {self},
-};
+use crate::plan::saved::{self, SavedPlanError};
 use crate::plan::{PLAN_FORMAT, Plan};
 
 /// The suggested fix for an unusable plan file.

@@ -5,14 +5,10 @@ use std::path::Path;
 use sha2::{Digest as _, Sha256};
 
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::file::{
-    PLAN_BYTES_MAX, digest_of, {self},
-};
+use crate::cli::input::file::{self, PLAN_BYTES_MAX, digest_of};
 use crate::cli::input::inputs::InputOptions;
 use crate::cli::input::modules::ModuleCache;
-use crate::cli::input::source::{
-    directory_of, {self},
-};
+use crate::cli::input::source::{self, directory_of};
 use crate::cli::output::screen::Screen;
 use crate::k8s::fields::hex;
 use crate::language::ReadContext;

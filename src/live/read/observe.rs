@@ -15,9 +15,7 @@ use crate::live::client::errors::ApiError;
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::read::diagnostics::DiagnosticsCache;
 use crate::live::read::listing::{list, list_all_pages, list_by_selector, live_object};
-use crate::live::read::reads::{
-    ReadRequest, {self},
-};
+use crate::live::read::reads::{self, ReadRequest};
 use crate::live::read::watch::{Watches, list_query};
 use crate::live::{database, exec};
 use crate::observed::replication::metrics_port;

@@ -16,9 +16,7 @@ use crate::plan::operation::Operation;
 use crate::plan::policy::{Policy, StepKind};
 use crate::reconcile::journal;
 use crate::stack::{MaintenanceWindow, Repair, Stack, Unattended};
-use crate::survey::{
-    PlanRequest, StackSurvey, {self},
-};
+use crate::survey::{self, PlanRequest, StackSurvey};
 use crate::world::records::StackRecords;
 
 /// The stack that a CronJob stores.

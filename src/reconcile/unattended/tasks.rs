@@ -3,9 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::members::{
-    ExpandableClaim, MemberFault, {self},
-};
+use super::members::{self, ExpandableClaim, MemberFault};
 use super::situation::Situation;
 use crate::backup::cache;
 use crate::inventory::control::Control;

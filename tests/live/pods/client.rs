@@ -10,9 +10,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use db_engine::engine::host;
-use db_engine::iotdb::rest::{
-    NON_QUERY, QUERY, TABLE_NON_QUERY, TABLE_QUERY, {self},
-};
+use db_engine::iotdb::rest::{self, NON_QUERY, QUERY, TABLE_NON_QUERY, TABLE_QUERY};
 use db_engine::statement::{Answer, ResultTable, SqlDialect};
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};

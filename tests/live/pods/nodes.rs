@@ -8,9 +8,7 @@ use std::time::{Duration, Instant};
 use hyper::Request;
 use serde_json::Value;
 
-use crate::bed::{
-    Bed, {self},
-};
+use crate::bed::{self, Bed};
 use crate::kubernetes;
 use crate::parallel::print_uncaptured;
 use crate::process::pause;

@@ -8,9 +8,7 @@ use db_engine::kaiwudb::dialect::kwdb::CALLS;
 use db_engine::kaiwudb::{queries, rpc};
 use db_engine::statement::Statement;
 use h2::RecvStream;
-use h2::server::{
-    SendResponse, {self},
-};
+use h2::server::{self, SendResponse};
 use hyper::body::Bytes;
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, Request, Response};

@@ -7,13 +7,9 @@ use db_engine::simulated::{DatabaseProcess, ProcessKind};
 use serde_json::Value;
 use tokio::runtime::Handle;
 
-use super::environment::{
-    Sources, {self},
-};
+use super::environment::{self, Sources};
 use super::order::NewPods;
-use super::watch::{
-    Resource, Watched, {self},
-};
+use super::watch::{self, Resource, Watched};
 
 const CLUSTER: &str = "tsinfra.dev/cluster";
 

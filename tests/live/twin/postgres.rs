@@ -1,8 +1,6 @@
 //! The twin's PostgreSQL protocol 3 server. It supports only simple queries, and responds like KaiwuDB 3.2.1.
 
-use std::io::{
-    ErrorKind, Read, Write as _, {self},
-};
+use std::io::{self, ErrorKind, Read, Write as _};
 use std::net::{IpAddr, TcpStream};
 
 use db_engine::kaiwudb::dialect::kwdb::{CALLS, TABLES};

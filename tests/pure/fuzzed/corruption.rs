@@ -8,9 +8,7 @@ use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::step::Action;
 use tsinfra::plan::{PlanPurpose, saved};
 use tsinfra::sandbox::Sandbox;
-use tsinfra::survey::{
-    PlanError, PlanRequest, {self},
-};
+use tsinfra::survey::{self, PlanError, PlanRequest};
 use tsinfra::world::World;
 
 use super::seeds::artifacts;

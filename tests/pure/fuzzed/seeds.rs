@@ -10,8 +10,8 @@ use db_engine::kaiwudb::dialect::kwdb::CALLS;
 use db_engine::kaiwudb::rpc;
 use db_engine::statement::{Answer, ResultTable};
 use serde_json::{Value, json};
+use tsinfra::apply;
 use tsinfra::apply::lock_guard::LockRequest;
-use tsinfra::apply::{self};
 use tsinfra::inventory::Inventory;
 use tsinfra::k8s::object::Kind;
 use tsinfra::lock::StackLock;
@@ -19,9 +19,7 @@ use tsinfra::observed::Observed;
 use tsinfra::plan::operation::Operation;
 use tsinfra::plan::{Plan, saved};
 use tsinfra::sandbox::Sandbox;
-use tsinfra::survey::{
-    PlanRequest, {self},
-};
+use tsinfra::survey::{self, PlanRequest};
 
 use super::targets::{TARGETS, quickstart};
 

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use tsinfra::apply::expect;
-use tsinfra::apply::wait::{
-    StepProgress, {self},
-};
+use tsinfra::apply::wait::{self, StepProgress};
 use tsinfra::plan::graph::{Schedule, StepGraph};
 use tsinfra::plan::step::StepId;
 

@@ -3,9 +3,7 @@
 
 use tsinfra::apply::StepOutcome;
 use tsinfra::apply::event::StepEventKind;
-use tsinfra::desired::{
-    scope, {self},
-};
+use tsinfra::desired::{self, scope};
 use tsinfra::inventory::Inventory;
 use tsinfra::plan::rule::Rule;
 use tsinfra::plan::step::Until;

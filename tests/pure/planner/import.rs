@@ -10,9 +10,7 @@ use super::injected_faults::within;
 use super::missing_volumes::changed;
 use super::*;
 use crate::golden_file;
-use crate::layouts::{
-    LAYOUTS, REQUEST, installed, {self},
-};
+use crate::layouts::{self, LAYOUTS, REQUEST, installed};
 
 fn layout(name: &str) -> &'static str {
     LAYOUTS.iter().find(|(it, _)| *it == name).unwrap().1

@@ -10,9 +10,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use tsinfra::apply::event::StepEventKind;
-use tsinfra::apply::wait::{
-    StepProgress, {self},
-};
+use tsinfra::apply::wait::{self, StepProgress};
 use tsinfra::inventory::Inventory;
 use tsinfra::k8s::object::ObjectKey;
 use tsinfra::lock::StackLock;
@@ -22,14 +20,10 @@ use tsinfra::plan::graph::StepGraph;
 use tsinfra::plan::operation::Operation;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
-use tsinfra::rehearsal::forecast::{
-    RehearsalRequest, RehearsalResult, {self},
-};
+use tsinfra::rehearsal::forecast::{self, RehearsalRequest, RehearsalResult};
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;
-use tsinfra::survey::{
-    PlanRequest, {self},
-};
+use tsinfra::survey::{self, PlanRequest};
 use tsinfra::world::{ReadError, World, WriteError};
 
 use super::{apply_all, block_on, destroy_all, destroy_plan, plan, run_until};

@@ -6,9 +6,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use serde_json::json;
 use tsinfra::apply::event::StepEventKind;
-use tsinfra::apply::lock_guard::{
-    LockEvent, {self},
-};
+use tsinfra::apply::lock_guard::{self, LockEvent};
 use tsinfra::apply::{LockError, StepOutcome};
 use tsinfra::lock::{LEASE_DURATION, LeaseObserver, LockAvailability, REQUEST_TIMEOUT, StackLock};
 use tsinfra::observed::{LiveObject, ObjectVersion};

@@ -23,9 +23,7 @@ use tsinfra::desired::labels::tier_of;
 use tsinfra::desired::preparation::{preparation, scrub};
 use tsinfra::inventory::{Inventory, InventoryItem};
 use tsinfra::k8s::views::StatefulSetView;
-use tsinfra::lock::{
-    StackLock, {self},
-};
+use tsinfra::lock::{self, StackLock};
 use tsinfra::observed::LiveObject;
 use tsinfra::planner::rules::objects::admission;
 use tsinfra::stack::PrepareMode;

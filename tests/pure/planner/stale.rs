@@ -3,8 +3,8 @@
 use serde_json::json;
 use tsinfra::apply::expect;
 use tsinfra::inventory::Inventory;
+use tsinfra::k8s::fields;
 use tsinfra::k8s::fields::path::{FieldPath, PathElement};
-use tsinfra::k8s::fields::{self};
 use tsinfra::k8s::object::{FIELD_MANAGER, LABEL_PART_OF};
 use tsinfra::observed::LiveObject;
 use tsinfra::plan::snapshot::ObjectSnapshot;

@@ -1,8 +1,6 @@
 //! How plans and `status` advice report members that are not running.
 
-use tsinfra::advice::{
-    Advice, {self},
-};
+use tsinfra::advice::{self, Advice};
 use tsinfra::apply::{StepOutcome, lock_guard};
 use tsinfra::lock::StackLock;
 use tsinfra::observed::ReadScope;

@@ -7,9 +7,7 @@ use db_engine::engine::{MemberState, Topology};
 use proptest::prelude::*;
 use tsinfra::observed::DatabaseView;
 use tsinfra::plan::step::{Risk, Step, Until};
-use tsinfra::rehearsal::forecast::{
-    RehearsalRequest, {self},
-};
+use tsinfra::rehearsal::forecast::{self, RehearsalRequest};
 
 use super::injected_faults::load_eight_vgroups;
 use super::*;

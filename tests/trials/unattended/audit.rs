@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::step::Action;
-use tsinfra::stack::Repair::{
-    *, {self},
-};
+use tsinfra::stack::Repair::{self, *};
 
 use super::observer::Performed;
 

@@ -7,9 +7,7 @@ use std::time::Duration;
 use db_engine::placement::random::SplitMix;
 use tsinfra::inventory::history::RunResult;
 use tsinfra::k8s::object::Kind;
-use tsinfra::rehearsal::faults::fault::Fault::{
-    *, {self},
-};
+use tsinfra::rehearsal::faults::fault::Fault::{self, *};
 use tsinfra::stack::Repair;
 
 use super::audit::Audit;

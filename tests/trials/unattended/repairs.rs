@@ -5,9 +5,7 @@ use tsinfra::inventory::history::RunResult;
 use tsinfra::k8s::object::Kind;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::RunLimits;
-use tsinfra::stack::Repair::{
-    *, {self},
-};
+use tsinfra::stack::Repair::{self, *};
 
 use super::site::{Ending, Site};
 use super::stacks::{ENGINES, key, stack_text};

@@ -13,9 +13,7 @@ use tsinfra::k8s::object::{ANNOTATION_RELEASE, Kind};
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, Reconciler, RunLimits};
 use tsinfra::sandbox::{DatabaseFault, Sandbox};
-use tsinfra::stack::Repair::{
-    *, {self},
-};
+use tsinfra::stack::Repair::{self, *};
 use tsinfra::world::World as _;
 use tsinfra::world::records::StackRecords;
 

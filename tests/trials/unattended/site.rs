@@ -21,9 +21,7 @@ use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::matrix;
 use tsinfra::sandbox::{Load, Sandbox, SimCluster};
 use tsinfra::stack::{Repair, Stack};
-use tsinfra::survey::{
-    PlanRequest, {self},
-};
+use tsinfra::survey::{self, PlanRequest};
 use tsinfra::world::records::StackRecords;
 
 use super::observer::Performed;

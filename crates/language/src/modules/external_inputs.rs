@@ -8,9 +8,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 use tsinfra_model::stack::InputNames;
 
-use super::tree::{
-    TomlNode, {self},
-};
+use super::tree::{self, TomlNode};
 use crate::diagnostics::Sources;
 use crate::lookalikes;
 

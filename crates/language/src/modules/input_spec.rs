@@ -8,9 +8,7 @@ use toml::de::DeTable;
 use tsinfra_model::stack::nearest::nearest;
 
 use super::scope::Inputs;
-use super::tree::{
-    TomlNode, {self},
-};
+use super::tree::{self, TomlNode};
 use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
 use crate::keys::Key;

@@ -7,9 +7,7 @@ use serde_json::{Value, json};
 
 use super::Inventory;
 use crate::k8s::object::{Kind, ObjectKey};
-use crate::sealed::{
-    Format, SealError, {self},
-};
+use crate::sealed::{self, Format, SealError};
 
 /// The format version of the history and of the control record, which follows the same rules as
 /// that of the state.

@@ -12,9 +12,7 @@ use super::usage::VolumeMount;
 use crate::k8s::kinds::KindInfo;
 use crate::k8s::object::{Kind, LABEL_DOMAIN, LABEL_INHERITED, LABEL_STACK, Labels, ObjectKey};
 use crate::k8s::views::PodView;
-use crate::names::{
-    NameIndex, {self},
-};
+use crate::names::{self, NameIndex};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ReadScope {

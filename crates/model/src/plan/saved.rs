@@ -13,9 +13,7 @@ use crate::plan::effect::StepEffect;
 use crate::plan::impact::is_newer_image;
 use crate::plan::operation::Operation;
 use crate::plan::step::StepId;
-use crate::sealed::{
-    Format, SealError, {self},
-};
+use crate::sealed::{self, Format, SealError};
 use crate::stack::Repair;
 use crate::wording::escape_untrusted_json;
 

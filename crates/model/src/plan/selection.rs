@@ -12,9 +12,7 @@ use super::rule::Rule;
 use super::step::{Action, Step, StepId, Until};
 use super::{Change, ChangeOperation, Plan, Refusal};
 use crate::k8s::object::{Kind, ObjectKey};
-use crate::names::{
-    NameIndex, {self},
-};
+use crate::names::{self, NameIndex};
 use crate::stack::addresses::{ResourceAddress, module_address};
 use crate::stack::nearest::nearest;
 

@@ -4,9 +4,7 @@ use db_engine::workload::MEMBER_CONTAINERS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::k8s::pod_patch::{
-    all_containers, items, name_of, {self},
-};
+use crate::k8s::pod_patch::{self, all_containers, items, name_of};
 use crate::k8s::scheduling;
 use crate::stack::quantity::Quantity;
 

@@ -20,9 +20,7 @@ use crate::planner::facts::databases::{database, replication};
 use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::deleted_members;
 use crate::planner::facts::membership::members::online_settings;
-use crate::planner::facts::objects::ownership::{
-    is_managed_or_labeled, {self},
-};
+use crate::planner::facts::objects::ownership::{self, is_managed_or_labeled};
 use crate::planner::facts::storage::{retained_data, stranded};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::fixed_settings;

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::{Kind, Labels};
 use tsinfra_model::observed::foreign::owners::PreviousOwner;
-use tsinfra_model::observed::foreign::{
-    config_maps, {self},
-};
+use tsinfra_model::observed::foreign::{self, config_maps};
 use tsinfra_model::observed::{ListRequest, Observed, ReadScope};
 use tsinfra_model::stack::Stack;
 use tsinfra_model::world::{ReadError, World};

@@ -6,9 +6,7 @@ use tsinfra_model::observed::certificates::served;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::wording::{capitalized, count};
-use tsinfra_planning::desired::certificates::{
-    mount, {self},
-};
+use tsinfra_planning::desired::certificates::{self, mount};
 use tsinfra_planning::survey::StackSurvey;
 
 use super::Advice;

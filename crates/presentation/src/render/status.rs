@@ -29,9 +29,7 @@ use super::sections::leaders;
 use super::text::{MAX_DISPLAYED_CHARS, escape_untrusted, truncate, wrap};
 use crate::advice::replication::health;
 use crate::advice::tolerance::deployment::Deployment;
-use crate::advice::{
-    Advice, {self},
-};
+use crate::advice::{self, Advice};
 
 /// The JSON value of `pod` for a member without a pod. Scripts compare it, so it must not change.
 const NO_POD: &str = "not there";

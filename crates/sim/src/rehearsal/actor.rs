@@ -7,16 +7,12 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tsinfra_execution::apply::lock_guard::LockRequest;
-use tsinfra_execution::apply::{
-    ApplyOutcome, {self},
-};
+use tsinfra_execution::apply::{self, ApplyOutcome};
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
-use tsinfra_planning::survey::{
-    PlanError, PlanRequest, {self},
-};
+use tsinfra_planning::survey::{self, PlanError, PlanRequest};
 
 use super::faults::fault::Fault;
 use super::faults::faulty::FaultyWorld;

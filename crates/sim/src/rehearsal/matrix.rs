@@ -19,9 +19,7 @@ use super::converge::converge;
 use super::faults::fault::Fault;
 use super::recording::Recording;
 use super::sample::TrialCoverage;
-use super::trial::{
-    Executor, RealExecutor, Trial, TrialReport, {self},
-};
+use super::trial::{self, Executor, RealExecutor, Trial, TrialReport};
 use super::trial_context::TrialContext;
 use crate::sandbox::{Load, Prerequisites, Sandbox, SimCluster};
 

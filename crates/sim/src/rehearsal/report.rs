@@ -9,13 +9,11 @@ use tsinfra_model::plan::step::StepId;
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::wording::{seconds, truncate};
 use tsinfra_planning::desired::labels::domain_title;
+use tsinfra_presentation::render;
 use tsinfra_presentation::render::plan::{deleted_amount, moved_amount};
 use tsinfra_presentation::render::sections::region_impact;
-use tsinfra_presentation::render::sections::steps::{
-    ranges, {self},
-};
+use tsinfra_presentation::render::sections::steps::{self, ranges};
 use tsinfra_presentation::render::text::{count, wrap};
-use tsinfra_presentation::render::{self};
 
 use super::faults::fault::Fault;
 use super::forecast::{CrashResult, QuorumMargin, RehearsalResult, ReplicaMargin, StartedWork};

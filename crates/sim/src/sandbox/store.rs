@@ -1,12 +1,8 @@
 //! Loading, atomic saving and locking of the sandbox file.
 
 use std::cell::Cell;
-use std::fs::{
-    File, TryLockError, {self},
-};
-use std::io::{
-    Read as _, Write as _, {self},
-};
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 

@@ -6,9 +6,7 @@ use serde_json::{Value, json};
 
 use super::{NODE_COUNT, PodFixture};
 use crate::import::tools::{RELEASE, Tools};
-use crate::stage::{
-    Run, {self},
-};
+use crate::stage::{self, Run};
 
 /// The directories of the volumes on each node.
 const CONFIG_PATH: &str = "mnt/iotdb/config";

@@ -4,9 +4,7 @@ use db_engine::placement::layout::{MoveRole, RegionKind as Holds};
 use db_engine::placement::replica_map::{Partitions, ReplicaMap, ReportedReplica};
 use tsinfra::observed::DatabaseView;
 use tsinfra::plan::rule::Rule;
-use tsinfra::rehearsal::forecast::{
-    RehearsalRequest, {self},
-};
+use tsinfra::rehearsal::forecast::{self, RehearsalRequest};
 use tsinfra::rehearsal::report;
 use tsinfra::render::plan::Style;
 

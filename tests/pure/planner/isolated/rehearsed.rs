@@ -5,9 +5,7 @@ use std::collections::BTreeSet;
 
 use tsinfra::observed::ReadScope;
 use tsinfra::rehearsal::faults::fault::Fault;
-use tsinfra::rehearsal::forecast::{
-    CrashResult, RehearsalResult, {self},
-};
+use tsinfra::rehearsal::forecast::{self, CrashResult, RehearsalResult};
 use tsinfra::rehearsal::matrix::TrialOperation;
 use tsinfra::rehearsal::object_changes::ObjectChanges;
 use tsinfra::rehearsal::report;

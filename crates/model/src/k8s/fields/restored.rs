@@ -9,9 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::path::{
-    FieldPath, PathElement, {self},
-};
+use super::path::{self, FieldPath, PathElement};
 use super::{ManifestPaths, leaves, merge};
 use crate::k8s::object::{ANNOTATION_RESTARTED, FIELD_MANAGER, Kind, LABEL_STACK};
 use crate::k8s::views::ObjectView;

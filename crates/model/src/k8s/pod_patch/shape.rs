@@ -9,9 +9,7 @@ use std::iter;
 
 use k8s_openapi::api::core::v1::PodSpec;
 use serde::de::value::{MapDeserializer, SeqDeserializer};
-use serde::de::{
-    Deserialize as _, Deserializer, IntoDeserializer, Visitor, {self},
-};
+use serde::de::{self, Deserialize as _, Deserializer, IntoDeserializer, Visitor};
 
 /// The type of a field. The type is also the "error" with which the deserialization stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

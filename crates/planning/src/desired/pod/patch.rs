@@ -2,8 +2,8 @@
 
 use db_engine::secret::looks_secret;
 use serde_json::{Value, json};
+use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::fields::walk::walk;
-use tsinfra_model::k8s::fields::{self};
 use tsinfra_model::k8s::object::ANNOTATION_POD_PATCH;
 use tsinfra_model::k8s::pod_patch::{self, PROBES, name_of};
 use tsinfra_model::k8s::views::{PodView, containers_mut};

@@ -11,9 +11,7 @@ use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, after_reconcile, join_id, ready_id, reconcile_ids};
-use crate::planner::facts::membership::durations::{
-    move_seconds, {self},
-};
+use crate::planner::facts::membership::durations::{self, move_seconds};
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
 use crate::planner::timeouts::{IDLE_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};

@@ -12,9 +12,7 @@ use hyper::Request;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::bed::{
-    Bed, {self},
-};
+use crate::bed::{self, Bed};
 use crate::kubernetes;
 use crate::pods::nodes::{Nodes, files_under};
 use crate::process::pause;

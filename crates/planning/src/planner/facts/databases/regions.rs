@@ -14,12 +14,8 @@ use std::collections::BTreeSet;
 use db_engine::cluster::{EngineKind, ScaleOut};
 use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, TopologyMember, host};
-use db_engine::placement::evacuate::{
-    EvacuationError, {self},
-};
-use db_engine::placement::fill::{
-    PlacementGoal, {self},
-};
+use db_engine::placement::evacuate::{self, EvacuationError};
+use db_engine::placement::fill::{self, PlacementGoal};
 use db_engine::placement::layout::{Layout, LayoutMember, MoveRole};
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::placement::rounds::Rounds;

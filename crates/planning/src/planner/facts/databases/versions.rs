@@ -14,9 +14,7 @@ use tsinfra_model::plan::impact::is_newer_image;
 use tsinfra_model::stack::Cluster;
 
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
-use crate::planner::facts::objects::nodes::{
-    PodNodeState, {self},
-};
+use crate::planner::facts::objects::nodes::{self, PodNodeState};
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
 

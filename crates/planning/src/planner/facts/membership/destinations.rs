@@ -10,9 +10,7 @@ use tsinfra_model::stack::Spread;
 use super::residents::{Resident, VacatedNode};
 use crate::desired::spread::layout::PoolLayout;
 use crate::planner::facts::storage::free_volumes::available::{group_by_node, take_smallest};
-use crate::planner::facts::storage::free_volumes::{
-    node_capacity, {self},
-};
+use crate::planner::facts::storage::free_volumes::{self, node_capacity};
 use crate::planner::input::PlanInput;
 
 /// Why no node can take a member.

@@ -8,9 +8,7 @@ use crate::desired::members;
 use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::members::is_control;
-use crate::planner::facts::objects::nodes::{
-    PodNodeState, {self},
-};
+use crate::planner::facts::objects::nodes::{self, PodNodeState};
 use crate::planner::input::PlanInput;
 
 pub struct LivePool<'a> {

@@ -7,9 +7,7 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
 
 use crate::planner::facts::membership::forced_removal::ForcedRemoval;
-use crate::planner::facts::objects::nodes::{
-    PodNodeState, {self},
-};
+use crate::planner::facts::objects::nodes::{self, PodNodeState};
 use crate::planner::input::PlanInput;
 
 /// A member that a scale-in removes.

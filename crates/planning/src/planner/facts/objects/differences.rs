@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use tsinfra_model::k8s::fields::path::{FieldPath, PathElement};
-use tsinfra_model::k8s::fields::{
-    merge, restored, {self},
-};
+use tsinfra_model::k8s::fields::{self, merge, restored};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::views::ObjectView;
 use tsinfra_model::observed::{LiveObject, Observed};

@@ -10,9 +10,7 @@ use tsinfra_model::k8s::views::{
 use tsinfra_model::plan::FieldChange;
 use tsinfra_model::plan::actions::expansion::bytes;
 
-use crate::planner::facts::storage::expansion::{
-    SizeChange, is_size_field, {self},
-};
+use crate::planner::facts::storage::expansion::{self, SizeChange, is_size_field};
 
 pub const POD_MANAGEMENT_POLICY_FIELD: &str = ".spec.podManagementPolicy";
 

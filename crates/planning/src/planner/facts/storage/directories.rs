@@ -7,9 +7,7 @@ use tsinfra_model::observed::{LiveObject, Member, Observed};
 use tsinfra_model::stack::{PodOptions, is_within};
 
 use crate::desired::{preparation, storage};
-use crate::planner::facts::objects::nodes::{
-    accepts_pods, {self},
-};
+use crate::planner::facts::objects::nodes::{self, accepts_pods};
 use crate::planner::input::PlanInput;
 
 /// Returns the node of a member's volumes if the pool's pods cannot run on it, and whether that

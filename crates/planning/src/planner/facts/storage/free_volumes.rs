@@ -15,9 +15,7 @@ use crate::desired::DesiredPool;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::{dead_member, missing_seed};
 use crate::planner::facts::storage::free_volumes::tier_volumes::TierVolumes;
-use crate::planner::facts::storage::missing_volumes::{
-    IncompleteMember, {self},
-};
+use crate::planner::facts::storage::missing_volumes::{self, IncompleteMember};
 use crate::planner::input::PlanInput;
 
 /// Returns the volumes that the plan wipes and re-creates for members that need one.

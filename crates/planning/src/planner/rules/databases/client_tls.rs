@@ -6,9 +6,7 @@ use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::certificates::served::ServedCertificate;
 use tsinfra_model::plan::rule::Rule;
 
-use crate::desired::certificates::{
-    mount, {self},
-};
+use crate::desired::certificates::{self, mount};
 use crate::model::cluster::ClusterModel;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;

@@ -9,9 +9,7 @@ use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::stack::quantity::Quantity;
 
 use crate::model::pool::PoolModel;
-use crate::planner::facts::storage::expansion::{
-    ClaimExpansion, {self},
-};
+use crate::planner::facts::storage::expansion::{self, ClaimExpansion};
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::terminating_claims;

@@ -11,9 +11,7 @@ use crate::desired::labels;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::orphans;
 use crate::planner::facts::storage::free_volumes;
-use crate::planner::facts::storage::missing_volumes::{
-    IncompleteMember, {self},
-};
+use crate::planner::facts::storage::missing_volumes::{self, IncompleteMember};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::lost_claims;

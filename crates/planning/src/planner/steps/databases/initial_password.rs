@@ -16,9 +16,7 @@ use crate::model::cluster::ClusterModel;
 use crate::planner::draft::{PlanDraft, create_id, update_id};
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
-use crate::planner::steps::databases::change_database::{
-    login_id, {self},
-};
+use crate::planner::steps::databases::change_database::{self, login_id};
 use crate::planner::steps::waits;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 

@@ -9,9 +9,7 @@ use tsinfra_model::wording::summarize_names;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, delete_id};
-use crate::planner::facts::membership::members::{
-    online_settings, {self},
-};
+use crate::planner::facts::membership::members::{self, online_settings};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::databases::change_database::login_id;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;

@@ -9,9 +9,7 @@ use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::views::ObjectView;
 use tsinfra_model::observed::{LiveObject, Observed};
-use tsinfra_model::plan::actions::labels::{
-    Relabeling, {self},
-};
+use tsinfra_model::plan::actions::labels::{self, Relabeling};
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepName};
 use tsinfra_model::plan::{Change, ChangeOperation};

@@ -13,9 +13,7 @@ use serde_json::json;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{ANNOTATION_PENDING_RESTART, ObjectKey};
 use tsinfra_model::observed::Observed;
-use tsinfra_model::observed::foreign::{
-    is_foreign_set, {self},
-};
+use tsinfra_model::observed::foreign::{self, is_foreign_set};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};

@@ -11,16 +11,12 @@ use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, ready_id};
-use crate::planner::facts::databases::database::{
-    is_queryable, {self},
-};
+use crate::planner::facts::databases::database::{self, is_queryable};
 use crate::planner::facts::membership::members::is_rolled_out;
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::provision::partial_join::skip_lost_members;
-use crate::planner::steps::waits::{
-    wait_rolled_out, {self},
-};
+use crate::planner::steps::waits::{self, wait_rolled_out};
 
 /// Adds waits for members that are not running yet, for example after an interrupted apply, so that
 /// the plan is not reported as empty. Members on failed nodes are excluded.

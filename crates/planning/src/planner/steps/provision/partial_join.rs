@@ -20,7 +20,7 @@ use crate::planner::facts::membership::durations::ready_seconds;
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::failed_members;
-use crate::planner::steps::waits::{self};
+use crate::planner::steps::waits;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
 /// True if a change re-creates a pool or only scales it out, while some members are on failed nodes

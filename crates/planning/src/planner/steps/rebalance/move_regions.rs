@@ -20,9 +20,7 @@ use tsinfra_model::wording::bytes as size;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::databases::regions::shares::{
-    PlannedMoves, {self},
-};
+use crate::planner::facts::databases::regions::shares::{self, PlannedMoves};
 use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE};
 use crate::planner::facts::databases::versions;
 use crate::planner::facts::membership::durations::move_seconds;

@@ -14,12 +14,8 @@ use tsinfra_model::stack::Repair;
 use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
-use crate::planner::facts::databases::regions::shares::{
-    PlannedMoves, {self},
-};
-use crate::planner::facts::databases::regions::{
-    RegionContext, moves, {self},
-};
+use crate::planner::facts::databases::regions::shares::{self, PlannedMoves};
+use crate::planner::facts::databases::regions::{self, RegionContext, moves};
 use crate::planner::facts::membership::{members, retired_pools};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::removals;

@@ -11,9 +11,7 @@ use tsinfra_model::wording::bytes as size;
 use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::RegionContext;
-use crate::planner::facts::databases::regions::shares::{
-    members_of, {self},
-};
+use crate::planner::facts::databases::regions::shares::{self, members_of};
 use crate::planner::facts::membership::durations::drain_seconds;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};

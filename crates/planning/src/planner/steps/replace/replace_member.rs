@@ -26,7 +26,7 @@ use crate::planner::facts::membership::seed::{
     can_rejoin_via_peer, needs_cluster_id, uses_temporary_seed,
 };
 use crate::planner::facts::objects::ownership;
-use crate::planner::facts::storage::free_volumes::{self};
+use crate::planner::facts::storage::free_volumes;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{failed_members, replacements};
 use crate::planner::steps::replace::force_removal::{force_removal, mark_claims};

@@ -12,12 +12,10 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, delete_id, update_id};
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
-use crate::planner::facts::databases::versions::{
-    ALL_POOLS, {self},
-};
+use crate::planner::facts::databases::versions::{self, ALL_POOLS};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::teardown::remove::expect_same;
-use crate::planner::steps::waits::{self};
+use crate::planner::steps::waits;
 
 /// A pod with an outdated template.
 pub type OldPod<'a> = (&'a ObjectKey, &'a LiveObject);

@@ -24,9 +24,7 @@ use tsinfra_model::wording::count;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, create_id};
 use crate::planner::facts::objects::recreation::POD_MANAGEMENT_POLICY_FIELD;
-use crate::planner::facts::storage::expansion::{
-    SizeChange, {self},
-};
+use crate::planner::facts::storage::expansion::{self, SizeChange};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::stateful_set::Completion;
 use crate::planner::steps::storage::expand_storage;

@@ -32,9 +32,7 @@ use crate::planner::rules::membership::{quorum, rollout};
 use crate::planner::steps::repairs;
 use crate::planner::steps::restart::full_restart::{OldPod, recreate_pod, restart_all};
 use crate::planner::steps::restart::handover;
-use crate::planner::steps::waits::{
-    wait_rolled_out, {self},
-};
+use crate::planner::steps::waits::{self, wait_rolled_out};
 use crate::planner::timeouts::{JOIN_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
 
 const NEW_TEMPLATE: &str = "all members must run the new pod template";

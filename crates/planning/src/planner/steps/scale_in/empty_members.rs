@@ -16,7 +16,7 @@ use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};
 use crate::planner::steps::rebalance::move_regions::{
-    MoveBlocker, is_group_stable, move_blocker, {self},
+    self, MoveBlocker, is_group_stable, move_blocker,
 };
 use crate::planner::steps::waits;
 

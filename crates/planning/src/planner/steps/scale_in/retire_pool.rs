@@ -18,9 +18,7 @@ use crate::planner::facts::membership::removal::DepartingMember;
 use crate::planner::facts::membership::{removal, retired_pools};
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
-use crate::planner::steps::scale_in::drain::{
-    remove_one_at_a_time, {self},
-};
+use crate::planner::steps::scale_in::drain::{self, remove_one_at_a_time};
 use crate::planner::steps::teardown::remove::{deletion, expect_same};
 use crate::planner::steps::waits;
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};

@@ -18,9 +18,7 @@ use crate::planner::facts::membership::removal::DepartingMember;
 use crate::planner::facts::membership::{durations, removal};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::removals;
-use crate::planner::steps::scale_in::drain::{
-    remove_one_at_a_time, {self},
-};
+use crate::planner::steps::scale_in::drain::{self, remove_one_at_a_time};
 use crate::planner::steps::{repairs, stateful_set, waits};
 
 /// Adds the steps that scale in a pool. Later steps wait for the final update of the pool's

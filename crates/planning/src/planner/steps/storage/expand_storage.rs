@@ -13,9 +13,7 @@ use tsinfra_model::stack::Repair;
 
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, after_reconcile};
-use crate::planner::facts::storage::expansion::{
-    ClaimExpansion, {self},
-};
+use crate::planner::facts::storage::expansion::{self, ClaimExpansion};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::claim_expansion;
 use crate::planner::steps::teardown::remove::expect_same;

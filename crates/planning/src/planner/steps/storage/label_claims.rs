@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 
 use tsinfra_model::k8s::object::ANNOTATION_DATABASE;
-use tsinfra_model::plan::identity::{
-    ClaimOwners, {self},
-};
+use tsinfra_model::plan::identity::{self, ClaimOwners};
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 use tsinfra_model::wording::count;
 

@@ -12,9 +12,7 @@ use tsinfra_model::stack::PrepareMode;
 use tsinfra_model::wording::count;
 
 use crate::desired::labels;
-use crate::desired::preparation::{
-    HELPER_DEADLINE_SECONDS, PreparationJob, {self},
-};
+use crate::desired::preparation::{self, HELPER_DEADLINE_SECONDS, PreparationJob};
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::directories::check_pod_security;

@@ -14,9 +14,7 @@ use tsinfra_model::plan::{Change, ChangeOperation, DEFAULT_CREATE_REASON, FieldC
 
 use crate::planner::draft::{PlanDraft, after_namespace, create_id};
 use crate::planner::facts::objects::parts;
-use crate::planner::facts::storage::stranded::{
-    StrandedVolume, {self},
-};
+use crate::planner::facts::storage::stranded::{self, StrandedVolume};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::stranded::{
     StrandedChoice, choice, refuse, report_rebinding, use_consents,

@@ -14,9 +14,7 @@ use tsinfra_model::plan::step::{Expect, Step, StepId, Until};
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::database;
 use crate::planner::facts::objects::ownership;
-use crate::planner::facts::storage::claims::{
-    DeletionEffect, KeepReason, {self},
-};
+use crate::planner::facts::storage::claims::{self, DeletionEffect, KeepReason};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::reclaim;
 use crate::planner::steps::teardown::purge_volume::{

@@ -11,7 +11,7 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::objects::nodes::NodeRejection;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::available::{
-    AvailableVolumes, NodeVolumes, group_by_node, take_smallest, {self},
+    self, AvailableVolumes, NodeVolumes, group_by_node, take_smallest,
 };
 use crate::planner::facts::storage::free_volumes::spread::{PoolSpread, limit_to_spread_key};
 use crate::planner::input::PlanInput;

@@ -8,9 +8,7 @@ use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::stack::{PodOptions, Spread};
 
 use crate::desired::spread::layout::{PoolLayout, domain};
-use crate::desired::storage::{
-    hostname, {self},
-};
+use crate::desired::storage::{self, hostname};
 use crate::model::pool::PoolModel;
 use crate::planner::facts::objects::nodes;
 use crate::planner::facts::storage::{directories, free_volumes};

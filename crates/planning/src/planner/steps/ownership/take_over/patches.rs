@@ -9,12 +9,8 @@ use tsinfra_model::k8s::object::{
     ANNOTATION_CONTAINER, Kind, LABEL_INHERITED, LABEL_POOL, Labels, ObjectKey,
 };
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::observed::foreign::owners::{
-    PreviousOwner, {self},
-};
-use tsinfra_model::observed::foreign::{
-    ForeignSet, {self},
-};
+use tsinfra_model::observed::foreign::owners::{self, PreviousOwner};
+use tsinfra_model::observed::foreign::{self, ForeignSet};
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::actions::takeover::changes;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
