@@ -14,7 +14,7 @@ pub mod phases;
 
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::Observed;
-use tsinfra_model::plan::selection::{ObjectOwners, PlanSelection, Selection};
+use tsinfra_model::plan::selection::{ObjectOwners, Selection};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
 use tsinfra_model::world::DryRunRequest;
@@ -127,13 +127,10 @@ fn select(
     };
     let moves = regions::partial::moves(&full_plan);
     // A replacement that leaves nothing out is a full plan.
-    let fallback = input.operation.replaced_pod().map(|_| full_plan.clone());
+    let is_full =
+        input.operation.replaced_pod().is_some() && selection.keeps_all(&full_plan, &parts);
+    let selection = if is_full { &Selection::default() } else { selection };
     let mut plan = selection.filter_plan(full_plan, &parts);
-    if let Some(full_plan) = fallback
-        && plan.selection.as_ref().is_some_and(PlanSelection::is_complete)
-    {
-        return select(input, full_plan, &Selection::default(), note_objects);
-    }
     if !selection.is_all() {
         regions::partial::restrict_impacts(input, &mut plan, &moves);
         let is_selected =

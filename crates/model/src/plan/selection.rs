@@ -154,13 +154,6 @@ pub struct PlanSelection {
     pub refusals_left_out: usize,
 }
 
-impl PlanSelection {
-    /// True if `--target` and `--exclude` removed no step and no refusal from the full plan.
-    pub fn is_complete(&self) -> bool {
-        self.steps_left_out == 0 && self.refusals_left_out == 0
-    }
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{flag} {address} matches no declared or existing part of the stack; {}", format_suggestions(.near))]
 pub struct UnknownAddress {
@@ -349,6 +342,12 @@ impl Selection {
             refusals_left_out: refusals - plan.refusals.len(),
         });
         plan
+    }
+
+    /// True if [`Self::filter_plan`] would keep every step and every refusal of a plan.
+    pub fn keeps_all(&self, plan: &Plan, owners: &ObjectOwners) -> bool {
+        self.selected_steps(plan, owners).len() == plan.steps.len()
+            && plan.refusals.iter().all(|entry| self.keeps_refusal(entry, &plan.steps, owners))
     }
 
     /// Returns whether `--target` and `--exclude` select an object directly, not as a dependency of

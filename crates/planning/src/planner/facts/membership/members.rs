@@ -12,7 +12,6 @@ use tsinfra_model::k8s::object::{
 };
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::stack::Cluster;
 
 use crate::desired::{DesiredCluster, DesiredPool, members};
@@ -97,13 +96,11 @@ fn has_only_pending_restarts(input: &PlanInput<'_>, pool: &DesiredPool) -> bool 
 
 /// True if `tsinfra restart` names a pod of the pool, or if a pod must move to restore `spread`.
 pub fn is_restart_requested(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
-    let restarts = |pod: &LiveObject| input.operation.restarts(pod.uid()) || must_move(input, pod);
+    let restarts = |pod: &LiveObject| {
+        input.operation.restarts(pod.uid()) || input.desired.pods_to_move.contains(pod.uid())
+    };
     (input.operation.is_restart() || !input.desired.pods_to_move.is_empty())
         && input.observed.pods_of(&pool.stateful_set).any(|(_, pod)| restarts(pod))
-}
-
-fn must_move(input: &PlanInput<'_>, pod: &LiveObject) -> bool {
-    *input.operation == Operation::Apply && input.desired.pods_to_move.contains(pod.uid())
 }
 
 /// True if `current` members of a pool are a majority of the metadata quorum. Always true for a
@@ -188,7 +185,7 @@ pub fn has_old_template(
     pod: &LiveObject,
     changes: bool,
 ) -> bool {
-    if input.operation.restarts(pod.uid()) || must_move(input, pod) {
+    if input.operation.restarts(pod.uid()) || input.desired.pods_to_move.contains(pod.uid()) {
         return true;
     }
     if online_settings::has_removed(input, pool, pod) {
