@@ -64,19 +64,20 @@ pub fn read(bytes: &[u8]) -> Result<Plan, SavedPlanError> {
     }
     let by = opened.value["basis"]["tsinfra"].as_str().unwrap_or("?");
     let by = by.to_owned();
-    let repairs = serde_json::from_value(opened.value["repairs"].clone()).unwrap_or_default();
-    let mut plan: Plan =
-        serde_json::from_value(opened.value).map_err(|error| SavedPlanError::Unsupported {
-            by,
-            format: opened.format,
-            why: sealed::unknown_field_message(&error),
-        })?;
+    let unsupported = |error: serde_json::Error| SavedPlanError::Unsupported {
+        by: by.clone(),
+        format: opened.format,
+        why: sealed::unknown_field_message(&error),
+    };
+    let repairs = opened.value["repairs"].clone();
+    let mut plan: Plan = serde_json::from_value(opened.value).map_err(unsupported)?;
     plan.order().map_err(SavedPlanError::DependencyCycle)?;
     if opened.format < TYPED_PLACEHOLDERS {
         restore_placeholders(&mut plan);
     }
     if opened.format < STEP_PURPOSES {
-        restore_purposes(&mut plan, &repairs);
+        let repairs: Option<_> = serde_json::from_value(repairs).map_err(unsupported)?;
+        restore_purposes(&mut plan, &repairs.unwrap_or_default());
     }
     plan.redact();
     Ok(plan)
