@@ -9,13 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use tsinfra::apply;
 use tsinfra::apply::lock_guard::LockRequest;
 use tsinfra::plan::{Plan, PlanPurpose};
-use tsinfra::render;
 use tsinfra::sandbox::{Load, Prerequisites, Sandbox};
 use tsinfra::stack::Stack;
 use tsinfra::survey::{self, PlanRequest};
+use tsinfra::{apply, render};
 
 /// A sandbox, and the allocations of each operation on it.
 struct CostMeter {

@@ -14,12 +14,13 @@ use crate::cli::output::screen::Screen;
 use crate::cli::worlds::{self, AccessMode};
 use crate::cli::{planning, value_parsers};
 use crate::k8s::object::{Kind, Labels};
+use crate::k8s::scheduling;
+use crate::k8s::views::PodView;
 use crate::observed::{ListRequest, Observed, ReadScope};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
-use crate::planner::facts::objects::nodes::accepts_pods;
 use crate::render::starter::{self, StarterOptions, VolumeSource};
-use crate::stack::{PodOptions, Reclaim};
+use crate::stack::Reclaim;
 use crate::world::World as _;
 use crate::{language, live};
 
@@ -221,9 +222,11 @@ fn read_cluster(target: &TargetOptions, screen: &Screen) -> Observed {
 
 /// Returns the schedulable nodes' hostname labels, which local volumes are bound to.
 fn schedulable_nodes(observed: &Observed) -> Vec<String> {
-    let pod = PodOptions::default();
-    let nodes =
-        observed.of_kind(Kind::Node).map(|(_, node)| node).filter(|node| accepts_pods(node, &pod));
+    let any_pod = PodView(&serde_json::Value::Null);
+    let nodes = observed
+        .of_kind(Kind::Node)
+        .map(|(_, node)| node)
+        .filter(|node| scheduling::accepts(any_pod, &node.value));
     nodes.filter_map(|node| Some(node.label("kubernetes.io/hostname")?.to_owned())).collect()
 }
 

@@ -16,8 +16,12 @@ pub enum NodeMismatch<'a> {
         value: &'a str,
     },
     Affinity,
-    /// The key of a taint that an administrator set.
-    Taint(&'a str),
+    /// A taint that an administrator set.
+    Taint {
+        key: &'a str,
+        value: &'a str,
+        effect: &'a str,
+    },
     Cordoned,
     /// The node is `NotReady`, or Kubernetes has tainted it because of its condition.
     Unhealthy,
@@ -45,9 +49,12 @@ pub fn mismatch<'a>(pod: PodView<'a>, node: &'a Value) -> Option<NodeMismatch<'a
     let blocks = |taint: &&Value| {
         matches!(text(taint, "effect"), "NoSchedule" | "NoExecute") && !tolerates(pod, taint)
     };
-    let taints = || NodeView(node).taints().filter(blocks).map(|taint| text(taint, "key"));
-    if let Some(key) = taints().find(|key| !key.starts_with("node.kubernetes.io/")) {
-        return Some(NodeMismatch::Taint(key));
+    let taints = || NodeView(node).taints().filter(blocks);
+    if let Some(taint) =
+        taints().find(|taint| !text(taint, "key").starts_with("node.kubernetes.io/"))
+    {
+        let [key, value, effect] = ["key", "value", "effect"].map(|field| text(taint, field));
+        return Some(NodeMismatch::Taint { key, value, effect });
     }
     // The cordon's taint appears only after a delay.
     let cordon = || json!({ "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule" });
@@ -57,6 +64,15 @@ pub fn mismatch<'a>(pod: PodView<'a>, node: &'a Value) -> Option<NodeMismatch<'a
     let is_ready =
         ObjectView(node).condition("Ready").is_some_and(|ready| ready["status"] == "True");
     (!is_ready || taints().next().is_some()).then_some(NodeMismatch::Unhealthy)
+}
+
+pub fn accepts(pod: PodView<'_>, node: &Value) -> bool {
+    mismatch(pod, node).is_none()
+}
+
+/// Returns why a node will not accept a pod even after maintenance or a recovery.
+pub fn rejection<'a>(pod: PodView<'a>, node: &'a Value) -> Option<NodeMismatch<'a>> {
+    mismatch(pod, node).filter(|why| !why.is_temporary())
 }
 
 /// True if a pod on this node can mount the PersistentVolume.

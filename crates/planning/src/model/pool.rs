@@ -6,6 +6,7 @@ use std::ops::Deref;
 use db_engine::drivers::driver;
 use db_engine::engine::{Engine, Topology};
 use tsinfra_model::inventory::InventoryItem;
+use tsinfra_model::k8s::views::{PodView, StatefulSetView};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, Pool, Stack};
@@ -62,6 +63,11 @@ impl<'a> PoolModel<'a> {
     pub fn addresses_from(&self, first: i64) -> BTreeSet<String> {
         let members = self.members.iter().filter(|member| i64::from(member.ordinal) >= first);
         members.map(|member| member.address.clone()).collect()
+    }
+
+    /// The desired pod template.
+    pub fn template(&self) -> PodView<'a> {
+        StatefulSetView(self.manifest).template()
     }
 
     pub fn engine(&self) -> &'static dyn Engine {

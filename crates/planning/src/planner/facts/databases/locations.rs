@@ -11,14 +11,15 @@ use db_engine::engine::host;
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::placement::separation_loss::FailureDomain;
 use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey};
-use tsinfra_model::k8s::views::StatefulSetView;
+use tsinfra_model::k8s::scheduling;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::{Pool, TierKind};
 
-use crate::desired::{DesiredCluster, DesiredPool, storage};
+use crate::desired::{DesiredPool, storage};
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::members;
-use crate::planner::facts::objects::nodes;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 
@@ -51,17 +52,16 @@ impl Locations {
     /// join its storage pools.
     pub fn new(
         input: &PlanInput<'_>,
-        name: &str,
-        cluster: &DesiredCluster,
+        cluster: &ClusterModel<'_>,
         replica_map: &ReplicaMap,
     ) -> Self {
         let mut sites: BTreeMap<&String, Sites<'_>> = replica_map
             .members
             .iter()
-            .map(|address| (address, listed_member_sites(input, name, address)))
+            .map(|address| (address, listed_member_sites(input, cluster.name, address)))
             .collect();
         let listed: Vec<Sites<'_>> = sites.values().copied().collect();
-        let unscheduled = add_joining(input, name, cluster, &mut sites);
+        let unscheduled = add_joining(input, cluster, &mut sites);
         let all: Vec<Sites<'_>> = sites.values().copied().collect();
         let is_unknown =
             |of: &[Sites<'_>], at: usize| of.iter().any(|sites| sites[at] == Site::Unknown);
@@ -155,12 +155,11 @@ fn listed_member_sites<'a>(input: &PlanInput<'a>, cluster: &str, address: &str) 
 /// members that are unscheduled.
 fn add_joining<'a>(
     input: &PlanInput<'a>,
-    name: &str,
-    cluster: &'a DesiredCluster,
+    cluster: &'a ClusterModel<'a>,
     sites: &mut BTreeMap<&'a String, Sites<'a>>,
 ) -> Vec<&'a String> {
-    let mut waiting: Vec<(&DesiredPool, &Pool, Vec<&String>)> = Vec::new();
-    for pool in cluster.pools.iter().filter(|pool| pool.role.stores_data()) {
+    let mut waiting: Vec<(&PoolModel<'_>, Vec<&String>)> = Vec::new();
+    for pool in cluster.storage_pools() {
         let mut unscheduled = Vec::new();
         for address in &pool.addresses {
             if sites.contains_key(address) {
@@ -173,8 +172,9 @@ fn add_joining<'a>(
                 None => unscheduled.push(address),
             }
         }
-        let declared = declared(input, name, pool).filter(|_| !unscheduled.is_empty());
-        waiting.extend(declared.map(|declared| (pool, declared, unscheduled)));
+        if !unscheduled.is_empty() {
+            waiting.push((pool, unscheduled));
+        }
     }
     if waiting.is_empty() {
         return Vec::new();
@@ -184,19 +184,20 @@ fn add_joining<'a>(
         compute_members.flat_map(|pool| &pool.addresses).collect();
     let storage_members = sites.iter().filter(|(address, _)| !compute_members.contains(*address));
     let occupied: BTreeSet<Site<'_>> = storage_members.map(|(_, [node, _])| *node).collect();
-    for (pool, declared, addresses) in &waiting {
-        let taken = nodes_excluded_by_spread(input, pool, declared, addresses.len());
+    for (pool, addresses) in &waiting {
+        let declared = pool.declared;
+        let taken = nodes_excluded_by_spread(input, pool, addresses.len());
         let candidates = || {
             nodes_for(input, declared).filter(|(key, node)| {
-                nodes::accepts_pods(node, &declared.pod)
+                scheduling::accepts(pool.template(), &node.value)
                     && taken.as_ref().is_none_or(|taken| !taken.contains(key.name.as_str()))
             })
         };
         let is_shared = |(key, node): (&ObjectKey, &LiveObject)| {
             let mut others =
-                waiting.iter().filter(|(other, _, _)| other.stateful_set != pool.stateful_set);
+                waiting.iter().filter(|(other, _)| other.stateful_set != pool.stateful_set);
             occupied.contains(&Site::Named(&key.name))
-                || others.any(|(_, other, _)| nodes::accepts_pods(node, &other.pod))
+                || others.any(|(other, _)| scheduling::accepts(other.template(), &node.value))
         };
         let [mut node, zone] = common_sites(declared, candidates());
         let has_own_node = taken.is_some() && candidates().next().is_some();
@@ -205,28 +206,24 @@ fn add_joining<'a>(
         }
         sites.extend(addresses.iter().map(|address| (*address, [node, zone])));
     }
-    waiting.into_iter().flat_map(|(_, _, addresses)| addresses).collect()
+    waiting.into_iter().flat_map(|(_, addresses)| addresses).collect()
 }
 
 /// Returns the nodes that a pool's new pods cannot use because they already run a pod of the pool.
 /// `None` unless the topology spread constraint is `DoNotSchedule` and enough unoccupied nodes
 /// exist.
 fn nodes_excluded_by_spread<'a>(
-    input: &PlanInput<'a>,
-    pool: &DesiredPool,
-    declared: &Pool,
+    input: &PlanInput<'_>,
+    pool: &PoolModel<'a>,
     new: usize,
 ) -> Option<BTreeSet<&'a str>> {
-    let manifest = &input.desired.objects.get(&pool.stateful_set)?.manifest;
-    let is_required = StatefulSetView(manifest).template().spread_constraints().any(|constraint| {
+    let is_required = pool.template().spread_constraints().any(|constraint| {
         constraint["topologyKey"] == LABEL_HOSTNAME
             && constraint["whenUnsatisfiable"] == "DoNotSchedule"
     });
-    let pods = (0..pool.replicas()).map(|ordinal| names::pod(&pool.stateful_set, ordinal));
-    let taken: BTreeSet<&str> =
-        pods.filter_map(|pod| input.observed.objects.get(&pod)?.as_pod().node_name()).collect();
+    let taken: BTreeSet<&str> = pool.members.iter().filter_map(|member| member.node).collect();
     let free = input.observed.of_kind(Kind::Node).filter(|(key, node)| {
-        !taken.contains(key.name.as_str()) && nodes::accepts_pods(node, &declared.pod)
+        !taken.contains(key.name.as_str()) && scheduling::accepts(pool.template(), &node.value)
     });
     (is_required && free.take(new).count() == new).then_some(taken)
 }

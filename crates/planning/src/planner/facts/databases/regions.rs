@@ -11,7 +11,7 @@ pub mod shares;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use db_engine::cluster::{EngineKind, ScaleOut};
+use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, TopologyMember, host};
 use db_engine::placement::evacuate::{self, EvacuationError};
@@ -53,8 +53,7 @@ pub fn clusters_needing_replica_map(
         |member: &TopologyMember| member.state == MemberState::Unknown && member.regions > 0;
     let needs_replica_map = |(name, cluster): &(&String, &DesiredCluster)| {
         let Some(reported) = observed.topology(name) else { return false };
-        operation.vacated_node().is_some()
-            || has_storage_changes(stack, desired, observed, name, cluster)
+        has_storage_changes(stack, operation, desired, observed, cluster)
             || separation::required_domain(stack, name).is_some()
                 && separation::movable_replicas(observed, cluster).is_some()
             || driver(cluster.database.engine).info().can_move_groups
@@ -66,34 +65,34 @@ pub fn clusters_needing_replica_map(
 /// True if a cluster's regions may move, because its storage members change or must be rebalanced
 /// or emptied.
 pub fn may_move(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
-    input.operation.vacated_node().is_some()
-        || has_storage_changes(input.stack, input.desired, input.observed, cluster.name, cluster)
+    has_storage_changes(input.stack, input.operation, input.desired, input.observed, cluster)
 }
 
 fn has_storage_changes(
     stack: &Stack,
+    operation: &Operation,
     desired: &Desired,
     observed: &Observed,
-    name: &str,
     cluster: &DesiredCluster,
 ) -> bool {
+    let name = cluster.database.cluster.as_str();
     let is_resized = |pool: &DesiredPool| {
         let live =
             observed.objects.get(&pool.stateful_set).and_then(|live| live.as_set().replicas());
         pool.role.stores_data() && live.unwrap_or(0) != i64::from(pool.replicas())
     };
     // A removed pool still holds its replicas if its StatefulSet was deleted first.
-    let retires_pool = |name: &str| {
+    let retires_pool = || {
         let pods = observed.objects.of_cluster(name).filter(|(key, _)| key.kind == Kind::Pod);
         let mut sets = pods.filter_map(|(key, _)| names::set_of_pod(key));
         observed.sets_of(name).any(|(key, _)| desired.pool_of(key).is_none())
             || sets.any(|set| desired.pool_of(&set).is_none())
     };
-    let rebalances = |name: &str| {
+    let rebalances = || {
         let pools = stack.clusters.get(name).into_iter().flat_map(|cluster| cluster.pools.values());
         pools.into_iter().any(|pool| pool.scale_out != ScaleOut::None)
     };
-    let empties_members = |name: &str, cluster: &DesiredCluster| {
+    let empties_members = || {
         let Some(reported) = observed.topology(name) else { return false };
         let mut pools = cluster.pools.iter().filter(|pool| !pool.role.stores_data());
         pools.any(|pool| {
@@ -102,10 +101,11 @@ fn has_storage_changes(
             listed_members.into_iter().any(|member| member.regions > 0)
         })
     };
-    cluster.pools.iter().any(is_resized)
-        || retires_pool(name)
-        || rebalances(name)
-        || empties_members(name, cluster)
+    operation.vacated_node().is_some()
+        || cluster.pools.iter().any(is_resized)
+        || retires_pool()
+        || rebalances()
+        || empties_members()
 }
 
 /// The address and data volume size of a joining storage member.
@@ -150,8 +150,7 @@ fn membership_changes(
 #[derive(Clone, Copy)]
 pub struct RegionContext<'a> {
     pub input: &'a PlanInput<'a>,
-    pub(crate) cluster: &'a str,
-    pub(crate) engine: EngineKind,
+    pub cluster: &'a ClusterModel<'a>,
     /// The current members and their replicas.
     pub replica_map: &'a ReplicaMap,
     pub joining: &'a [NewMember],
@@ -169,9 +168,7 @@ impl RegionContext<'_> {
     /// Returns the layout of the current and joining members and their replicas.
     pub fn layout(&self) -> Layout {
         let mut layout = layout::build(self.input, self.replica_map, self.joining, self.locations);
-        let cluster = self.input.desired.clusters.get(self.cluster).into_iter();
-        let compute_members =
-            cluster.flat_map(|cluster| &cluster.pools).filter(|pool| !pool.role.stores_data());
+        let compute_members = self.cluster.pools.iter().filter(|pool| !pool.role.stores_data());
         let compute_members: BTreeSet<&String> =
             compute_members.flat_map(|pool| &pool.addresses).collect();
         let members = (0..)
@@ -203,7 +200,7 @@ pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> Re
     let (on_one_node, in_one_zone) = layout::count_colocated(&context.layout());
     let holders: BTreeSet<usize> =
         layout.all_holders().iter().map(|index| *index as usize).collect();
-    let topology = context.input.observed.topology(context.cluster);
+    let topology = context.cluster.topology;
     // Count leaving members, which still hold replicas, but not empty compute members.
     let is_compute_member = |index: usize| {
         topology.is_some_and(|topology| {
@@ -216,8 +213,8 @@ pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> Re
     };
     let storage_members = layout.members().iter().enumerate().filter(stores);
     RegionImpact {
-        cluster: context.input.stack.cluster_address(context.cluster).name().to_owned(),
-        engine: context.engine,
+        cluster: context.cluster.address.name().to_owned(),
+        engine: context.cluster.declared.engine,
         groups: count(layout.group_count()),
         replicas: count(layout.replica_count()),
         bytes: context.replica_map.has_sizes.then_some(layout.total_bytes()),
@@ -239,7 +236,7 @@ pub fn impact(
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Result<(RegionImpact, Option<PlannedMoves>), EvacuationError> {
-    let (engine, mut impact) = (driver(context.engine), base_impact(context, departing));
+    let (engine, mut impact) = (context.cluster.engine, base_impact(context, departing));
     // New members join before any member leaves.
     let mut layout = context.layout();
     if departing.is_empty() {

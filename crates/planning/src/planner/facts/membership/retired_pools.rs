@@ -112,7 +112,7 @@ pub fn awaited_pods(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<St
         replicas > 0 && set.is_some_and(|set| input.desired.pool_of(&set).is_none())
     };
     if replica_map.members.iter().zip(replica_map.layout.counts()).any(is_retired) {
-        Locations::new(input, cluster.name, cluster, replica_map).unscheduled
+        Locations::new(input, cluster, replica_map).unscheduled
     } else {
         Vec::new()
     }

@@ -1,93 +1,16 @@
-//! Kubernetes nodes: which pods they accept, and whether they are down.
+//! Which Kubernetes nodes are down, and which members are lost with them.
 
 use db_engine::cluster::Role;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::stack::{PodOptions, Tier, Toleration};
+use tsinfra_model::stack::Tier;
 
 use crate::desired::{DesiredPool, storage};
 use crate::model::pool::PoolModel;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
-
-/// Returns whether a node accepts a pool's pods now, given its labels, taints and cordon.
-pub fn accepts_pods(node: &LiveObject, pod: &PodOptions) -> bool {
-    why_unschedulable(node, pod).is_none()
-        && untolerated_taints(node, pod).next().is_none()
-        && !is_cordoned(node, pod)
-}
-
-/// True if a node is cordoned and the pods do not tolerate that. Checks the cordon itself, because
-/// its taint appears later.
-fn is_cordoned(node: &LiveObject, pod: &PodOptions) -> bool {
-    if !node.as_node().is_cordoned() {
-        return false;
-    }
-    let cordon = json!({ "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule" });
-    !pod.tolerations.iter().any(|toleration| tolerates(toleration, &cordon))
-}
-
-fn untolerated_taints<'a>(
-    node: &'a LiveObject,
-    pod: &'a PodOptions,
-) -> impl Iterator<Item = &'a Value> {
-    let blocks_pods =
-        |taint: &&Value| matches!(taint["effect"].as_str(), Some("NoSchedule" | "NoExecute"));
-    node.as_node()
-        .taints()
-        .filter(blocks_pods)
-        .filter(|taint| !pod.tolerations.iter().any(|toleration| tolerates(toleration, taint)))
-}
-
-pub enum NodeRejection {
-    MissingLabel {
-        name: String,
-        value: String,
-    },
-    Taint {
-        key: String,
-        value: String,
-        effect: String,
-    },
-    /// The node does not match the required node affinity in `pod.patch`.
-    Affinity,
-}
-
-/// Returns why a node rejects a pool's pods. Ignores temporary conditions.
-pub fn why_unschedulable(node: &LiveObject, pod: &PodOptions) -> Option<NodeRejection> {
-    let missing_label =
-        pod.node_selector.iter().find(|(name, value)| node.label(name) != Some(value));
-    if let Some((name, value)) = missing_label {
-        return Some(NodeRejection::MissingLabel { name: name.clone(), value: value.clone() });
-    }
-    if !pod.patch.allows_node(&node.value) {
-        return Some(NodeRejection::Affinity);
-    }
-    // Kubernetes adds its own taints only while a node is unhealthy or cordoned.
-    let taint = untolerated_taints(node, pod).find(|taint| !is_built_in(taint))?;
-    let text = |name: &str| taint[name].as_str().unwrap_or_default();
-    let [key, value, effect] = ["key", "value", "effect"].map(|name| text(name).to_owned());
-    Some(NodeRejection::Taint { key, value, effect })
-}
-
-fn is_built_in(taint: &Value) -> bool {
-    taint["key"].as_str().is_some_and(|key| key.starts_with("node.kubernetes.io/"))
-}
-
-/// Returns whether a toleration matches a taint, as Kubernetes defines for `v1.Toleration`.
-fn tolerates(toleration: &Toleration, taint: &Value) -> bool {
-    let Toleration { key, operator, value, effect, .. } = toleration;
-    let is_any = operator.as_deref() == Some("Exists");
-    let taint_field = |name: &str| taint[name].as_str().unwrap_or_default();
-    effect.as_deref().is_none_or(|effect| effect.is_empty() || effect == taint_field("effect"))
-        && match key.as_deref().unwrap_or_default() {
-            "" => is_any,
-            key => key == taint_field("key"),
-        }
-        && (is_any || value.as_deref().unwrap_or_default() == taint_field("value"))
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PodNodeState {

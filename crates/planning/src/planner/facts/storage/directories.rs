@@ -2,19 +2,20 @@
 
 use serde_json::Value;
 use tsinfra_model::k8s::object::LABEL_HOSTNAME;
-use tsinfra_model::k8s::views::VolumeView;
+use tsinfra_model::k8s::scheduling;
+use tsinfra_model::k8s::views::{PodView, VolumeView};
 use tsinfra_model::observed::{LiveObject, Member, Observed};
-use tsinfra_model::stack::{PodOptions, is_within};
+use tsinfra_model::stack::is_within;
 
 use crate::desired::{preparation, storage};
-use crate::planner::facts::objects::nodes::{self, accepts_pods};
+use crate::planner::facts::objects::nodes::{self};
 use crate::planner::input::PlanInput;
 
 /// Returns the node of a member's volumes if the pool's pods cannot run on it, and whether that
 /// node is down.
 pub fn unschedulable_node(
     input: &PlanInput<'_>,
-    options: &PodOptions,
+    pod: PodView<'_>,
     member: &Member<'_>,
 ) -> Option<(String, bool)> {
     member.volumes().find_map(|(_, volume)| {
@@ -23,7 +24,7 @@ pub fn unschedulable_node(
             return Some((node_name.to_owned(), true));
         }
         let node = find_node(input.observed, node_name)?;
-        (!accepts_pods(node, options)).then(|| (node_name.to_owned(), false))
+        (!scheduling::accepts(pod, &node.value)).then(|| (node_name.to_owned(), false))
     })
 }
 

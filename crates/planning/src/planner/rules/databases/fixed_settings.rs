@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use db_engine::drivers::driver;
 use tsinfra_model::inventory::ClusterState;
-use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::model::cluster::ClusterModel;
@@ -62,7 +61,7 @@ pub fn check_fixed_settings(
 /// that are not literals, such as those derived from the pod name, because they do not come from
 /// the stack.
 fn fixed_settings(pool: &PoolModel<'_>) -> BTreeMap<String, String> {
-    let container = StatefulSetView(pool.manifest).template().main_container();
+    let container = pool.template().main_container();
     let is_fixed = |name: &str| {
         driver(pool.cluster.engine)
             .info()

@@ -4,7 +4,6 @@
 
 use db_engine::cluster::version_numbers;
 use db_engine::engine::Unsupported;
-use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::observed::replication::variable;
 use tsinfra_model::plan::rule::Rule;
 
@@ -93,7 +92,7 @@ fn newer_than_table(
 fn variable_warnings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
     for pool in &cluster.pools {
-        let container = StatefulSetView(pool.manifest).template().main_container();
+        let container = pool.template().main_container();
         for (name, value) in container.into_iter().flat_map(|container| container.literal_env()) {
             let Some(warning) = cluster.engine.variable_change_warning(name, value) else {
                 continue;

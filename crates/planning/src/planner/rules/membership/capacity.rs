@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::k8s::scheduling;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::stack::quantity::Quantity;
@@ -12,7 +13,6 @@ use tsinfra_model::wording::bytes;
 
 use crate::desired::{Desired, spread};
 use crate::planner::facts::databases::regions;
-use crate::planner::facts::objects::nodes::why_unschedulable;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::objects::admission::pools_with_new_pods;
@@ -28,7 +28,14 @@ pub fn needs_node_list(
 ) -> bool {
     observed.of_kind(Kind::Node).next().is_none()
         && (!pools_with_new_pods(stack, desired, observed).is_empty()
-            || operation.command().is_some() && !operation.is_drill()
+            || matches!(
+                operation,
+                Operation::Eject { .. }
+                    | Operation::Restart { .. }
+                    | Operation::Repair { .. }
+                    | Operation::Maintenance { .. }
+                    | Operation::Backup { .. }
+            )
             || observed.of_kind(Kind::StatefulSet).any(|(key, live)| {
                 live.is_rolling() && desired.pending_restarts(observed, key).is_empty()
             })
@@ -48,7 +55,8 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
     let sets: BTreeSet<_> = pools.iter().map(|pool| pool.set).collect();
     for pool in input.model.pools().filter(|pool| sets.contains(&pool.stateful_set)) {
         let nodes = input.observed.of_kind(Kind::Node).map(|(_, node)| node);
-        let eligible = nodes.filter(|node| why_unschedulable(node, &pool.declared.pod).is_none());
+        let eligible =
+            nodes.filter(|node| scheduling::rejection(pool.template(), &node.value).is_none());
         if let Some(why) =
             why_too_large(pool.declared, eligible.filter_map(NodeAllocatable::from_node))
         {

@@ -55,7 +55,7 @@ fn explain(layout: &PoolLayout<'_>, member: &PlacedMember<'_>) -> (String, Strin
     let distance = |node: &&LiveObject| match layout.mismatch(node) {
         None => 0,
         Some(why) if why.is_temporary() => 1,
-        Some(NodeMismatch::Taint(_)) => 2,
+        Some(NodeMismatch::Taint { .. }) => 2,
         Some(_) => 3,
     };
     let Some(node) = nodes.iter().copied().min_by_key(distance) else {
@@ -71,7 +71,7 @@ fn explain(layout: &PoolLayout<'_>, member: &PlacedMember<'_>) -> (String, Strin
         Some(NodeMismatch::Affinity) => {
             ("matches the pod's required node affinity".to_owned(), change())
         }
-        Some(NodeMismatch::Taint(key)) => (
+        Some(NodeMismatch::Taint { key, .. }) => (
             format!("accepts the pod: {name} has the taint {key}, which the pod does not tolerate"),
             change(),
         ),

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tsinfra_model::k8s::scheduling::NodeMismatch;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::count;
 
-use crate::planner::facts::objects::nodes::NodeRejection;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::available::{
     AvailableVolumes, NodeVolumes, take_smallest,
@@ -125,7 +125,7 @@ fn reason(
 fn describe_shortages(nodes: &NodeCapacity<'_>) -> Vec<String> {
     let on_node = |(node, free): (&String, &NodeVolumes<'_>)| {
         if let Some(why) = nodes.unschedulable.get(node) {
-            return Some(format!("{node} {}", describe_rejection(why)));
+            return Some(format!("{node} {}", describe_rejection(*why)));
         }
         if let Some((all, accepted)) = nodes.spread_limit(node) {
             let all = count(all, "member");
@@ -145,20 +145,21 @@ fn describe_shortages(nodes: &NodeCapacity<'_>) -> Vec<String> {
 }
 
 /// The reason that a node rejects a pool's pods, as a clause to follow the node's name.
-pub fn describe_rejection(rejection: &NodeRejection) -> String {
+pub fn describe_rejection(rejection: NodeMismatch<'_>) -> String {
     match rejection {
-        NodeRejection::MissingLabel { name, value } => {
+        NodeMismatch::Label { name, value } => {
             format!("does not have the label {name}={value}, which the pool's pods require")
         }
-        NodeRejection::Affinity => {
+        NodeMismatch::Affinity => {
             "does not match the node affinity in the pool's `pod.patch`".to_owned()
         }
-        NodeRejection::Taint { key, value, effect } => {
+        NodeMismatch::Taint { key, value, effect } => {
             let equals = if value.is_empty() { "" } else { "=" };
             format!(
                 "has the taint {key}{equals}{value}:{effect}, which the pool's pods do not \
                  tolerate"
             )
         }
+        NodeMismatch::Cordoned | NodeMismatch::Unhealthy => "is unschedulable".to_owned(),
     }
 }

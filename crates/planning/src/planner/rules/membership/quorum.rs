@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use db_engine::engine::{MemberState, Topology, TopologyMember, host};
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
+use tsinfra_model::k8s::scheduling;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::FieldChange;
 use tsinfra_model::plan::remedy::MemberFix;
@@ -17,7 +18,6 @@ use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::{members, orphans, quorum};
 use crate::planner::facts::objects::differences;
-use crate::planner::facts::objects::nodes::why_unschedulable;
 use crate::planner::facts::storage::directories;
 use crate::planner::facts::storage::directories::find_node;
 use crate::planner::findings::{Findings, RefusalDraft};
@@ -161,9 +161,9 @@ fn refuse_during_drain(found: &mut Findings, pool: &PoolModel<'_>) -> bool {
 /// (safety rules 3 and 4).
 fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let options = &pool.declared.pod;
+    let template = pool.template();
     let stranded = pool.members.iter().find_map(|member| {
-        let (node_name, is_gone) = directories::unschedulable_node(input, options, member)?;
+        let (node_name, is_gone) = directories::unschedulable_node(input, template, member)?;
         Some((member.key.clone(), node_name, is_gone))
     });
     let Some((pod, node_name, is_gone)) = &stranded else {
@@ -189,10 +189,10 @@ fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
         };
         ("is down".to_owned(), help)
     } else {
-        match find_node(input.observed, node_name).and_then(|node| why_unschedulable(node, options))
-        {
+        let node = find_node(input.observed, node_name);
+        match node.and_then(|node| scheduling::rejection(template, &node.value)) {
             Some(why) => (
-                describe_rejection(&why),
+                describe_rejection(why),
                 "first change the node's labels or taints, or change `pod` in the stack".to_owned(),
             ),
             None => (

@@ -44,7 +44,7 @@ pub fn report_unready_members(departing_members: &[DepartingMember]) -> Findings
 
 /// Whether the scale-in of one of the cluster's pools is already refused.
 pub fn is_refused(earlier: &Findings, regions: &RegionContext<'_>) -> bool {
-    let pools = format!("{}.", regions.input.stack.cluster_address(regions.cluster));
+    let pools = format!("{}.", regions.cluster.address);
     earlier
         .refusals
         .iter()
@@ -71,7 +71,7 @@ pub fn warn_unknown_placement(cluster: &ClusterModel<'_>, why: &str) -> Findings
 /// Refuses a scale-in in which a replica on a departing member has no valid target.
 pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) -> Findings {
     let mut found = Findings::default();
-    let (held, engine) = (regions.replica_map, regions.engine);
+    let (held, engine) = (regions.replica_map, regions.cluster.declared.engine);
     let id = |group: u32| held.groups.get(group as usize).copied().unwrap_or(-1);
     let saturate = |bytes: u128| u64::try_from(bytes).unwrap_or(u64::MAX);
     let (reason, help) = match failure {
@@ -119,7 +119,7 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
             NO_SPACE_FIX,
         ),
     };
-    found.block(regions.input.stack.cluster_address(regions.cluster), Rule::ScaleIn, reason, help);
+    found.block(&regions.cluster.address, Rule::ScaleIn, reason, help);
     found
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::backup::job::{DEADLINE_SECONDS, inherited_spec};
 use tsinfra_model::backup::task::{BackupAction, BackupTask, JobPlacement};
-use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::plan::step::{Action, Risk, Step, StepId, StepName};
 use tsinfra_model::stack::Repository;
 use tsinfra_model::wording::summarize_names;
@@ -48,7 +47,7 @@ impl<'a> TaskChain<'a> {
             // The files in a PVC belong to the members' user.
 
             let pool = self.cluster.storage_pools().next();
-            let template = pool.map(|pool| StatefulSetView(pool.manifest).template().0);
+            let template = pool.map(|pool| pool.template().0);
             JobPlacement::Anywhere(inherited_spec(template.unwrap_or(&serde_json::Value::Null)))
         } else {
             JobPlacement::Members(members)

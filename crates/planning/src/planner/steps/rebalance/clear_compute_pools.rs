@@ -7,23 +7,20 @@ use db_engine::engine::host;
 use db_engine::placement::evacuate::evacuate_with_widest_separation;
 use db_engine::placement::fill::PlacementGoal;
 
-use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::shares::PlannedMoves;
 use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE};
-use crate::planner::input::PlanInput;
 use crate::planner::steps::rebalance::move_regions::runnable_moves;
 
 /// Plans the moves that take all region groups off compute members. If the moves cannot run now,
 /// adds a note with the reason.
 pub fn plan_moves(
-    input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Option<PlannedMoves> {
+    let cluster = regions.cluster;
     let pools: Vec<&PoolModel<'_>> =
         cluster.pools.iter().filter(|pool| !pool.role.stores_data()).collect();
     let layout = regions.layout();
@@ -50,7 +47,7 @@ pub fn plan_moves(
     let note_prefix = format!("Data cannot be moved off compute members ({}) yet", names(&holding));
     let planned =
         PlannedMoves { layout, goal: PlacementGoal { separation, tolerance: TOLERANCE }, outcome };
-    runnable_moves(input, plan, cluster, regions, departing, planned, &note_prefix)
+    runnable_moves(plan, regions, departing, planned, &note_prefix)
 }
 
 fn names(members: &BTreeSet<&str>) -> String {

@@ -25,7 +25,6 @@ use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE};
 use crate::planner::facts::databases::versions;
 use crate::planner::facts::membership::durations::move_seconds;
 use crate::planner::facts::membership::members;
-use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause, consent_address};
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::waits;
@@ -37,12 +36,11 @@ const IMBALANCE_MIN_BYTES: u64 = 64 << 20;
 /// Plans replica moves that rebalance a pool if it gains members or is far out of balance, as after
 /// an interrupted apply. If the moves cannot run now, adds a note with the reason.
 pub fn plan_moves(
-    input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Option<PlannedMoves> {
+    let cluster = regions.cluster;
     let joining = regions.joining;
     let topology = cluster.topology?;
     let filled = shares::members_of(cluster.declared, cluster, |choice| choice != ScaleOut::None);
@@ -83,21 +81,20 @@ pub fn plan_moves(
     // Balance is no reason to give up separation, with or without consent.
     planned.drop_groups(&colocations);
     let note_prefix = "Data cannot be rebalanced yet";
-    runnable_moves(input, plan, cluster, regions, departing, planned, note_prefix)
+    runnable_moves(plan, regions, departing, planned, note_prefix)
 }
 
 /// Returns the replica moves that the database can run now, and adds waits for starting members. If
 /// no move can run, adds a note with the reason. The note starts with `note_prefix` if the
 /// database's state blocks the moves.
 pub fn runnable_moves(
-    input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
     mut planned: PlannedMoves,
     note_prefix: &str,
 ) -> Option<PlannedMoves> {
+    let RegionContext { input, cluster, .. } = *regions;
     let topology = cluster.topology?;
     planned
         .outcome
@@ -227,14 +224,13 @@ pub fn move_blocker(
 /// replicas move one at a time. Given several targets at once, the database could choose an order
 /// that temporarily colocates two replicas.
 pub fn steps(
-    input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
     planned: &PlannedMoves,
     moving: &MoveSummary,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
+    let RegionContext { input, cluster, .. } = *regions;
     let (layout, all) = (&planned.layout, &planned.outcome.moves);
     let mut queues = MoveQueues::new(after, cluster.engine.info().max_concurrent_moves);
     let needs_space = space_dependencies(layout, all, |index| moving.moves[index].round);

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
 
-use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::databases::regions::future_groups::{
@@ -15,19 +14,17 @@ use crate::planner::facts::databases::regions::shares::{
     has_underfilled_member, members_of, rebalance_layout,
 };
 use crate::planner::facts::databases::versions;
-use crate::planner::input::PlanInput;
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::rebalance::move_regions::last_cluster_steps;
 
 /// Adds a step for each database that needs more region groups. Returns the group counts, or none
 /// if no pool sets `split`.
 pub fn steps(
-    input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Vec<FutureGroups> {
+    let RegionContext { input, cluster, .. } = *context;
     let Some(topology) = cluster.topology else { return Vec::new() };
     let filled = members_of(cluster.declared, cluster, |choice| choice == ScaleOut::Split);
     let pools = cluster.pools.iter();

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
-use db_engine::drivers::driver;
 use db_engine::placement::evacuate::EvacuationError;
 use db_engine::placement::rounds::Rounds;
 use tsinfra_model::observed::ReplicaMapView;
@@ -47,11 +46,10 @@ fn with_regions<T>(
     let (replica_map, joining, departing) = regions::expected_layout(input, cluster, replica_map);
     let context = RegionContext {
         input,
-        cluster: cluster.name,
-        engine: cluster.database.engine,
+        cluster,
         replica_map: &replica_map,
         joining: &joining,
-        locations: &Locations::new(input, cluster.name, cluster, &replica_map),
+        locations: &Locations::new(input, cluster, &replica_map),
         future_groups: &[],
         chooses_targets: false,
     };
@@ -102,15 +100,15 @@ pub fn steps(
     let impacts = plan.impacts.len();
     let drained = with_regions(input, cluster, |context, departing| {
         if may_move() && !departing.is_empty() {
-            return drain(plan, cluster, context, departing, evacuation?);
+            return drain(plan, context, departing, evacuation?);
         }
         // Separation comes before balance. A follow-up plan rebalances, and keeps the replicas
         // apart.
-        let separates = departing.is_empty() && separate(plan, cluster, context);
+        let separates = departing.is_empty() && separate(plan, context);
         if may_move() && !separates {
-            fill(plan, cluster, context);
+            fill(plan, context);
         }
-        check_removals::check_with_placement(plan, cluster, context, "the member has failed");
+        check_removals::check_with_placement(plan, context, "the member has failed");
         None
     });
     // A plan that changes the placement describes the co-located groups in its impact.
@@ -122,15 +120,14 @@ pub fn steps(
 
 /// Separates the replicas that share a node or a zone, if the stack requires that. Returns whether
 /// any replica moves.
-fn separate(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, context: &RegionContext<'_>) -> bool {
-    let Some(moves) = separate_replicas::plan_moves(plan, cluster, context) else { return false };
+fn separate(plan: &mut PlanDraft, context: &RegionContext<'_>) -> bool {
+    let Some(moves) = separate_replicas::plan_moves(plan, context) else { return false };
     let mut moving = summarize(context, &moves);
     for (index, one) in moving.moves.iter_mut().enumerate() {
         one.because = separate_replicas::reason(context, &moves, index);
     }
-    let impact = plan.as_repair(Some(Repair::SeparateReplicas), |plan| {
-        add_moves(plan, cluster, context, &moves, moving)
-    });
+    let impact = plan
+        .as_repair(Some(Repair::SeparateReplicas), |plan| add_moves(plan, context, &moves, moving));
     plan.impacts.push(RegionImpact { separates: true, ..impact });
     true
 }
@@ -138,7 +135,7 @@ fn separate(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, context: &RegionCo
 /// Schedules and describes moves whose targets tsinfra has chosen.
 fn summarize(context: &RegionContext<'_>, planned: &PlannedMoves) -> MoveSummary {
     let PlannedMoves { layout, goal, outcome } = planned;
-    let ordered = match driver(context.engine).info().max_concurrent_moves {
+    let ordered = match context.cluster.engine.info().max_concurrent_moves {
         Some(at_once) => Rounds::concurrent(layout, &outcome.moves, at_once),
         None => planned.schedule(),
     };
@@ -149,29 +146,27 @@ fn summarize(context: &RegionContext<'_>, planned: &PlannedMoves) -> MoveSummary
 /// Adds the steps for moves that follow all other changes to the cluster, and returns their impact.
 fn add_moves(
     plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     planned: &PlannedMoves,
     moving: MoveSummary,
 ) -> RegionImpact {
-    let input = context.input;
-    let after = move_regions::prepare_moves(plan, cluster);
-    move_regions::steps(input, plan, cluster, context, planned, &moving, after);
+    let after = move_regions::prepare_moves(plan, context.cluster);
+    move_regions::steps(plan, context, planned, &moving, after);
     RegionImpact { moving: Some(moving), ..regions::base_impact(context, &BTreeSet::new()) }
 }
 
 /// Rebalances a cluster by splitting or moving region groups. Used only if the plan removes no
 /// member.
-fn fill(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, context: &RegionContext<'_>) {
-    let (input, departing) = (context.input, &BTreeSet::new());
-    let is_split = split_regions::steps(input, plan, cluster, context, departing);
-    let group_counts = raise_group_counts::steps(input, plan, cluster, context, departing);
+fn fill(plan: &mut PlanDraft, context: &RegionContext<'_>) {
+    let departing = &BTreeSet::new();
+    let is_split = split_regions::steps(plan, context, departing);
+    let group_counts = raise_group_counts::steps(plan, context, departing);
     let context = RegionContext { future_groups: &group_counts, ..*context };
-    let planned = if is_split { None } else { due_moves(plan, cluster, &context, departing) };
+    let planned = if is_split { None } else { due_moves(plan, &context, departing) };
     if let Some(planned) = planned {
-        let impact = add_moves(plan, cluster, &context, &planned, summarize(&context, &planned));
+        let impact = add_moves(plan, &context, &planned, summarize(&context, &planned));
         plan.impacts.push(impact);
-    } else if is_filled_later(cluster, &context) {
+    } else if is_filled_later(&context) {
         plan.impacts.push(regions::base_impact(&context, departing));
     } else if !context.joining.is_empty() {
         plan.impacts.extend(regions::impact(&context, departing).ok().map(|(impact, _)| impact));
@@ -180,17 +175,17 @@ fn fill(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, context: &RegionContex
 
 fn due_moves(
     plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Option<PlannedMoves> {
-    clear_compute_pools::plan_moves(context.input, plan, cluster, context, departing)
-        .or_else(|| move_regions::plan_moves(context.input, plan, cluster, context, departing))
+    clear_compute_pools::plan_moves(plan, context, departing)
+        .or_else(|| move_regions::plan_moves(plan, context, departing))
 }
 
 /// True if only the next plan can move data to new members, because pods are unscheduled. A
 /// forecast now would mislead.
-fn is_filled_later(cluster: &ClusterModel<'_>, context: &RegionContext<'_>) -> bool {
+fn is_filled_later(context: &RegionContext<'_>) -> bool {
+    let cluster = context.cluster;
     let filled = shares::members_of(cluster.declared, cluster, |choice| choice != ScaleOut::None);
     !context.locations.unscheduled.is_empty()
         && context.joining.iter().any(|(address, _)| filled.contains(address))
@@ -199,16 +194,16 @@ fn is_filled_later(cluster: &ClusterModel<'_>, context: &RegionContext<'_>) -> b
 /// Drains the members that are being removed. Returns the last moves.
 fn drain(
     plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
     evacuation: EvacuationForecast,
 ) -> Option<BTreeSet<StepId>> {
+    let cluster = context.cluster;
     let input = context.input;
-    let group_counts = raise_group_counts::steps(input, plan, cluster, context, departing);
+    let group_counts = raise_group_counts::steps(plan, context, departing);
     // No other move runs during a drain. This call only adds the notes about skipped moves.
     let with_counts = RegionContext { future_groups: &group_counts, ..*context };
-    due_moves(plan, cluster, &with_counts, departing);
+    due_moves(plan, &with_counts, departing);
     let context =
         RegionContext { chooses_targets: cluster.engine.info().can_move_groups, ..*context };
     let refuse = |error: &EvacuationError| {
@@ -220,13 +215,11 @@ fn drain(
     let (impact, planned) = evacuation.result.inspect_err(refuse).ok()?;
     let drained =
         match planned.as_ref().zip(impact.moving.as_ref()).filter(|_| context.chooses_targets) {
-            Some((planned, moving)) => {
-                empty_members::steps(input, plan, cluster, &context, planned, moving)
-            }
+            Some((planned, moving)) => empty_members::steps(plan, &context, planned, moving),
             None => Err(EmptyingError::Unsupported),
         };
     if let Err(why) = &drained {
-        check_removals::check_with_placement(plan, cluster, &context, &why.to_string());
+        check_removals::check_with_placement(plan, &context, &why.to_string());
     }
     let waits = drained.is_err() && !retired_pools::awaited_pods(input, cluster).is_empty();
     plan.impacts.push(if waits {

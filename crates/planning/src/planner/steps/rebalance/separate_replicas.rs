@@ -25,13 +25,9 @@ use crate::planner::steps::rebalance::move_regions::{last_cluster_steps, runnabl
 
 /// Plans the moves that separate co-located replicas. If the moves cannot run now, adds a note with
 /// the reason.
-pub fn plan_moves(
-    plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
-    regions: &RegionContext<'_>,
-) -> Option<PlannedMoves> {
-    let (input, name) = (regions.input, regions.cluster);
-    let domain = required_domain(input.stack, name)?;
+pub fn plan_moves(plan: &mut PlanDraft, regions: &RegionContext<'_>) -> Option<PlannedMoves> {
+    let RegionContext { input, cluster, .. } = *regions;
+    let domain = required_domain(input.stack, cluster.name)?;
     if !matches!(input.operation, Operation::Apply | Operation::Drill { .. })
         || !regions.joining.is_empty()
     {
@@ -57,7 +53,7 @@ pub fn plan_moves(
     let goal = PlacementGoal { separation: widest, tolerance: TOLERANCE };
     let moves = PlannedMoves { layout, goal, outcome: repair.outcome };
     let note_prefix = "Replicas that share a node or a zone cannot be separated yet";
-    runnable_moves(input, plan, cluster, regions, &BTreeSet::new(), moves, note_prefix)
+    runnable_moves(plan, regions, &BTreeSet::new(), moves, note_prefix)
 }
 
 /// Explains in sentences why this plan must not separate replicas.
@@ -90,7 +86,7 @@ pub fn report(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMode
     let Some(map) = movable_replicas(input.observed, cluster).filter(|_| !is_planned) else {
         return;
     };
-    let layout = layout::build(input, map, &[], &Locations::new(input, name, cluster, map));
+    let layout = layout::build(input, map, &[], &Locations::new(input, cluster, map));
     let (domain, value) = match Separation::widest(&layout) {
         Separation::Zones if required != Some(FailureDomain::Host) => (FailureDomain::Zone, "zone"),
         _ => (FailureDomain::Host, "node"),

@@ -8,24 +8,17 @@ use db_engine::placement::separation_loss::SeparationLoss;
 use tsinfra_model::plan::step::{Risk, Step};
 use tsinfra_model::wording::bytes as size;
 
-use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::databases::regions::shares::{self, members_of};
 use crate::planner::facts::membership::durations::drain_seconds;
-use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::rebalance::move_regions::last_cluster_steps;
 
 /// Adds a step for each region group to split. Returns true if it added any.
-pub fn steps(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
-    context: &RegionContext<'_>,
-    departing: &BTreeSet<u32>,
-) -> bool {
+pub fn steps(plan: &mut PlanDraft, context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> bool {
+    let RegionContext { input, cluster, .. } = *context;
     let Some(topology) = cluster.topology else { return false };
     let engine = cluster.engine;
     let filled = members_of(cluster.declared, cluster, |choice| choice == ScaleOut::Split);

@@ -24,12 +24,8 @@ use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};
 
 /// Requires consent if removing members could colocate replicas. `why` explains why running members
 /// are not drained first.
-pub fn check_with_placement(
-    plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
-    regions: &RegionContext<'_>,
-    why: &str,
-) {
+pub fn check_with_placement(plan: &mut PlanDraft, regions: &RegionContext<'_>, why: &str) {
+    let cluster = regions.cluster;
     let Some((topology, removed)) = removed(plan, cluster) else { return };
     let indexes =
         (0..).zip(&regions.replica_map.members).filter(|(_, address)| removed.contains(*address));
@@ -75,7 +71,7 @@ pub fn check_without_placement(
     else {
         return;
     };
-    let locations = Locations::new(input, cluster.name, cluster, &replica_map);
+    let locations = Locations::new(input, cluster, &replica_map);
     let all: BTreeSet<&String> =
         storing().flat_map(|pool| &pool.addresses).chain(&replica_map.members).collect();
     let is_at_risk = |(at, domain): &(usize, FailureDomain)| {

@@ -7,7 +7,6 @@ use db_engine::engine::{MemberState, host};
 use tsinfra_model::plan::region_impact::MoveSummary;
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 
-use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::RegionContext;
@@ -46,13 +45,12 @@ pub enum EmptyingError {
 /// Fails if the replicas cannot move now. The database then empties the members itself when it
 /// removes them.
 pub fn steps(
-    input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
     planned: &PlannedMoves,
     moving: &MoveSummary,
 ) -> Result<BTreeSet<StepId>, EmptyingError> {
+    let RegionContext { input, cluster, .. } = *regions;
     let has_statement = !removal_statements(plan, cluster.name).is_empty();
     check(plan, regions, planned, has_statement, is_idle_first(input, plan, cluster.name))?;
     let cause = ColocationCause::for_moves(regions.locations);
@@ -63,7 +61,7 @@ pub fn steps(
     let joined = cluster.pools.iter().filter(stays).flat_map(waits::join_steps);
     let mut after = waits_before_removals(plan, cluster.name);
     after.extend(joined.chain(waits::last_statements(plan, cluster.name)));
-    Ok(move_regions::steps(input, plan, cluster, regions, planned, moving, after))
+    Ok(move_regions::steps(plan, regions, planned, moving, after))
 }
 
 /// Checks whether tsinfra can move the replicas off the members that the plan removes.
@@ -77,10 +75,7 @@ pub fn check(
     has_removal: bool,
     is_idle_first: bool,
 ) -> Result<(), EmptyingError> {
-    let name = regions.cluster;
-    let Some(topology) = regions.input.observed.topology(name) else {
-        return Err(EmptyingError::Unresponsive);
-    };
+    let topology = regions.cluster.topology.ok_or(EmptyingError::Unresponsive)?;
     let PlannedMoves { layout, outcome, .. } = planned;
     if outcome.moves.is_empty() || !has_removal {
         return Err(EmptyingError::NothingDrained);
@@ -89,7 +84,8 @@ pub fn check(
     if is_idle_first {
         expected.busy.clear();
     }
-    move_blocker(plan, name, &expected, regions, layout, outcome).map_or(Ok(()), Err)?;
+    move_blocker(plan, regions.cluster.name, &expected, regions, layout, outcome)
+        .map_or(Ok(()), Err)?;
     // A read-only member hands over its replicas like any other; that includes IoTDB's compute
     // nodes.
     let is_down = |state| !matches!(state, MemberState::Running | MemberState::ReadOnly);

@@ -1,6 +1,5 @@
 //! Schedules replica moves in rounds and describes them for the plan.
 
-use db_engine::drivers::driver;
 use db_engine::placement::ReplicaMove;
 use db_engine::placement::estimate::Speed;
 use db_engine::placement::explain::MoveExplainer;
@@ -33,7 +32,7 @@ pub fn summarize_moves(
         moves.iter().for_each(|index| round_of[*index] = count(round));
     }
     let reasons = MoveExplainer::new(layout, goal, &outcome.moves);
-    let words = driver(context.engine).info().terms;
+    let words = context.cluster.engine.info().terms;
     let region = |group: u32| replica_map.groups.get(group as usize).copied().unwrap_or(-1);
     let group_name = |group: u32| format!("{} {}", words.id_prefix, region(group));
     let describe = |(one, round): (&ReplicaMove, &u64)| {
@@ -47,8 +46,8 @@ pub fn summarize_moves(
             because,
         }
     };
-    let speed = migration_speed(context.input, context.cluster);
-    let (least, most) = driver(context.engine).info().empty_move_duration;
+    let speed = migration_speed(context.input, context.cluster.name);
+    let (least, most) = context.cluster.engine.info().empty_move_duration;
     let assumed = Speed { per_transfer: speed.0..=speed.1, overhead: least..=most };
     let certificate = &outcome.certificate;
     MoveSummary {

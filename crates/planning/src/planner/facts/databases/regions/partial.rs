@@ -75,14 +75,13 @@ fn partial_impact(
             ..full_impact.clone()
         });
     }
-    let engine = cluster.database.engine;
+
     let (replica_map, joining) = (&*replica_map, &*joining);
-    let locations = &Locations::new(input, name, cluster, replica_map);
+    let locations = &Locations::new(input, cluster, replica_map);
     let (future_groups, chooses_targets) = (&[], false);
     let context = RegionContext {
         input,
-        cluster: name,
-        engine,
+        cluster,
         replica_map,
         joining,
         locations,

@@ -141,7 +141,7 @@ pub fn has_empty_member(layout: &Layout, context: &RegionContext<'_>) -> bool {
 
 /// Returns the indexes of the region groups that earlier plans of the same apply have moved.
 pub fn moved_groups(context: &RegionContext<'_>) -> Vec<u32> {
-    let Some(moved) = context.input.moved.get(context.cluster) else { return Vec::new() };
+    let Some(moved) = context.input.moved.get(context.cluster.name) else { return Vec::new() };
     (0..)
         .zip(&context.replica_map.groups)
         .filter(|(_, id)| moved.contains(id))

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::scheduling::{self, NodeMismatch};
 use tsinfra_model::k8s::views::VolumeView;
 use tsinfra_model::plan::actions::expansion::bytes;
-use tsinfra_model::stack::{Pool, Storage, Tier};
+use tsinfra_model::stack::{Storage, Tier};
 
 use crate::desired::{DesiredPool, preparation};
 use crate::model::pool::PoolModel;
-use crate::planner::facts::objects::nodes;
-use crate::planner::facts::objects::nodes::NodeRejection;
 use crate::planner::facts::storage::free_volumes::spread::PoolSpread;
 use crate::planner::facts::storage::{directories, free_volumes};
 use crate::planner::input::PlanInput;
@@ -71,7 +70,7 @@ impl<'a> AvailableVolumes<'a> {
             if lacking == 0 || pool.cluster.spread.is_some() {
                 break;
             }
-            if why_unschedulable(input, pool.declared, node).is_none() {
+            if why_unschedulable(input, pool, node).is_none() {
                 lacking = lacking.saturating_sub(match &spread {
                     Some(spread) => usize::from(*slots > 0 && spread.members_on(node) == 0),
                     None => *slots,
@@ -83,8 +82,12 @@ impl<'a> AvailableVolumes<'a> {
 }
 
 /// Returns the reason why a pool's pods cannot be scheduled on a node.
-pub fn why_unschedulable(input: &PlanInput<'_>, pool: &Pool, node: &str) -> Option<NodeRejection> {
-    nodes::why_unschedulable(directories::find_node(input.observed, node)?, &pool.pod)
+pub fn why_unschedulable<'a>(
+    input: &PlanInput<'a>,
+    pool: &PoolModel<'a>,
+    node: &str,
+) -> Option<NodeMismatch<'a>> {
+    scheduling::rejection(pool.template(), &directories::find_node(input.observed, node)?.value)
 }
 
 /// Calls `select` for each storage tier used in `local`, and groups the returned volumes by node.

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::scheduling::NodeMismatch;
 use tsinfra_model::stack::{Pool, Storage, Tier};
 
 use crate::desired::{DesiredPool, preparation};
 use crate::model::pool::PoolModel;
-use crate::planner::facts::objects::nodes::NodeRejection;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::available::{
     self, AvailableVolumes, NodeVolumes, group_by_node, take_smallest,
@@ -74,7 +74,7 @@ pub struct NodeCapacity<'a> {
     pub pool: &'a DesiredPool,
     pub stock: &'a AvailableVolumes<'a>,
     /// The nodes that have free volumes but reject the pods, with the reason.
-    pub unschedulable: BTreeMap<String, NodeRejection>,
+    pub unschedulable: BTreeMap<String, NodeMismatch<'a>>,
     /// How many new members fit on each node that accepts the pods. Topology spread can make this
     /// lower than the volumes allow.
     pub accepted: BTreeMap<String, usize>,
@@ -90,7 +90,7 @@ impl<'a> NodeCapacity<'a> {
     ) -> Self {
         let (mut unschedulable, mut accepted) = (BTreeMap::new(), BTreeMap::new());
         for (node, slots) in &stock.slots {
-            match available::why_unschedulable(input, pool.declared, node) {
+            match available::why_unschedulable(input, pool, node) {
                 Some(why) => {
                     unschedulable.insert(node.clone(), why);
                 }
@@ -100,7 +100,7 @@ impl<'a> NodeCapacity<'a> {
             }
         }
         if let Some(spread) = PoolSpread::for_pool(input, pool) {
-            spread.with_empty_nodes(input, &pool.declared.pod).limit(&mut accepted);
+            spread.with_empty_nodes(input, pool).limit(&mut accepted);
         }
         limit_to_spread_key(input, pool, &mut accepted);
         Self { input, pool, stock, unschedulable, accepted }

@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 
 use tsinfra_model::k8s::object::Kind;
-use tsinfra_model::k8s::views::StatefulSetView;
-use tsinfra_model::stack::{PodOptions, Spread};
+use tsinfra_model::k8s::scheduling;
+use tsinfra_model::stack::Spread;
 
 use crate::desired::spread::layout::{PoolLayout, domain};
 use crate::desired::storage::{self, hostname};
 use crate::model::pool::PoolModel;
-use crate::planner::facts::objects::nodes;
 use crate::planner::facts::storage::{directories, free_volumes};
 use crate::planner::input::PlanInput;
 
@@ -21,7 +20,7 @@ impl PoolSpread {
     /// Counts a pool's members on each node. `None` if the pool's topology spread constraint is not
     /// `DoNotSchedule`.
     pub fn for_pool(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<Self> {
-        if StatefulSetView(pool.manifest).template().spread_policy() != Some("DoNotSchedule") {
+        if pool.template().spread_policy() != Some("DoNotSchedule") {
             return None;
         }
         Some(Self::on_nodes(input, pool))
@@ -47,9 +46,11 @@ impl PoolSpread {
     }
 
     /// Adds a count of zero for each node that accepts the pool's pods but has none of its members.
-    pub fn with_empty_nodes(mut self, input: &PlanInput<'_>, options: &PodOptions) -> Self {
+    pub fn with_empty_nodes(mut self, input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Self {
         let nodes = input.observed.of_kind(Kind::Node);
-        for (key, live) in nodes.filter(|(_, live)| nodes::accepts_pods(live, options)) {
+        for (key, live) in
+            nodes.filter(|(_, live)| scheduling::accepts(pool.template(), &live.value))
+        {
             self.0.entry(hostname(key, live)).or_default();
         }
         self
