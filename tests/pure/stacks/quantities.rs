@@ -90,13 +90,21 @@ fn bytes_and_millis_round_up() {
 }
 
 #[test]
-fn durations_accept_hours_minutes_and_seconds() {
-    let table = [("90s", 90), ("15m", 900), ("1h30m", 5400), ("1h1m1s", 3661), ("0h5s", 5)];
+fn durations_accept_days_hours_minutes_and_seconds() {
+    let table = [
+        ("90s", 90),
+        ("15m", 900),
+        ("1h30m", 5400),
+        ("1h1m1s", 3661),
+        ("0h5s", 5),
+        ("2d1h", 176_400),
+    ];
     let typed = [(" 5s", 5), ("5 s", 5), ("15 MIN", 900), ("1 hour 30 minutes", 5400)];
     for (text, seconds) in table.into_iter().chain(typed) {
         assert_eq!(duration::parse_seconds(text), Ok(seconds), "{text}");
     }
-    for text in ["", "5", "s", "1d", "1m1h", "1s1s", "-5s", "1.5h", "5 ms", "0s", "9999h"] {
+    for text in ["", "5", "s", "31d", "1h1d", "1m1h", "1s1s", "-5s", "1.5h", "5 ms", "0s", "9999h"]
+    {
         assert!(duration::parse_seconds(text).is_err(), "{text}");
     }
     assert!(duration::parse_seconds("99999999999999999999h").is_err());

@@ -5,7 +5,8 @@
 const SECONDS_MAX: u64 = 30 * 24 * 3600;
 
 /// The units in their required order, each with its length in seconds and its accepted spellings.
-const UNITS: [(u64, &[&str]); 3] = [
+const UNITS: [(u64, &[&str]); 4] = [
+    (86_400, &["d", "day", "days"]),
     (3600, &["h", "hr", "hrs", "hour", "hours"]),
     (60, &["m", "min", "mins", "minute", "minutes"]),
     (1, &["s", "sec", "secs", "second", "seconds"]),
@@ -17,7 +18,7 @@ pub enum DurationError {
     #[error("expected a value such as `90s`, `15m` or `1h30m`")]
     Syntax,
     /// A unit is repeated, or follows a smaller unit.
-    #[error("units must be in the order `h`, `m`, `s`, each at most once")]
+    #[error("units must be in the order `d`, `h`, `m`, `s`, each at most once")]
     UnitOrder,
     #[error("must be greater than zero")]
     Zero,
