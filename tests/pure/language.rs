@@ -24,9 +24,11 @@ fn errors(schema: &Value, text: &str) -> Vec<String> {
         parsed.errors.is_empty() && parsed.into_dom().validate().is_ok(),
         "taplo rejects: {text}"
     );
-    let validator = jsonschema::validator_for(schema).expect("a schema");
+    let (mut schemas, mut compiler) = (boon::Schemas::new(), boon::Compiler::new());
+    compiler.add_resource("urn:schema", schema.clone()).unwrap();
+    let index = compiler.compile("urn:schema", &mut schemas).expect("a schema");
     let value: Value = toml::from_str(text).expect("TOML");
-    validator.iter_errors(&value).map(|error| error.to_string()).collect()
+    Vec::from_iter(schemas.validate(&value, index).err().map(|error| format!("{error:#}")))
 }
 
 /// Shipped files reference the schemas that `tsinfra schema` prints, and are valid against them.
