@@ -6,6 +6,7 @@ mod maintenance;
 pub mod operation;
 
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::backup::task::BackupTask;
 
 use db_engine::cluster::Role;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -159,8 +160,12 @@ fn limit_moves(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMod
 /// otherwise time out. An apply and a repair clear a stall even if no step waits.
 fn clear_stall(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     let steps = replication::steps_of(input, plan, cluster).into_iter();
-    let waiting: Vec<StepId> =
-        steps.filter(|(_, step)| step.waits_for_replicas()).map(|(id, _)| id.clone()).collect();
+    // A backup's first fingerprints must not come from a stalled replica either.
+    let is_survey = |step: &Step| {
+        step.action.backup().is_some_and(|action| matches!(action.task, BackupTask::Survey { .. }))
+    };
+    let waiting = steps.filter(|(_, step)| step.waits_for_replicas() || is_survey(step));
+    let waiting: Vec<StepId> = waiting.map(|(id, _)| id.clone()).collect();
     let is_repair =
         matches!(input.operation, Operation::Repair { .. } | Operation::FinishReplacement);
     if (!waiting.is_empty() || is_repair || plan.converges(input))

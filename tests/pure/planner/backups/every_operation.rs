@@ -153,7 +153,10 @@ fn every_operation_passes_every_safeguard() {
         backed_up += usize::from(assert_protected(&name, &plan, is_risky, commits));
 
         let clears_stall = |id: &StepId, step: &Step| step.clears_stall(id);
-        let waits = |step: &Step| step.waits_for_replicas() && step.repair.is_none();
+        let waits = |step: &Step| {
+            let is_survey = matches!(task_of(step), Some(BackupTask::Survey { .. }));
+            (step.waits_for_replicas() || is_survey) && step.repair.is_none()
+        };
         unstalled += usize::from(assert_protected(&name, &plan, waits, clears_stall));
 
         // Only an eject removes the cluster from the state.
@@ -203,6 +206,18 @@ fn overwriting_restore_never_selects_its_own_safety_backup() {
     complete(world, &named);
     assert_eq!(listed(world).len(), 2);
     assert_no_workers(world);
+}
+
+#[test]
+fn refused_restore_does_not_report_its_consent_as_unused() {
+    let scene = Scene::new();
+    let crashed = within(Kind::Pod, "history-data-2");
+    scene.world.modify_cluster(|cluster| cluster.crash(&crashed, Duration::from_secs(600)));
+    rest(&scene.world, 120);
+    let restore = scene.restore(Some(scene.backup_id.clone()));
+    let plan = plan_for(&scene.world, &restore, PlanPurpose::Apply, &[OVERWRITE.to_owned()]);
+    assert_eq!(plan.refusals[0].rule, Rule::Backup);
+    assert!(plan.notes.iter().all(|note| !note.contains("has no effect")), "{:#?}", plan.notes);
 }
 
 /// Format 1.17 stores neither the subcommand nor the purposes of the steps.

@@ -241,8 +241,13 @@ fn loader_and_target(
             .check_rename(&part.database, target)
             .map_err(|error| RefusalDraft::new(error.to_string(), help))?;
     }
-    let members =
-        running_members(cluster).map_err(|why| RefusalDraft::new(why.to_string(), SEE_STATUS))?;
+    let consent = format!("{}.database.{target}.overwrite", cluster.address);
+    let is_whole = part.from.is_none() && part.to.is_none();
+    let members = running_members(cluster).map_err(|why| {
+        // The restore may need the consent once the members have recovered.
+        found.use_consent(input, &consent);
+        RefusalDraft::new(why.to_string(), SEE_STATUS)
+    })?;
     let topology = cluster.topology;
     let is_declared = |pod: &&String| {
         cluster.pools.iter().flat_map(|pool| &pool.addresses).any(|address| host(address) == *pod)
@@ -254,9 +259,8 @@ fn loader_and_target(
     }) {
         return Ok((loader, RestoreTarget::New));
     }
-    let consent = format!("{}.database.{target}.overwrite", cluster.address);
-    let (exists, is_whole) =
-        (format!("database `{target}` exists"), part.from.is_none() && part.to.is_none());
+
+    let exists = format!("database `{target}` exists");
     match (is_whole && found.use_consent(input, &consent), is_recorded(input, cluster.name, target))
     {
         (true, _) => {
