@@ -23,7 +23,7 @@ const BYTES_HELP: &str =
 const CPUS_HELP: &str =
     "use a number of CPUs such as `4`, or millicores such as `500m` (half a CPU)";
 
-const DURATION_HELP: &str = "use hours, minutes and seconds, such as `90s`, `15m` or `1h30m`";
+const DURATION_HELP: &str = "use days, hours, minutes and seconds, such as `90s`, `1h30m` or `2d`";
 
 impl Value<'_> {
     /// Reads a positive quantity of bytes or CPUs. `help` describes the expected format.
