@@ -25,7 +25,7 @@ fn errors(schema: &Value, text: &str) -> Vec<String> {
         "taplo rejects: {text}"
     );
     let (mut schemas, mut compiler) = (boon::Schemas::new(), boon::Compiler::new());
-    compiler.add_resource("urn:schema", schema.clone()).unwrap();
+    compiler.add_resource("urn:schema", schema.clone()).expect("a URL");
     let index = compiler.compile("urn:schema", &mut schemas).expect("a schema");
     let value: Value = toml::from_str(text).expect("TOML");
     Vec::from_iter(schemas.validate(&value, index).err().map(|error| format!("{error:#}")))

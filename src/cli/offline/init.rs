@@ -256,10 +256,14 @@ mod tests {
         for (name, spec) in [
             ("control", json!({ "taints": control })),
             ("closed", json!({ "unschedulable": true })),
+            ("down", json!({})),
             ("open", json!({})),
         ] {
             let labels = json!({ "kubernetes.io/hostname": name });
-            let node = json!({ "metadata": { "name": name, "labels": labels }, "spec": spec });
+            let metadata = json!({ "name": name, "labels": labels });
+            let ready = if name == "down" { "Unknown" } else { "True" };
+            let status = json!({ "conditions": [{ "type": "Ready", "status": ready }] });
+            let node = json!({ "metadata": metadata, "spec": spec, "status": status });
             let node = LiveObject::new(node);
             observed.objects.insert(ObjectKey::cluster_scoped(Kind::Node, name), node);
         }
