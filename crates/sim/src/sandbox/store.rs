@@ -67,8 +67,16 @@ pub(super) struct Store {
     next_write: Cell<Option<Instant>>,
     /// Whether a deferred save is pending.
     is_dirty: Cell<bool>,
-    /// The open lock file. Closing it releases the lock.
-    _lock: File,
+    lock: File,
+}
+
+impl Drop for Store {
+    /// Closing the file is not enough: a child process that another thread is starting holds a copy
+    /// of the descriptor until its `exec`, and with it the lock.
+    fn drop(&mut self) {
+        // If this fails, closing the file still releases the lock.
+        let _ = self.lock.unlock();
+    }
 }
 
 impl Store {
@@ -91,7 +99,7 @@ impl Store {
         let pid_result = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
         pid_result.map_err(io_error("write", &path))?;
         let (next_write, is_dirty) = (Cell::new(None), Cell::new(false));
-        Ok(Self { dir: dir.to_owned(), next_write, is_dirty, _lock: lock })
+        Ok(Self { dir: dir.to_owned(), next_write, is_dirty, lock })
     }
 
     /// Saves the simulation state. Writing a large state may be deferred until a later save or
