@@ -3,12 +3,16 @@
 mod site;
 pub(crate) mod tools;
 
+use std::cell::Cell;
+use std::time::Duration;
+
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
 use site::Site;
 use tools::RELEASE;
 
+use crate::process::pause;
 use crate::stage::TestEnv;
 
 /// The commands that return an ejected cluster to Helm, if no member has restarted since the takeover.
@@ -159,6 +163,22 @@ fn create_owner(site: &Site, kind: &str) -> Value {
     site.eventually("the custom resource is not served", || {
         let run = site.tools.try_run(&format!("kubectl get {plural}.{GROUP}"));
         if run.code == Some(0) { Ok(()) } else { Err(run.text) }
+    });
+    // The garbage collector discovers new kinds every 30 seconds. Until then, each attempt for a
+    // dependent doubles its retry delay, which soon exceeds any timeout. So each probe is a new
+    // object, whose owner does not exist.
+    let probes = Cell::new(0_u32);
+    site.eventually("the garbage collector does not discover the kind", || {
+        let probe = format!("{name}-probe-{}", probes.replace(probes.get() + 1));
+        let owner = json!({ "apiVersion": version, "kind": kind, "name": probe, "uid": probe });
+        let metadata = json!({ "name": probe, "ownerReferences": [owner] });
+        site.install(
+            &json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata }).to_string(),
+        );
+        pause(Duration::from_secs(2));
+        let delete = format!("kubectl delete secret {probe} --ignore-not-found");
+        let left = site.tools.run(&delete);
+        if left.is_empty() { Ok(()) } else { Err(left) }
     });
     site.install(
         &json!({ "apiVersion": version, "kind": kind, "metadata": { "name": name } }).to_string(),

@@ -6,9 +6,9 @@ mod maintenance;
 pub mod operation;
 
 use std::collections::{BTreeMap, BTreeSet};
-use tsinfra_model::backup::task::BackupTask;
 
 use db_engine::cluster::Role;
+use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::operation::Operation;
