@@ -1,6 +1,8 @@
 //! The connections to one member: one per protocol, opened on demand and reused for later
 //! statements.
 
+use std::time::Duration;
+
 use db_engine::engine::{GrpcCall, Request};
 use db_engine::statement::{Answer, Mode};
 
@@ -9,7 +11,7 @@ use super::grpc::GrpcConnection;
 use super::http::HttpConnection;
 use super::idle::IdleConnection;
 use super::login::DatabaseCredentials;
-use super::postgres::SqlConnection;
+use super::postgres::{SERVER_TIMEOUT, SqlConnection};
 use super::request_log::LoggedStatement;
 use super::transport::MemberChannel;
 
@@ -21,11 +23,13 @@ pub(super) struct MemberConnections<'a> {
     sql: Option<Result<SqlConnection, Answer>>,
     grpc: Option<GrpcConnection>,
     channel: MemberChannel<'a>,
+    /// The time after which a SQL server cancels a statement.
+    pub(super) server_timeout: Duration,
 }
 
 impl<'a> MemberConnections<'a> {
     pub(super) fn new(channel: MemberChannel<'a>) -> Self {
-        Self { http: None, sql: None, grpc: None, channel }
+        Self { http: None, sql: None, grpc: None, channel, server_timeout: SERVER_TIMEOUT }
     }
 
     pub(super) fn from_idle(channel: MemberChannel<'a>, http: HttpConnection) -> Self {
@@ -141,7 +145,10 @@ impl<'a> MemberConnections<'a> {
     ) -> Result<&mut Result<SqlConnection, Answer>, ConnectionError> {
         let sql = match self.sql.take() {
             Some(sql) => sql,
-            None => SqlConnection::connect(self.channel.next_stream().await?, login).await?,
+            None => {
+                let stream = self.channel.next_stream().await?;
+                SqlConnection::connect(stream, login, self.server_timeout).await?
+            }
         };
         Ok(self.sql.insert(sql))
     }

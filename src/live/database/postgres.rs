@@ -5,6 +5,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use db_engine::statement::{Answer, Mode, ResultTable, format_code, sqlstate};
 use futures_util::TryStreamExt as _;
@@ -21,10 +22,9 @@ use crate::wording::with_causes;
 
 /// The database that exists in every new cluster.
 const DATABASE: &str = "defaultdb";
-/// The first statement on each connection, because KaiwuDB 3.2 ignores this option in the startup
-/// message. The timeout makes the server return an error before tsinfra gives up. Statements that
-/// take longer cannot use this client.
-const SET_TIMEOUT: &str = "SET statement_timeout='8s'";
+/// The server's default limit for a statement, so that the server returns an error before tsinfra
+/// gives up.
+pub(super) const SERVER_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The `SSLRequest` message: its length and request code (PostgreSQL, "Message Formats").
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
@@ -46,6 +46,7 @@ impl SqlConnection {
     pub(super) async fn connect(
         member: MemberStream,
         login: &DatabaseCredentials,
+        server_timeout: Duration,
     ) -> Result<Result<Self, Answer>, ConnectionError> {
         let bytes_left = Arc::new(AtomicUsize::new(RESPONSE_BYTES_MAX));
         let stream = match member.tls {
@@ -64,7 +65,9 @@ impl SqlConnection {
         let mut task = JoinSet::new();
         task.spawn(connection);
         let mut connected = Self { client, task, bytes_left };
-        match connected.execute(SET_TIMEOUT, Mode::Change).await? {
+        // KaiwuDB 3.2 ignores this option in the startup message.
+        let set_timeout = format!("SET statement_timeout='{}s'", server_timeout.as_secs());
+        match connected.execute(&set_timeout, Mode::Change).await? {
             refused @ Answer::Refused { .. } => classify_rejection(refused),
             Answer::Accepted | Answer::ResultTable(_) => Ok(Ok(connected)),
         }
@@ -194,7 +197,8 @@ mod tests {
     ) -> Result<Result<SqlConnection, Answer>, ConnectionError> {
         let member =
             MemberChannel::from_streams([stream]).next_stream().await.expect("a connection");
-        SqlConnection::connect(member, LoginCandidates::new("root", "swordfish").declared()).await
+        let logins = LoginCandidates::new("root", "swordfish");
+        SqlConnection::connect(member, logins.declared(), SERVER_TIMEOUT).await
     }
 
     fn refused(state: &str, message: &str) -> Answer {

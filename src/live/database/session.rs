@@ -1,6 +1,8 @@
 //! A session with one member: finds credentials that it accepts, and then sends statements in
 //! order.
 
+use std::time::Duration;
+
 use db_engine::engine::{Engine, Login, Protocol, ResponseError};
 use db_engine::statement::{Answer, Statement};
 use tokio::time::timeout;
@@ -46,6 +48,12 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         logins: &'a LoginCandidates<'a>,
     ) -> Self {
         Self { connections, engine, logins, login: logins.declared() }
+    }
+
+    /// Sets the time after which a SQL server cancels a statement. Call this before the login.
+    pub(super) fn with_server_timeout(mut self, limit: Duration) -> Self {
+        self.connections.server_timeout = limit;
+        self
     }
 
     /// Whether the session uses the credentials that the stack declares, and not a fallback.

@@ -147,8 +147,9 @@ async fn connect<'a>(
     let mut failures = Vec::new();
     for transport in members.iter().take(MEMBERS_MAX) {
         let open = async {
-            let mut session =
-                Session::new(transport.open(api, scope).await?, driver(scope.engine), logins);
+            let channel = transport.open(api, scope).await?;
+            let mut session = Session::new(channel, driver(scope.engine), logins)
+                .with_server_timeout(TRANSFER_TIMEOUT);
             session.log_in().await.map(|_| session)
         };
         match timeout(MEMBER_TIMEOUT, open)
