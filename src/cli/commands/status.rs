@@ -75,7 +75,8 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
     let observe = async {
         let mut survey = survey::observe(&world, stack, extend_scope).await?;
         survey::metrics::read(&world, &survey.desired, &mut survey.observed).await?;
-        survey::placement::read(&world, &survey.desired, &mut survey.observed).await?;
+        survey::placement::read_replica_maps(&world, &survey.desired, &mut survey.observed).await?;
+        survey::placement::read_overdue(&world, &survey.desired, &mut survey.observed).await?;
         // A status without advice is better than none.
         let plan = survey::plan(&world, &request).await.ok();
         Ok::<_, ReadError>((survey, plan))

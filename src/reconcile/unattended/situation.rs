@@ -88,6 +88,7 @@ impl Situation {
         };
         let mut survey = survey::observe(world, &installation.stack, extend).await?;
         survey::metrics::read(world, &survey.desired, &mut survey.observed).await?;
+        survey::placement::read_replica_maps(world, &survey.desired, &mut survey.observed).await?;
         let claims =
             members::expandable_claims(&survey).into_iter().filter(|claim| claim.pod.is_serving());
         let mounts = claims

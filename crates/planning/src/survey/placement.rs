@@ -21,9 +21,8 @@ pub const LAG_ALLOWANCE: Duration = Duration::from_secs(10);
 /// The pause between two reads of the replication metrics.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Adds the replica maps that no topology includes, and the overdue replication streams, to
-/// `observed`. Call this function after [`super::metrics::read`].
-pub async fn read(
+/// Adds the replica maps that no topology includes to `observed`.
+pub async fn read_replica_maps(
     world: &dyn World,
     desired: &Desired,
     observed: &mut Observed,
@@ -37,6 +36,16 @@ pub async fn read(
     if !scope.replica_maps.is_empty() {
         observed.replica_maps.extend(world.observe(&scope).await?.replica_maps);
     }
+    Ok(())
+}
+
+/// Adds the overdue replication streams to `observed`. Call this function after
+/// [`super::metrics::read`].
+pub async fn read_overdue(
+    world: &dyn World,
+    desired: &Desired,
+    observed: &mut Observed,
+) -> Result<(), ReadError> {
     let (scope, mut marks) = backlogs(desired, observed);
     let end = world.elapsed() + LAG_ALLOWANCE;
     while !marks.is_empty() && world.elapsed() < end {
