@@ -60,8 +60,7 @@ pub fn check<'a>(
             Err(why) => {
                 found.refuse(&pool.address, Rule::Vacate, no_destination(input, resident, why))
             }
-            // A re-created member is empty, so it brings no replica next to another.
-            Ok(_) if is_pinned => {}
+
             Ok(nodes) => {
                 for domain in shared_domains(node, resident, &destinations, &nodes) {
                     let consent = consent_address(input.stack, cluster.name, domain);
@@ -314,6 +313,12 @@ fn require_consent(
     let (address, refusal) = (&resident.cluster.address, RefusalDraft::new(&reason, help));
     if found.require_consent(input, &consent, address, Rule::Placement, refusal) {
         found.note(format!("Warning: {reason}."));
+        if resident.is_pinned && resident.cluster.declared.spread.is_some() {
+            found.note(format!(
+                "The new volume ties {name} to that {place}. The next `apply` may therefore relax \
+                 the pool's spread constraint, which restarts every member of the pool."
+            ));
+        }
     }
     found
 }
