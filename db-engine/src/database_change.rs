@@ -113,7 +113,7 @@ pub enum DatabaseCondition {
     /// No zone constraint excludes compute-only members from storing data (KaiwuDB).
     #[serde(rename = "stores_anywhere")]
     NoPlacementConstraint,
-    /// Each of these members holds about the average number of replicas.
+    /// Each of these members holds about its share of the replicas.
     #[serde(rename = "hold_shares")]
     Balanced { addresses: BTreeSet<String> },
     #[serde(rename = "has")]
@@ -421,27 +421,39 @@ impl DatabaseCondition {
     }
 }
 
-/// How far a balanced member may be below the average replica count: the average divided by the
+/// How far a balanced member may be below its share of the replicas: the share divided by the
 /// first number, but at least the second number. KaiwuDB balances nodes to within 5%, and ignores a
 /// difference of two replicas.
 const SHORTFALL_TOLERANCE: (u64, u64) = (4, 3);
 
-/// Checks that each member in `addresses` is running and holds nearly the average number of
-/// replicas, or more.
+/// Checks that each member in `addresses` is running and holds nearly its share of the replicas, or
+/// more.
 fn check_balanced(topology: &Topology, addresses: &BTreeSet<String>) -> Result<(), UnmetCondition> {
-    let stores = |address: &&String| !topology.compute_members.contains(*address);
-    let storing = topology.members.keys().filter(stores).count().max(1) as u64;
-    let average = topology.members.values().map(|member| member.regions).sum::<u64>() / storing;
     let (divisor, minimum) = SHORTFALL_TOLERANCE;
-    let share = average.saturating_sub((average / divisor).max(minimum));
     for address in addresses {
-        let held = topology.running(address)?.regions;
-        if held < share {
+        let (held, share) = (topology.running(address)?.regions, fair_share(topology, address));
+        if held < share.saturating_sub((share / divisor).max(minimum)) {
             return pending(format!(
-                "{} has too few replicas ({held}; the average is {average})",
+                "{} has too few replicas ({held}; its share is {share})",
                 host(address)
             ));
         }
     }
     Ok(())
+}
+
+/// The number of replicas that a member gets: the average, unless its locality cannot hold that
+/// many for each of its members. Three zones hold one of three replicas each, whatever their sizes.
+fn fair_share(topology: &Topology, address: &str) -> u64 {
+    let stores = |member: &&String| !topology.compute_members.contains(*member);
+    let storing = topology.members.keys().filter(stores);
+    let localities: Vec<&str> =
+        storing.map(|member| topology.localities.get(member).unwrap_or(member).as_str()).collect();
+    let own = topology.localities.get(address).map_or(address, String::as_str);
+    let neighbors = localities.iter().filter(|locality| **locality == own).count().max(1) as u64;
+    let distinct = BTreeSet::from_iter(&localities).len().max(1) as u64;
+    let total: u64 = topology.members.values().map(|member| member.regions).sum();
+    let copies = u64::from(topology.default_replicas.max(1));
+    let locality_max = total * copies.div_ceil(distinct) / copies;
+    (total / localities.len().max(1) as u64).min(locality_max / neighbors)
 }

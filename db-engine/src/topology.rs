@@ -77,6 +77,10 @@ pub struct Topology {
     /// The zone configurations that allow data on compute nodes (KaiwuDB).
     #[serde(skip)]
     pub open_zones: BTreeSet<String>,
+    /// The locality of each member that has one, by address. The database spreads the replicas of
+    /// a group evenly over the localities (KaiwuDB).
+    #[serde(skip)]
+    pub localities: BTreeMap<String, String>,
     /// The cluster-wide settings (KaiwuDB, TDengine).
     #[serde(skip)]
     pub settings: BTreeMap<String, String>,

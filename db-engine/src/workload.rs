@@ -12,6 +12,9 @@ use crate::cluster::{PoolSpec, VolumeContent};
 pub const MEMBER_CONTAINERS: [&str; 7] =
     ["confignode", "datanode", "taosd", "kwbase", "znbase", "cockroach", "bini"];
 
+/// The environment variable with the zone of a member's node, if the engine takes that zone.
+pub const ZONE_VARIABLE: &str = "POD_ZONE";
+
 /// The process that every member of a pool runs. Only the member's name differs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Workload {

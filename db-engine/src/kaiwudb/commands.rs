@@ -167,7 +167,7 @@ pub(super) fn read(responses: &[Answer]) -> Result<KaiwudbStatus<'_>, ResponseEr
         decommissioned: [].into(),
         version,
         out_of_sync,
-        compute_members: [].into(),
+        localities: [].into(),
         health: metrics.health,
         replica_histogram: metrics.spread,
         zones: Zone::parse_all(&rows(ZONES)?, ZONES.columns)?,

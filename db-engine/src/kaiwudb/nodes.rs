@@ -119,15 +119,15 @@ fn version_label(build: &str) -> String {
     if is_commit { format!("g{build}") } else { build.to_owned() }
 }
 
-/// The members whose locality marks them as compute nodes.
-pub(super) fn compute_members(
+/// The locality of each member that has one, by address.
+pub(super) fn localities(
     nodes: &Rows<'_>,
     members: &BTreeMap<String, TopologyMember>,
-) -> Result<BTreeSet<String>, ResponseError> {
-    // A locality may be empty.
+) -> Result<BTreeMap<String, String>, ResponseError> {
     let localities = nodes.column("locality", Value::as_str)?;
-    let localities = nodes.strings("advertise_address")?.into_iter().zip(localities);
-    let compute_nodes = localities.filter(|(_, locality)| *locality == compute::LOCALITY);
-    let addresses = compute_nodes.map(|(address, _)| strip_port(address).to_owned());
-    Ok(addresses.filter(|address| members.contains_key(address)).collect())
+    let all = nodes.strings("advertise_address")?.into_iter().map(strip_port).zip(localities);
+    // The rows are in the order of the IDs, so the newest node at an address comes last.
+    let known =
+        all.filter(|(address, locality)| !locality.is_empty() && members.contains_key(*address));
+    Ok(known.map(|(address, locality)| (address.to_owned(), locality.to_owned())).collect())
 }

@@ -46,8 +46,7 @@ pub(super) struct KaiwudbStatus<'a> {
     pub(super) decommissioned: BTreeMap<String, i64>,
     pub(super) version: String,
     pub(super) out_of_sync: Vec<String>,
-    /// The addresses of the nodes whose locality marks them as compute-only.
-    pub(super) compute_members: BTreeSet<String>,
+    pub(super) localities: BTreeMap<String, String>,
     pub(super) health: RangeHealth,
     /// The number of ranges for each replica count, including replicas that are not live.
     pub(super) replica_histogram: Vec<(u64, u64)>,
@@ -82,12 +81,13 @@ pub fn read(dialect: &KaiwudbDialect, answers: &[Answer]) -> Result<Topology, Re
         Some(direct) => read_direct(&direct.tables, answers)?,
         None => commands::read(answers)?,
     };
-    let KaiwudbStatus { members, mut compute_members, health, .. } = status;
+    let KaiwudbStatus { members, localities, health, .. } = status;
     let wanted = replicas::from_zones(&status.zones);
     let open_zones = compute::unconstrained_zones(dialect, &status.version, &status.zones);
-    if !open_zones.is_empty() {
-        compute_members.clear();
-    }
+    let excluded = localities
+        .iter()
+        .filter(|(_, locality)| *locality == compute::LOCALITY && open_zones.is_empty());
+    let compute_members: BTreeSet<String> = excluded.map(|(address, _)| address.clone()).collect();
     let accepts_replicas = |(address, member): &(&String, &TopologyMember)| {
         member.state != MemberState::Leaving && !compute_members.contains(*address)
     };
@@ -129,6 +129,7 @@ pub fn read(dialect: &KaiwudbDialect, answers: &[Answer]) -> Result<Topology, Re
         out_of_sync: status.out_of_sync,
         moving,
         compute_members,
+        localities,
         open_zones,
         leaderless: unavailable.into_iter().collect(),
         zone_replicas: wanted.max,
@@ -161,7 +162,7 @@ fn read_direct<'a>(
     let ranges = replica_histogram.column("ranges", count)?;
     Ok(KaiwudbStatus {
         cluster_id: rows(tables.cluster)?.first_string("cluster_id")?,
-        compute_members: nodes::compute_members(&listed, &members)?,
+        localities: nodes::localities(&listed, &members)?,
         members,
         decommissioned: nodes::decommissioned_but_live(&all),
         version,

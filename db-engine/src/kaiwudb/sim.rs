@@ -6,6 +6,7 @@
 
 mod databases;
 mod cli_output;
+mod localities;
 mod process;
 mod ranges;
 mod statements;
@@ -48,6 +49,9 @@ pub struct KaiwudbSim {
     /// The addresses of processes with the compute locality.
     #[serde(rename = "computing", default)]
     compute_nodes: BTreeSet<String>,
+    /// The zone in the `--locality` of each process that has one, by address.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    zones: BTreeMap<String, String>,
     ranges: u64,
     /// The number of ranges with user data. Each has `bytes_each` bytes.
     #[serde(rename = "filled", default)]
@@ -117,6 +121,7 @@ impl KaiwudbSim {
             nodes: BTreeMap::new(),
             waiting: BTreeMap::new(),
             compute_nodes: BTreeSet::new(),
+            zones: BTreeMap::new(),
             ranges: INITIAL_RANGES,
             data_ranges: 0,
             bytes_each: 0,

@@ -82,7 +82,13 @@ fn container_env<'a>(
         let field_ref = || match text(variable, "/valueFrom/fieldRef/fieldPath") {
             "metadata.name" => text(pod, "/metadata/name"),
             "metadata.namespace" => text(pod, "/metadata/namespace"),
-            _ => "",
+            path => {
+                let label =
+                    path.strip_prefix("metadata.labels['").and_then(|rest| rest.strip_suffix("']"));
+                label
+                    .and_then(|label| pod["metadata"]["labels"][label].as_str())
+                    .unwrap_or_default()
+            }
         };
         (text(variable, "/name"), variable["value"].as_str().unwrap_or_else(field_ref))
     })

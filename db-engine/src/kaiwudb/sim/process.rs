@@ -8,6 +8,7 @@ use crate::kaiwudb::compute::LOCALITY;
 use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
 use crate::statement::{Answer, Statement};
+use crate::workload::ZONE_VARIABLE;
 
 impl Simulation for KaiwudbSim {
     fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {
@@ -27,6 +28,10 @@ impl Simulation for KaiwudbSim {
             self.compute_nodes.insert(process.address.clone())
         } else {
             self.compute_nodes.remove(&process.address)
+        };
+        match process.value(ZONE_VARIABLE) {
+            "" => self.zones.remove(&process.address),
+            zone => self.zones.insert(process.address.clone(), zone.to_owned()),
         };
         self.start_process(&process.address, &process.data, now_ms);
     }

@@ -3,11 +3,10 @@
 
 use std::cmp::Reverse;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{KaiwudbSim, SimulatedNode};
 use crate::cluster::KaiwudbVariant;
-use crate::placement::random::SplitMix;
 use crate::statement::ResultTable;
 use crate::topology::GroupSizes;
 
@@ -25,6 +24,12 @@ const MAX_IMBALANCE: u64 = 3;
 /// The maximum number of ranges that splits create. Test data can have any size, and the simulator
 /// moves replicas one at a time.
 const RANGES_MAX: u64 = 4096;
+
+/// A replica that a node receives. A new replica has no source.
+struct ReplicaMove {
+    source: Option<i64>,
+    target: i64,
+}
 
 impl KaiwudbSim {
     /// Performs the moves that are due by `now_ms`.
@@ -117,10 +122,12 @@ impl KaiwudbSim {
             && self.excludes_compute_nodes()
     }
 
+    pub(super) fn storage_nodes(&self) -> impl Iterator<Item = &SimulatedNode> {
+        self.nodes.values().filter(|node| !node.is_decommissioning && !self.is_compute_only(node))
+    }
+
     fn storage_node_count(&self) -> u64 {
-        let stores =
-            |node: &&SimulatedNode| !node.is_decommissioning && !self.is_compute_only(node);
-        self.nodes.values().filter(stores).count() as u64
+        self.storage_nodes().count() as u64
     }
 
     /// Whether a node is a compute node that the zones exclude.
@@ -139,9 +146,7 @@ impl KaiwudbSim {
     /// The allocator's result for a range on a decommissioning node. The error is empty while
     /// replicas are moving.
     pub(super) fn allocator_result(&self) -> ResultTable {
-        let accepts =
-            |node: &&SimulatedNode| node.accepts_replicas() && !self.is_compute_only(node);
-        let live = self.nodes.values().filter(accepts).count();
+        let live = self.nodes.values().filter(|node| self.is_target(node)).count();
         let error = if self.is_moving() {
             String::new()
         } else {
@@ -153,79 +158,68 @@ impl KaiwudbSim {
         ResultTable { columns: vec!["error".to_owned()], rows: vec![vec![json!(error)]] }
     }
 
-    /// Rows of range IDs and store IDs that agree with the nodes' replica counts. Each range goes
-    /// to the nodes with the most replicas left to assign. Ties are broken at random, so that any
-    /// two nodes share ranges, as [`Self::has_quorum`] assumes.
-    pub(super) fn range_holders(&self) -> Vec<Vec<Value>> {
-        let mut left: Vec<(i64, u64)> =
-            self.nodes.iter().map(|(id, node)| (*id, node.replicas)).collect();
-        let (mut random, mut rows) = (SplitMix(0), Vec::new());
-        for range in 0..self.ranges {
-            left.retain(|(_, replicas)| *replicas > 0);
-            let size = left
-                .iter()
-                .map(|(_, replicas)| replicas)
-                .sum::<u64>()
-                .div_ceil(self.ranges - range);
-            left = random.sample(&left, left.len());
-            left.sort_by_key(|(_, replicas)| Reverse(*replicas));
-            let mut stores = Vec::new();
-            for (id, replicas) in left.iter_mut().take(usize::try_from(size).unwrap_or(usize::MAX))
-            {
-                *replicas -= 1;
-                stores.push(id.to_string());
-            }
-            if !stores.is_empty() {
-                let stores = format!("{{{}}}", stores.join(","));
-                rows.push(vec![json!((range + 1).to_string()), json!(stores)]);
-            }
-        }
-        rows
-    }
-
     /// Moves or creates one replica. Returns false if there was nothing to do.
     fn move_one(&mut self) -> bool {
         let held: u64 = self.nodes.values().map(|node| node.replicas).sum();
-        let ranges = self.ranges;
-        let accepts = |node: &SimulatedNode| node.accepts_replicas() && !self.is_compute_only(node);
-        let targets = self.nodes.iter().filter(|(_, node)| accepts(node) && node.replicas < ranges);
-        let Some(target) =
-            targets.min_by_key(|(id, node)| (node.replicas, **id)).map(|(id, _)| *id)
-        else {
-            return false;
+        let is_missing = held < self.ranges * self.effective_replicas();
+        let next = if is_missing {
+            self.target_for(None).map(|target| ReplicaMove { source: None, target })
+        } else {
+            self.next_move()
         };
-        if held < ranges * self.effective_replicas() {
-            self.adjust_replicas(target, 1);
-            return true;
-        }
-        let remaining = self.nodes.values().filter(|node| accepts(node)).count() as u64;
+        let Some(ReplicaMove { source, target }) = next else { return false };
+        source.into_iter().for_each(|source| self.adjust_replicas(source, -1));
+        self.adjust_replicas(target, 1);
+        true
+    }
+
+    fn is_target(&self, node: &SimulatedNode) -> bool {
+        node.accepts_replicas() && !self.is_compute_only(node)
+    }
+
+    /// The emptiest node that can take a replica from `source`, or a new replica.
+    fn target_for(&self, source: Option<&SimulatedNode>) -> Option<i64> {
+        let (room, own) = (self.zone_room(), source.map(|node| self.zone_of(node)));
+        let has_room = |node: &SimulatedNode| {
+            let zone = self.zone_of(node);
+            node.replicas < self.ranges && (own == Some(zone) || room[zone] > 0)
+        };
+        let targets = self.nodes.iter().filter(|(_, node)| self.is_target(node) && has_room(node));
+        targets.min_by_key(|(id, node)| (node.replicas, **id)).map(|(id, _)| *id)
+    }
+
+    /// The next move off a draining node, out of a crowded zone, or off the fullest node.
+    fn next_move(&self) -> Option<ReplicaMove> {
+        let from = |id: &i64, node: &SimulatedNode| {
+            Some(ReplicaMove { source: Some(*id), target: self.target_for(Some(node))? })
+        };
         let is_draining = |node: &SimulatedNode| {
             (node.is_decommissioning || self.is_compute_only(node)) && node.replicas > 0
         };
-        let draining_node =
-            self.nodes.iter().find(|(_, node)| is_draining(node)).map(|(id, _)| *id);
-        if let Some(draining_node) = draining_node {
+        if let Some((id, node)) = self.nodes.iter().find(|(_, node)| is_draining(node)) {
             // Observed: if fewer nodes would remain than a range has replicas, the decommission
             // stalls silently.
-            if remaining < self.effective_replicas() || remaining < self.replicas {
-                return false;
+            let remaining = self.nodes.values().filter(|node| self.is_target(node)).count() as u64;
+            return from(id, node).filter(|_| remaining >= self.replicas);
+        }
+        if !self.nodes.values().all(|node| node.is_up || node.is_decommissioned()) {
+            return None;
+        }
+        let mut fullest: Vec<(&i64, &SimulatedNode)> = self.nodes.iter().collect();
+        fullest.sort_by_key(|(id, node)| Reverse((node.replicas, **id)));
+        let room = self.zone_room();
+        let targets = self.nodes.values().filter(|node| self.is_target(node));
+        let least = targets.map(|node| node.replicas).min()?;
+        fullest.retain(|(_, node)| {
+            node.replicas > least + MAX_IMBALANCE || room[self.zone_of(node)] < 0
+        });
+        fullest.into_iter().find_map(|(id, node)| {
+            if room[self.zone_of(node)] < 0 {
+                return Some(ReplicaMove { source: Some(*id), target: self.target_for(None)? });
             }
-            self.adjust_replicas(draining_node, -1);
-            self.adjust_replicas(target, 1);
-            return true;
-        }
-        let fullest = self.nodes.iter().max_by_key(|(_, node)| node.replicas);
-        let Some((source, most)) = fullest.map(|(id, node)| (*id, node.replicas)) else {
-            return false;
-        };
-        let least = self.nodes.get(&target).map_or(0, |node| node.replicas);
-        let is_up_or_removed = |node: &SimulatedNode| node.is_up || node.is_decommissioned();
-        if most <= least + MAX_IMBALANCE || !self.nodes.values().all(is_up_or_removed) {
-            return false;
-        }
-        self.adjust_replicas(source, -1);
-        self.adjust_replicas(target, 1);
-        true
+            from(id, node)
+                .filter(|next| node.replicas > self.nodes[&next.target].replicas + MAX_IMBALANCE)
+        })
     }
 
     fn adjust_replicas(&mut self, id: i64, by: i64) {

@@ -87,6 +87,7 @@ fn nodes(sim: &KaiwudbSim) -> Vec<Vec<Value>> {
             json!(since),
             json!(match sim.variant {
                 _ if sim.compute_nodes.contains(&node.address) => LOCALITY.to_owned(),
+                _ if let Some(zone) = sim.zones.get(&node.address) => format!("zone={zone}"),
                 KaiwudbVariant::Kwdb => format!("region=NODE{id}"),
                 _ => String::new(),
             }),

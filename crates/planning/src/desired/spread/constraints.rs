@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use db_engine::drivers::driver;
+use db_engine::workload::ZONE_VARIABLE;
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{
     ANNOTATION_SPREAD, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey, annotation,
@@ -13,9 +14,6 @@ use tsinfra_model::stack::Spread;
 
 use super::layout::{PoolLayout, domain, required_rules};
 use crate::desired::model::PoolInput;
-
-/// The environment variable with the zone of the pod's node.
-const ZONE_VARIABLE: &str = "POD_ZONE";
 
 /// Adds the spread rules to a StatefulSet's manifest, which already has the constraint on host
 /// names.

@@ -31,15 +31,26 @@ fn add_rebalance_wait(
     cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
 ) {
-    let choice = pool.declared.scale_out;
-    if choice == ScaleOut::None {
-        return;
-    }
     // A cluster that is not bootstrapped yet has nothing to rebalance.
     let Some(topology) = cluster.topology else { return };
     let is_new = |address: &&String| !topology.members.contains_key(*address);
     let new: BTreeSet<String> = pool.addresses.iter().filter(is_new).cloned().collect();
     if new.is_empty() {
+        return;
+    }
+    let zones = BTreeSet::from_iter(topology.localities.values())
+        .into_iter()
+        .filter(|locality| locality.starts_with("zone="))
+        .count();
+    if new.len() < zones && zones <= topology.default_replicas as usize {
+        plan.findings.note(format!(
+            "Each of the {zones} zones of {} holds a copy of all data, so a new member relieves \
+             only the members of its own zone. To relieve every zone, add {zones} members.",
+            cluster.address
+        ));
+    }
+    let choice = pool.declared.scale_out;
+    if choice == ScaleOut::None {
         return;
     }
     let (members, held) = (count(new.len(), pool.title), cluster.engine.info().terms.shard);
