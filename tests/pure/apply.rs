@@ -194,6 +194,7 @@ fn step_expecting(expect: Expect, action: Action) -> Step {
         bytes: 0,
         repair: None,
         upgrades: false,
+        grace_wait_seconds: None,
     }
 }
 

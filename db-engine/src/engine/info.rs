@@ -120,6 +120,9 @@ pub struct EngineInfo {
     /// True if a statement can move a region group to chosen members. tsinfra then drains members
     /// with explicit moves.
     pub can_move_groups: bool,
+    /// True if a member cannot shut down without a quorum. When all members stop, the last ones
+    /// then run until Kubernetes kills them.
+    pub needs_quorum_to_stop: bool,
     /// Whether the database itself drains compute-only members.
     pub drains_compute_members: bool,
     /// How many region groups a member can send or receive at once. `None` means one move at a time

@@ -104,6 +104,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     leader_caches_addresses: true,
     rebalances_automatically: false,
     can_move_groups: true,
+    needs_quorum_to_stop: false,
     drains_compute_members: false,
     // Recorded with 2.0.7: a DataNode removal migrated five regions concurrently, in 26 s.
     max_concurrent_moves: Some(4),

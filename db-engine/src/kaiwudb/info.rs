@@ -90,6 +90,9 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         leader_caches_addresses: false,
         rebalances_automatically: true,
         can_move_groups: false,
+        // A draining node retries the update of its liveness record forever (`drainNode` in
+        // `pkg/server/drain.go`).
+        needs_quorum_to_stop: true,
         drains_compute_members: true,
         max_concurrent_moves: None,
         move_description: "migrates the replica's data to the target member",

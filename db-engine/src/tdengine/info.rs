@@ -125,6 +125,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     leader_caches_addresses: false,
     rebalances_automatically: false,
     can_move_groups: true,
+    needs_quorum_to_stop: false,
     drains_compute_members: false,
     max_concurrent_moves: None,
     // The downtime and the duration of a move were observed on 3.3.6.6 to 3.3.7.5.

@@ -9,10 +9,11 @@ mod update;
 
 use create::create_object;
 pub(crate) use remove::remove;
-use remove::{delete_finished_job, stop_foreign_pod};
+use remove::{delete_finished_job, discard_pods, stop_foreign_pod};
 use serde_json::Value;
 use update::Update;
 
+use crate::k8s::object::Kind;
 use crate::live::client::request::ApiClient;
 use crate::live::database;
 use crate::live::exec::exec;
@@ -37,6 +38,12 @@ pub(crate) async fn perform(
             Update { api, change, force: *force }.run().await
         }
         Action::Delete { object, uid, shutdown: None } => {
+            remove(api, object, uid, GracePeriod::Default).await
+        }
+        Action::Delete { object, uid, shutdown: Some(shutdown) }
+            if object.kind == Kind::StatefulSet =>
+        {
+            discard_pods(api, object, uid, shutdown.grace_seconds).await?;
             remove(api, object, uid, GracePeriod::Default).await
         }
         Action::Delete { object, uid, shutdown: Some(shutdown) } => {

@@ -273,6 +273,7 @@ fn add_deletions(plan: &mut Plan, objects: &[ObjectKey]) {
             bytes: 0,
             repair: None,
             upgrades: false,
+            grace_wait_seconds: None,
         };
         plan.steps.insert(StepId(format!("delete/{object}")), step);
     }

@@ -79,6 +79,17 @@ impl PermissionCollector {
             | Action::Reserve { volume: object, .. }
             | Action::Purge { volume: object, .. }
             | Action::ResumeJob { job: object, .. } => self.add_verbs(object, &["get", "patch"]),
+            Action::Delete { object, shutdown: Some(_), .. }
+                if object.kind == Kind::StatefulSet =>
+            {
+                self.add_verbs(object, &["delete"]);
+                for verb in ["list", "delete"] {
+                    self.add(
+                        Permission::for_kind(verb, Kind::Pod, object.namespace.as_deref()),
+                        None,
+                    );
+                }
+            }
             Action::Delete { object, shutdown: Some(_), .. } => {
                 self.add_verbs(object, &["get", "delete"]);
                 self.add_exec(object.namespace.as_deref().unwrap_or_default());

@@ -66,7 +66,8 @@ impl Plan {
                 .max()
                 .copied()
                 .unwrap_or(0);
-            let end = start.saturating_add(typical_seconds(step));
+            let waited = start.saturating_add(step.grace_wait_seconds.unwrap_or(0));
+            let end = waited.saturating_add(typical_seconds(step));
             ends.insert(id, end);
             let restarts = effects.contains(&StepEffect::RestartsMember);
             restarted.extend(step.action.object().filter(|_| restarts));

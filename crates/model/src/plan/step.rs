@@ -9,7 +9,7 @@ mod until;
 use std::collections::BTreeSet;
 use std::fmt;
 
-pub use action::{Action, ForeignShutdown};
+pub use action::{Action, PodShutdown};
 pub use expect::Expect;
 pub use name::{MemberFilter, StepName};
 pub use replicas::{GroupSelection, GroupSelector};
@@ -79,6 +79,9 @@ pub struct Step {
     /// True if the step restarts a member with a newer release, which may convert its data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub upgrades: bool,
+    /// The seconds for which the step is known to wait for pods that Kubernetes has to kill.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace_wait_seconds: Option<u64>,
 }
 
 impl Step {
@@ -138,6 +141,7 @@ impl Step {
             bytes: 0,
             repair: None,
             upgrades: false,
+            grace_wait_seconds: None,
         }
     }
 }

@@ -1,15 +1,18 @@
 //! Deletes an object with a UID precondition, so that a different object with the same name is
 //! never deleted.
 
+use futures_util::future::try_join_all;
 use serde_json::Value;
 
-use crate::k8s::object::{Labels, ObjectKey};
+use crate::k8s::object::{Kind, LABEL_POOL, Labels, ObjectKey};
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::exec::exec;
+use crate::live::read::listing::list_by_selector;
 use crate::live::write::attempts::{MAX_ATTEMPTS, retries_exhausted};
 use crate::live::write::requests::{GracePeriod, delete};
+use crate::observed::LiveObject;
 use crate::plan::actions::job;
-use crate::plan::step::ForeignShutdown;
+use crate::plan::step::PodShutdown;
 use crate::world::WriteError;
 
 /// Deletes an object, and succeeds if it does not exist. The UID precondition makes retries safe.
@@ -58,7 +61,7 @@ pub(super) async fn stop_foreign_pod(
     api: &ApiClient,
     pod: &ObjectKey,
     uid: &str,
-    shutdown: &ForeignShutdown,
+    shutdown: &PodShutdown,
 ) -> Result<(), WriteError> {
     remove(api, pod, uid, GracePeriod::Seconds(shutdown.grace_seconds)).await?;
     if let Some(container) = &shutdown.container {
@@ -68,6 +71,27 @@ pub(super) async fn stop_foreign_pod(
         let _ = exec(api, pod, uid, container, &command).await;
     }
     Ok(())
+}
+
+/// Deletes the pods of a StatefulSet with a different grace period, just before the StatefulSet is
+/// deleted. The other order would not work, because the kubelet does not shorten a running period.
+pub(super) async fn discard_pods(
+    api: &ApiClient,
+    set: &ObjectKey,
+    uid: &str,
+    grace_seconds: i64,
+) -> Result<(), WriteError> {
+    let pods = list_by_selector(api, Kind::Pod, set.namespace.as_deref(), LABEL_POOL).await;
+    let pods = pods.map_err(|error| WriteError::Denied(error.to_string()))?.into_live(Kind::Pod);
+    let is_owned = |pod: &LiveObject| {
+        let mut owners = pod.value["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+        owners.any(|owner| owner["uid"] == uid)
+    };
+    let deletions = pods
+        .iter()
+        .filter(|(_, pod)| is_owned(pod))
+        .map(|(key, pod)| remove(api, key, pod.uid(), GracePeriod::Seconds(grace_seconds)));
+    try_join_all(deletions).await.map(drop)
 }
 
 /// Deletes a Job that tsinfra ran, after checking that the Job has finished. Succeeds if the Job

@@ -44,7 +44,7 @@ pub enum Action {
         object: ObjectKey,
         uid: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        shutdown: Option<ForeignShutdown>,
+        shutdown: Option<PodShutdown>,
     },
     /// Force-delete a pod whose node is lost, with a UID precondition and no grace period. This
     /// does not wait for the kubelet to confirm that the pod has stopped.
@@ -206,11 +206,11 @@ pub enum Action {
     Await,
 }
 
-/// How to stop a pod that another tool created. Its grace period can be too short, and its first
-/// process may not forward signals.
+/// How to stop a pod, or the pods of a StatefulSet, if their own grace period does not fit. A pod
+/// from another tool can have too short a period, and its first process may not forward signals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ForeignShutdown {
+pub struct PodShutdown {
     pub grace_seconds: i64,
     /// The container whose processes all get SIGTERM after the deletion, if the container sees only
     /// its pod's processes.
@@ -224,7 +224,7 @@ impl Action {
 
     /// Deletes a member's pod, so that its StatefulSet creates a new one.
     pub fn restart_pod(object: ObjectKey, pod: &LiveObject) -> Self {
-        let shutdown = pod.label(LABEL_INHERITED).map(|_| ForeignShutdown {
+        let shutdown = pod.label(LABEL_INHERITED).map(|_| PodShutdown {
             grace_seconds: pod.as_pod().grace_seconds().unwrap_or(0).max(FOREIGN_GRACE_SECONDS),
             container: pod
                 .as_pod()

@@ -8,6 +8,7 @@ pub mod memory;
 pub mod removals;
 pub mod shape;
 pub mod node_fit;
+pub mod grace_wait;
 pub mod spread;
 pub mod quorum;
 pub mod rollout;

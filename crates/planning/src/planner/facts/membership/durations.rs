@@ -1,5 +1,7 @@
 //! Timeouts for starting, stopping and draining members.
 
+use db_engine::drivers::driver;
+use db_engine::simulated::ProcessKind;
 use tsinfra_model::observed::LiveObject;
 
 use crate::desired::DesiredPool;
@@ -66,4 +68,15 @@ pub fn ready_seconds(pool: &DesiredPool) -> u64 {
 pub fn stop_seconds(set: &LiveObject) -> u64 {
     let grace = set.as_set().template().grace_seconds().unwrap_or(0);
     (grace.unsigned_abs() + STOP_MARGIN_SECONDS).max(STOP_TIMEOUT_SECONDS_MIN)
+}
+
+/// Returns the seconds for which the last members of a StatefulSet keep running if their whole
+/// cluster stops. `None` if they exit at once.
+pub fn grace_wait_seconds(set: &LiveObject) -> Option<u64> {
+    let template = set.as_set().template();
+    let container = template.main_container()?;
+    let process = ProcessKind::detect(|name| container.variable(name).is_some())?;
+    let waits = driver(process.engine()).info().needs_quorum_to_stop
+        && set.as_set().replicas().is_some_and(|replicas| replicas > 0);
+    template.grace_seconds().filter(|_| waits).map(i64::unsigned_abs)
 }

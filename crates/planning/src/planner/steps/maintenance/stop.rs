@@ -10,11 +10,11 @@ use tsinfra_model::plan::step::{Risk, Step, StepId, StepName, Until};
 use super::resize;
 use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::membership::durations::stop_seconds;
+use crate::planner::facts::membership::durations::{grace_wait_seconds, stop_seconds};
 use crate::planner::facts::membership::live_pools::{LivePool, is_on_down_node};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::maintenance::{shutdown, stopped_clusters};
-use crate::planner::rules::membership::failed_members;
+use crate::planner::rules::membership::{failed_members, grace_wait};
 use crate::planner::steps::waits;
 
 const BECAUSE: &str = "you requested a stop";
@@ -38,6 +38,8 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
             after.extend(wait_for_replicas(input, plan, cluster, &pools));
         }
     }
+    let longest = running().filter_map(|pool| grace_wait_seconds(pool.live)).max();
+    plan.findings.merge(grace_wait::note(input, cluster.name, longest));
     let marks = running().filter_map(|pool| resize::mark(plan, pool, Some(pool.replicas), &after));
     after.extend(marks.collect::<Vec<StepId>>());
     for is_control in [false, true] {
@@ -90,7 +92,8 @@ fn stop_pool(
             Until::ControllerSynced { object }
         };
         let step = resize::scale(input, plan, pool, 0, BECAUSE, after.clone());
-        let step = Step { until, timeout_seconds, risk: Risk::Stops, ..step };
+        let grace_wait_seconds = grace_wait_seconds(pool.live);
+        let step = Step { until, timeout_seconds, risk: Risk::Stops, grace_wait_seconds, ..step };
         last.insert(plan.add_step(StepName::Shrink(pool.key, 0), step));
     }
     let scaled = if last.is_empty() { after.clone() } else { last.clone() };

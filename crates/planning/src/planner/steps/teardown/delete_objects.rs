@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tsinfra_model::k8s::kinds::KindPhase;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKey};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
+use tsinfra_model::plan::step::{Action, PodShutdown, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{ChangeOperation, PlanPurpose};
 
 use crate::desired::members::password;
@@ -14,15 +14,18 @@ use crate::planner::facts::databases::certificates;
 use crate::planner::facts::membership::members::DOMAIN_CONTROL;
 use crate::planner::facts::membership::{durations, members, orphans, retired_pools};
 use crate::planner::facts::objects::ownership;
-use crate::planner::facts::storage::claims::is_held_for_claim;
+use crate::planner::facts::storage::claims::{self, DeletionEffect, is_held_for_claim};
 use crate::planner::input::PlanInput;
-use crate::planner::rules::membership::failed_members;
+use crate::planner::rules::membership::{failed_members, grace_wait};
 use crate::planner::rules::objects::consent;
 use crate::planner::steps::teardown::remove::{delete, deletion, keep};
 use crate::planner::steps::teardown::{delete_storage, purge_data};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
 
 const STACK_DESTROYED: &str = "the stack is being destroyed";
+
+/// The grace period of a member whose data is deleted, if it would wait for a quorum otherwise.
+const DISCARD_GRACE_SECONDS: i64 = 10;
 
 /// Deletes everything that the stack owns: members first, then their dependencies. Each tier
 /// decides whether its PVCs and volumes are kept. Deleting a whole cluster needs consent but no
@@ -133,10 +136,18 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
         let after = if domain == DOMAIN_CONTROL { data.clone() } else { BTreeSet::new() };
         delete_pods(input, plan, set, because, &after);
     }
+    let wait = sets.iter().filter_map(|(_, live)| durations::grace_wait_seconds(live)).max();
+    let is_discarded = wait.is_some() && keeps_no_data(input, &sets);
+    let grace_wait_seconds = wait.filter(|_| !is_discarded);
+    plan.findings.merge(grace_wait::note(input, cluster, grace_wait_seconds));
     for (key, live) in &sets {
         let after = if members::is_control(live) { data.clone() } else { BTreeSet::new() };
         let until = Until::PodsGone { object: (*key).clone() };
-        let step = Step { until, ..deletion(plan, key, live, because, after) };
+        let mut step =
+            Step { until, grace_wait_seconds, ..deletion(plan, key, live, because, after) };
+        if is_discarded && let Action::Delete { shutdown, .. } = &mut step.action {
+            *shutdown = Some(PodShutdown { grace_seconds: DISCARD_GRACE_SECONDS, container: None });
+        }
         plan.add_step(
             delete_id(key),
             Step { timeout_seconds: durations::stop_seconds(live), ..step },
@@ -153,6 +164,17 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
     delete_passwords(input, plan, &of_cluster, because, &stopped);
     plan.findings.merge(failed_members::note_stuck_pods(input, cluster));
     plan.findings.merge(consent::report_unlabeled_claims(input, &sets));
+}
+
+/// True if the data of these StatefulSets is deleted with them, so that no member needs to shut
+/// down cleanly.
+fn keeps_no_data(input: &PlanInput<'_>, sets: &[&(&ObjectKey, &LiveObject)]) -> bool {
+    let mut used = sets.iter().flat_map(|(set, _)| input.observed.claims_of(set));
+    input.operation.is_drill()
+        || used.all(|(key, claim)| {
+            ownership::is_managed(input.stack, input.observed, key, claim)
+                && !matches!(claims::deletion_effect(input, claim), DeletionEffect::Kept(_))
+        })
 }
 
 /// Maps each missing StatefulSet whose pods remain (after an interrupted destroy or an orphaning
