@@ -141,7 +141,15 @@ impl Protocol for Kaiwudb {
         ["28000", "28P01"].map(sqlstate).contains(&code)
     }
 
-    fn check_password(&self, _: &str) -> Result<(), Unsupported> {
+    fn set_password(&self, password: &str) -> Option<Statement> {
+        let text = format!("ALTER USER root WITH PASSWORD '{}'", password.replace('\'', "''"));
+        self.dialect.variant.is_default().then(|| Statement::change(text))
+    }
+
+    fn check_password(&self, password: &str) -> Result<(), Unsupported> {
+        if password.is_empty() {
+            return Err(Unsupported::new("is empty", "set a password in the Secret"));
+        }
         Ok(())
     }
 }

@@ -42,7 +42,9 @@ pub(crate) use execute::data::access;
 pub(crate) use execute::execute;
 use idle::IdleConnection;
 use login::{LoginCandidates, logins};
+use postgres::{SERVER_TIMEOUT, SqlConnection};
 use session::{LoginOutcome, Session};
+use stream::MemberTls;
 pub(crate) use tls::secret::read_supplied;
 use tokio::time::timeout;
 use transport::{Transport, transports};
@@ -105,7 +107,13 @@ async fn view_via_transports(
             without_regions.replace(Some(topology));
             Err(QueryError::member(why))
         };
-        query.run(&engine.info().topology_statements, MEMBER_TIMEOUT, read_topology).await
+        let mut topology =
+            query.run(&engine.info().topology_statements, MEMBER_TIMEOUT, read_topology).await?;
+        let is_untested = engine.info().logs_in_with_certificate() && logins.has_password();
+        if is_untested && !query.accepts_password().await {
+            topology.login = Login::VendorDefault;
+        }
+        Ok(topology)
     };
     match result.await.or_else(|why| without_regions.take().ok_or(why)) {
         Ok(mut topology) => {
@@ -210,6 +218,23 @@ impl DatabaseQuery<'_> {
             }
         }
         Err(Outage { message: summarize_errors(&failures), causes })
+    }
+
+    /// True if a member accepts the stack's password from a client without a certificate.
+    async fn accepts_password(&self) -> bool {
+        for transport in self.transports.iter().take(MEMBERS_MAX) {
+            let log_in = async {
+                let mut channel = transport.open(self.api, self.scope).await?;
+                let mut stream = channel.next_stream().await?;
+                stream.tls = stream.tls.as_ref().map(MemberTls::without_certificate);
+                let login = SqlConnection::connect(stream, self.logins.declared(), SERVER_TIMEOUT);
+                Ok::<_, QueryError>(login.await?.is_ok())
+            };
+            if let Ok(Ok(is_accepted)) = timeout(MEMBER_TIMEOUT, log_in).await {
+                return is_accepted;
+            }
+        }
+        false
     }
 
     /// Logs in to one database pod and runs `statements`. Returns the open session, the responses

@@ -156,6 +156,11 @@ impl EngineInfo {
         self.engine_count(CountKind::Voters)
     }
 
+    /// True if tsinfra logs in with a client certificate, whatever the password is.
+    pub fn logs_in_with_certificate(&self) -> bool {
+        self.insecure_key.is_some()
+    }
+
     pub fn engine_count(&self, kind: CountKind) -> Option<&'static EngineCount> {
         self.engine_counts.iter().find(|count| count.kind == kind)
     }

@@ -22,6 +22,8 @@ use super::dialect::znbase::ZNBASE;
 use crate::cluster::KaiwudbVariant;
 use crate::engine::{MemberState, Topology, host};
 use crate::placement::replica_map::{Load, LoadError};
+use crate::statement::HIDDEN;
+use crate::topology::Login;
 
 const INITIAL_RANGES: u64 = 57;
 
@@ -76,6 +78,9 @@ pub struct KaiwudbSim {
     settings: BTreeMap<String, String>,
     #[serde(default)]
     databases: BTreeMap<String, databases::KaiwudbDatabase>,
+    /// The password of `root`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    password: Option<String>,
 }
 
 /// A node that has joined the cluster.
@@ -132,6 +137,7 @@ impl KaiwudbSim {
             closed_zones: BTreeSet::new(),
             settings: BTreeMap::new(),
             databases: BTreeMap::new(),
+            password: None,
         }
     }
 
@@ -234,6 +240,7 @@ impl KaiwudbSim {
         self.moved_ms = now_ms;
         self.databases = databases::from_observed(&observed.databases);
         self.settings.clone_from(&observed.settings);
+        self.password = (observed.login == Login::Declared).then(|| HIDDEN.to_owned());
         self.replicas = self.replicas.max(observed.default_replicas.into());
         let zones = self.dialect().built_in_zones(&self.version);
         let closed = zones.filter(|zone| !observed.open_zones.contains(*zone));

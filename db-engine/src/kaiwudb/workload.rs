@@ -158,19 +158,23 @@ impl ClientAccess for Kaiwudb {
     }
 
     fn client_command(&self, protocol: ClientProtocol, to: &ClientEndpoint<'_>) -> Option<String> {
-        let ClientEndpoint { host, port, user, .. } = to;
+        let ClientEndpoint { host, port, user, password, .. } = to;
         // The certificates do not name the nodes or the load balancer.
         let mode = if to.is_inside { "verify-full" } else { "verify-ca" };
         let tls = to.certificates.map_or_else(
             || "sslmode=disable".to_owned(),
-            |dir| {
-                format!(
-                    "sslmode={mode} sslrootcert={dir}/ca.crt sslcert={dir}/client.root.crt \
-                     sslkey={dir}/client.root.key"
-                )
-            },
+            |dir| format!("sslmode={mode} sslrootcert={dir}/ca.crt"),
         );
-        (protocol == ClientProtocol::Native)
-            .then(|| format!("psql \"host={host} port={port} user={user} dbname=defaultdb {tls}\""))
+        let server = format!("host={host} port={port}");
+        let command = if password.is_empty() {
+            let identity = to
+                .certificates
+                .map(|dir| format!(" sslcert={dir}/client.root.crt sslkey={dir}/client.root.key"));
+            let identity = identity.unwrap_or_default();
+            format!("psql \"{server} user={user} dbname=defaultdb {tls}{identity}\"")
+        } else {
+            format!("PGPASSWORD={password} psql -U {user} \"{server} dbname=defaultdb {tls}\"")
+        };
+        (protocol == ClientProtocol::Native).then_some(command)
     }
 }

@@ -147,8 +147,9 @@ pub(super) async fn send_on_session(
         return Err(QueryError::all_members("the credentials Secret does not exist"));
     }
     // The password is already set, or the Secret names a user whose password tsinfra does not
-    // manage.
-    if sets_password && session.has_declared_login() {
+    // manage. A login with a certificate shows neither.
+    let has_certificate = session.engine.info().logs_in_with_certificate();
+    if sets_password && session.has_declared_login() && !has_certificate {
         return Ok(Answer::Accepted);
     }
     let completed = logins.with_password(session.engine, statement);

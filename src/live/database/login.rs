@@ -184,6 +184,9 @@ pub(crate) fn read_logins(
     let declared = DatabaseCredentials::new(&user, &password);
     let mut fallbacks = Vec::new();
     let (default_user, default) = driver(engine).info().default_login;
+    if user != default_user && driver(engine).info().logs_in_with_certificate() {
+        return Err(SecretDefect::OtherUser(default_user));
+    }
     if user == default_user && driver(engine).set_password(HIDDEN).is_some() {
         // Members receive the untrimmed value, so they would use a different password than tsinfra.
         if driver(engine).members_receive_password()

@@ -43,6 +43,8 @@ pub(crate) enum SecretDefect {
          newline"
     )]
     TrailingNewline,
+    #[error("has a `user` other than `{0}`, which is the only user that tsinfra logs in as")]
+    OtherUser(&'static str),
     #[error("has no usable certificate or private key in `{0}`")]
     InvalidClientFile(&'static str),
     #[error("has no usable certificate in `{0}`")]

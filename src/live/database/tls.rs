@@ -10,10 +10,12 @@ mod tests;
 use std::sync::Arc;
 
 use db_engine::drivers::driver;
+use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, RootCertStore, SignatureScheme};
 use serde_json::Value;
 
 use super::secret::{SecretDefect, SecretReadError, decode_key, key, read};
@@ -29,10 +31,33 @@ impl MemberTls {
         api: &ApiClient,
         scope: &DatabaseScope,
     ) -> Result<Option<Self>, SecretReadError> {
-        let is_mutual = driver(scope.engine).info().insecure_key.is_some();
+        let is_mutual = driver(scope.engine).info().logs_in_with_certificate();
         let Some(name) = scope.certificates.as_ref().filter(|_| is_mutual) else { return Ok(None) };
         let config = read(api, key(scope, name), "certificates", config).await?;
         Ok(Some(Self(Arc::new(config))))
+    }
+
+    /// The same configuration without the client certificate, so that the server asks for a
+    /// password.
+    pub(super) fn without_certificate(&self) -> Self {
+        let mut config = ClientConfig::clone(&self.0);
+        // A resumed session would keep the identity of its certificate.
+        config.resumption = Resumption::disabled();
+        config.client_auth_cert_resolver = Arc::new(NoCertificate);
+        Self(Arc::new(config))
+    }
+}
+
+#[derive(Debug)]
+struct NoCertificate;
+
+impl ResolvesClientCert for NoCertificate {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        None
+    }
+
+    fn has_certs(&self) -> bool {
+        false
     }
 }
 

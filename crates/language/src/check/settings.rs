@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use db_engine::drivers::driver;
 use db_engine::engine::InvalidSetting;
 use db_engine::secret::SecretKey;
+use db_engine::statement::HIDDEN;
 use tsinfra_model::stack::{Cluster, Stack};
 
 use super::known_settings::KnownSettings;
@@ -79,10 +80,12 @@ fn check_commands(cluster: &Cluster, findings: &ErrorLog) {
     }
 }
 
-/// Rejects `credentials` if the engine uses client certificates or no authentication, because the
-/// database then never checks a password.
+/// Rejects `credentials` if the database has no authentication, or if tsinfra cannot set its
+/// password.
 fn check_certificates(cluster: &Cluster, findings: &ErrorLog) {
-    if driver(cluster.engine).info().insecure_key.is_none() || cluster.credentials.is_none() {
+    let has_password =
+        !cluster.is_insecure && driver(cluster.engine).set_password(HIDDEN).is_some();
+    if has_password || cluster.credentials.is_none() {
         return;
     }
     let credentials_path = ["cluster", &cluster.name, "credentials"];
@@ -94,7 +97,8 @@ fn check_certificates(cluster: &Cluster, findings: &ErrorLog) {
         )
     } else {
         (
-            "`credentials` has no effect: tsinfra logs in with a client certificate that it issues",
+            "`credentials` has no effect: in this dialect, `root` logs in only with a client \
+             certificate",
             "not used",
         )
     };

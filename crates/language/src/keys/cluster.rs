@@ -87,8 +87,8 @@ const COMMON_KEYS: [Key; 10] = [
         "credentials",
         ValueType::Table(|| CREDENTIALS.into()),
         "Names the Secret with the credentials that tsinfra uses to log in to the database. \
-         tsinfra sets the password of `root` from this Secret. KaiwuDB does not accept this key, \
-         because tsinfra logs in to KaiwuDB with a client certificate.",
+         tsinfra sets the password of `root` from this Secret. For KaiwuDB, tsinfra itself \
+         logs in with a client certificate, and the password is for other clients.",
     )
     .default("the vendor's default user")
     .example("{ secret = \"history-root\" }"),

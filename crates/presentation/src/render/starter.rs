@@ -1,6 +1,6 @@
 //! Generates a small, complete starter stack, with comments on the values to change.
 
-use db_engine::cluster::{EngineKind, Role};
+use db_engine::cluster::{EngineKind, KaiwudbVariant, Role};
 use db_engine::drivers::driver;
 use sha2::{Digest as _, Sha256};
 use tsinfra_language::formatter::format_toml;
@@ -138,7 +138,7 @@ fn security(engine: EngineKind) -> String {
         EngineKind::Iotdb => {
             format!("{password}tls = {{ generate = true }}    # encrypts client connections\n")
         }
-        EngineKind::Tdengine => password.to_owned(),
+        EngineKind::Tdengine | EngineKind::Kaiwudb(KaiwudbVariant::Kwdb) => password.to_owned(),
         EngineKind::Kaiwudb(_) => String::new(),
     };
     keys + "network_policy = { clients = [{ labels = {} }] }    # admits clients only from this \

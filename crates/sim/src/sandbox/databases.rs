@@ -270,7 +270,7 @@ fn query_topology(
     };
     let has_secret =
         scope.credentials.as_ref().is_some_and(|name| !scope.generates_password || exists(name));
-    if is_password_set && !has_secret {
+    if is_password_set && !has_secret && !engine.info().logs_in_with_certificate() {
         return Err(format!("{} rejected the default password", key.name).into());
     }
     let query = |statements: &[Statement]| {
@@ -285,7 +285,9 @@ fn query_topology(
         .map_err(unreadable_outage)?;
     let details = query(&engine.detail_statements(&topology))?;
     let mut topology = engine.read_details(&details, topology).map_err(unreadable_outage)?;
-    if scope.credentials.is_some() && sim.is_some_and(Simulated::has_default_password) {
+    let lacks_password =
+        sim.is_some_and(Simulated::has_default_password) || is_password_set && !has_secret;
+    if scope.credentials.is_some() && lacks_password {
         topology.login = Login::VendorDefault;
     }
     Ok(DatabaseView::Available(topology))

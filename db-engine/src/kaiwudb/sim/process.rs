@@ -44,6 +44,10 @@ impl Simulation for KaiwudbSim {
         self.running_node(address).is_some_and(|node| now_ms >= node.changed_ms + JOIN_MS)
     }
 
+    fn password(&self) -> Option<Option<&str>> {
+        Some(self.password.as_deref())
+    }
+
     fn serves(&self, address: &str, _: u64) -> bool {
         self.running_node(address).is_some() || self.waiting.contains_key(address)
     }

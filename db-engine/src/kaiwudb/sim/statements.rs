@@ -37,6 +37,11 @@ impl KaiwudbSim {
             (Some("node"), Some("recommission"), Some(id)) => Some(self.decommission(id, false)),
             (Some("CREATE"), Some("TS" | "DATABASE"), _) => Some(self.create_database(text)),
             (Some("ALTER"), Some("TS"), _) => Some(self.set_retentions(text)),
+            (Some("ALTER"), Some("USER"), Some("root")) => {
+                let quoted = text.split_once('\'').and_then(|(_, rest)| rest.strip_suffix('\''));
+                self.password = quoted.map(|password| password.replace("''", "'"));
+                Some(Answer::Accepted)
+            }
             (Some("ALTER"), ..) => Some(self.configure(text)),
             (Some("SET"), Some("CLUSTER"), Some("SETTING")) => Some(self.set(text)),
             (Some("allocate"), Some("range"), _) => {

@@ -45,7 +45,7 @@ pub(in crate::live::database) fn routes(
     pods.retain(|pod| pod.served().is_none());
     let (as_written, is_https) = (Transport::Url(url.to_owned()), is_https(url));
     if served.is_empty() {
-        let is_mutual = driver(scope.engine).info().insecure_key.is_some();
+        let is_mutual = driver(scope.engine).info().logs_in_with_certificate();
         let is_enabling = scope.certificates.is_some() && !is_mutual && is_https;
         return std::iter::once(as_written)
             .chain(pods.into_iter().filter(|_| is_enabling))

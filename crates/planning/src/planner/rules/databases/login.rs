@@ -118,7 +118,8 @@ pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
         cluster.topology.is_some_and(|topology| topology.login == Login::VendorDefault);
     let has_members = ownership::owned_by_cluster(input, cluster.name)
         .any(|(key, _)| matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim));
-    if has_members && !has_default {
+    // With a certificate, tsinfra can replace any password.
+    if has_members && !has_default && !cluster.engine.info().logs_in_with_certificate() {
         let reason = format!(
             "the Secret does not exist, and tsinfra cannot log in to {} with the vendor's default \
              password. A new password would not match the existing database",

@@ -167,19 +167,17 @@ fn password_change(
     secret: &str,
     login: Login,
 ) -> Option<DatabaseChange> {
-    let valid = match login {
+    let state = match login {
         Login::Declared => return None,
-        Login::Previous => "the previous password",
-        Login::VendorDefault => "the default password",
+        _ if cluster.engine.info().logs_in_with_certificate() => "the database rejects the new one",
+        Login::Previous => "the previous password is still active",
+        Login::VendorDefault => "the default password is still active",
     };
     let statement = cluster.engine.set_password(HIDDEN)?;
     let (user, _) = cluster.engine.info().default_login;
     Some(DatabaseChange {
         name: PASSWORD.to_owned(),
-        title: format!(
-            "change the password of `{user}` ({valid} is still active): `{}`",
-            statement.text
-        ),
+        title: format!("change the password of `{user}` ({state}): `{}`", statement.text),
         reason: format!("Secret/{}/{secret} contains a different password", input.stack.namespace),
         member: None,
         statement: Some(statement),
