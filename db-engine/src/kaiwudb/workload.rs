@@ -24,6 +24,9 @@ pub const HTTP_PORT: u16 = 8080;
 /// time to transfer its leases.
 const GRACE_SECONDS: i64 = 300;
 
+/// The limit for the query before a stop, which does not return without a quorum.
+const LEASE_TIMEOUT_SECONDS: u32 = 30;
+
 /// The mount path of the log volume. Without that volume, the logs are in the store.
 const LOG_DIR: &str = "/var/log/database";
 
@@ -70,13 +73,33 @@ pub fn workload(
         scratch_dirs: Vec::new(),
         certificates: is_secured.then_some(program.certificates),
         init_container: None,
-        pre_stop: None,
+        pre_stop: dialect.variant.is_default().then(|| renew_leases(program, cluster)),
         user_id: None,
         grace_seconds: GRACE_SECONDS,
         client_ports: if pool.role.serves_clients() { vec!["client", "http"] } else { Vec::new() },
         topology_port: Some(PORT),
     }
     .with_log_volume(pool, LOG_DIR)
+}
+
+/// The command that gives every range a lease before a node stops. After a different node has
+/// failed, idle ranges have none, and the node would wait for them until its grace period ends.
+fn renew_leases(program: &ServerBinary, cluster: &ClusterSpec) -> Vec<String> {
+    let script = format!(
+        "timeout {LEASE_TIMEOUT_SECONDS} {} sql {} --host=localhost:{PORT} --execute='SELECT \
+         count(lease_holder) FROM kwdb_internal.ranges' || true",
+        program.path,
+        security_argument(program, cluster)
+    );
+    vec!["/bin/sh".to_owned(), "-c".to_owned(), script]
+}
+
+fn security_argument(program: &ServerBinary, cluster: &ClusterSpec) -> String {
+    if cluster.is_insecure {
+        "--insecure".to_owned()
+    } else {
+        format!("--certs-dir={}", program.certificates)
+    }
 }
 
 fn environment(
@@ -109,11 +132,7 @@ fn command(
 ) -> Vec<String> {
     let join = seeds(&cluster.seed_host).map(|host| format!("{host}:{PORT}"));
     let begin = [
-        if cluster.is_insecure {
-            "--insecure".to_owned()
-        } else {
-            format!("--certs-dir={}", program.certificates)
-        },
+        security_argument(program, cluster),
         format!("--listen-addr=0.0.0.0:{PORT}"),
         format!("--advertise-addr=$({host}):{PORT}"),
     ];
