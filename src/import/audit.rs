@@ -270,5 +270,18 @@ impl Audit<'_> {
                 ),
             );
         }
+        let has_cpu = |bound: &&str| pool.set.container.resource(bound, "cpu").is_some();
+        if let Some(declared) = self.cluster.pools.get(&pool.name)
+            && !["requests", "limits"].iter().any(has_cpu)
+        {
+            self.add(
+                format!("The pods of {name} request no CPU."),
+                format!(
+                    "New pods request {} CPUs, and stay Pending on a node without them. Set \
+                     `resources` before the first restart.",
+                    declared.requests().0
+                ),
+            );
+        }
     }
 }

@@ -27,6 +27,10 @@ const GRACE_SECONDS: i64 = 300;
 /// The limit for the query before a stop, which does not return without a quorum.
 const LEASE_TIMEOUT_SECONDS: u32 = 30;
 
+/// The options that each get [`MEMORY_SHARE`] of the container's memory limit.
+const MEMORY_OPTIONS: [&str; 2] = ["cache", "max-sql-memory"];
+const MEMORY_SHARE: &str = "25%";
+
 /// The mount path of the log volume. Without that volume, the logs are in the store.
 const LOG_DIR: &str = "/var/log/database";
 
@@ -144,9 +148,8 @@ fn command(
     let end = [
         format!("--http-addr=0.0.0.0:{HTTP_PORT}"),
         format!("--store={}", program.store),
-        // Percentages of the container's memory limit.
-        "--cache=25%".to_owned(),
-        "--max-sql-memory=25%".to_owned(),
+        format!("--{}={MEMORY_SHARE}", MEMORY_OPTIONS[0]),
+        format!("--{}={MEMORY_SHARE}", MEMORY_OPTIONS[1]),
         // The seed node needs `--join` too. Without it, a node that lost its data would bootstrap a
         // new cluster.
         format!("--join={}", join.collect::<Vec<String>>().join(",")),

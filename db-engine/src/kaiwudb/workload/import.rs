@@ -1,6 +1,6 @@
 //! Reads the arguments of a KaiwuDB node that another tool runs.
 
-use super::{HTTP_PORT, LOG_DIR, PORT};
+use super::{HTTP_PORT, LOG_DIR, MEMORY_OPTIONS, MEMORY_SHARE, PORT};
 use crate::cluster::Role;
 use crate::engine::{
     COPY_THE_DATA, ForeignConfig, ForeignContainer, Import, Unsupported, check_fixed_port,
@@ -9,7 +9,7 @@ use crate::kaiwudb::Kaiwudb;
 use crate::process::ProcessKind;
 
 /// The options that tsinfra's pod template sets itself.
-const OWN_OPTIONS: [&str; 17] = [
+const OWN_OPTIONS: [&str; 15] = [
     "insecure",
     "certs-dir",
     "store",
@@ -23,8 +23,6 @@ const OWN_OPTIONS: [&str; 17] = [
     "http-host",
     "http-port",
     "brpc-addr",
-    "cache",
-    "max-sql-memory",
     "log-dir",
     "logtostderr",
 ];
@@ -99,7 +97,11 @@ fn read_options(words: &[String], config: &mut ForeignConfig) -> Result<(), Unsu
         path.unwrap_or_default().trim_end_matches('/').clone_into(&mut config.data_dir);
     }
     value("log-dir").inspect(|dir| dir.trim_end_matches('/').clone_into(&mut config.log_dir));
-    let dropped = options.iter().filter(|(name, _)| !OWN_OPTIONS.contains(name));
+    let is_kept = |(name, value): &&(&str, &str)| {
+        OWN_OPTIONS.contains(name)
+            || MEMORY_OPTIONS.contains(name) && [MEMORY_SHARE, ".25", "0.25"].contains(value)
+    };
+    let dropped = options.iter().filter(|option| !is_kept(option));
     config.dropped_options = dropped.map(|(name, _)| format!("--{name}")).collect();
     Ok(())
 }
