@@ -34,6 +34,12 @@ pub trait Backups: Sync {
     /// Reads the definitions of all user databases, and of the objects that belong to no database.
     fn definitions(&self, answers: &Answers) -> QueryResult<Definitions>;
 
+    /// Like [`Self::definitions`], but may leave out all other databases, and the global
+    /// definitions that no database depends on.
+    fn definitions_of(&self, _database: &str, answers: &Answers) -> QueryResult<Definitions> {
+        self.definitions(answers)
+    }
+
     /// Returns a range that contains the timestamp of every row, or `None` if the database has no
     /// rows with timestamps.
     fn time_bounds(

@@ -115,10 +115,13 @@ impl Definition {
     }
 
     /// Returns the `wanted` definitions whose keys are not in `found`, in order.
-    pub fn missing<'a>(wanted: &'a [Self], found: &[Self]) -> Vec<&'a Self> {
+    pub fn missing<'a>(
+        wanted: impl IntoIterator<Item = &'a Self>,
+        found: &[Self],
+    ) -> Vec<&'a Self> {
         let found: BTreeSet<&str> =
             found.iter().map(|definition| definition.key.as_str()).collect();
-        wanted.iter().filter(|definition| !found.contains(definition.key.as_str())).collect()
+        wanted.into_iter().filter(|definition| !found.contains(definition.key.as_str())).collect()
     }
 }
 

@@ -1,13 +1,12 @@
 //! Parses KaiwuDB's node lists and converts them to topology members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde_json::Value;
 
 use super::queries::{NODE, count, flag};
 use crate::cluster::version_numbers;
 use crate::engine::{MemberState, ResponseError, TopologyMember, host};
-use crate::kaiwudb::compute;
 use crate::rows::Rows;
 use crate::topology::strip_port;
 

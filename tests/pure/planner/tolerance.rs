@@ -51,7 +51,10 @@ fn surveyed(world: &Sandbox, stack: &Stack) -> StackSurvey {
     block_on(async {
         let mut seen = survey::observe(world, stack, |scope| scope.nodes = true).await.unwrap();
         survey::metrics::read(world, &seen.desired, &mut seen.observed).await.unwrap();
-        survey::placement::read(world, &seen.desired, &mut seen.observed).await.unwrap();
+        survey::placement::read_replica_maps(world, &seen.desired, &mut seen.observed)
+            .await
+            .unwrap();
+        survey::placement::read_overdue(world, &seen.desired, &mut seen.observed).await.unwrap();
         seen
     })
 }
@@ -114,7 +117,9 @@ fn only_lasting_lag_breaks_the_promise() {
     for stream in seen.observed.metrics.values_mut().flatten().flat_map(|it| it.values_mut()) {
         (stream.copied, stream.is_sending) = (stream.written - 5_000, true);
     }
-    block_on(survey::placement::read(&world, &seen.desired, &mut seen.observed)).unwrap();
+    block_on(survey::placement::read_replica_maps(&world, &seen.desired, &mut seen.observed))
+        .unwrap();
+    block_on(survey::placement::read_overdue(&world, &seen.desired, &mut seen.observed)).unwrap();
     assert_eq!((tolerated(&seen), advice(&seen, &world)), ([Some(true); 2], None));
 
     // A restarted member needs 25 s to catch up.

@@ -10,6 +10,7 @@ mod repository;
 mod databases;
 mod cut;
 mod create;
+mod define;
 mod load;
 mod verify;
 

@@ -20,7 +20,8 @@ pub enum DataRequest<'a> {
     /// Runs a read-only command in the pod with this name. The response is a
     /// [`DataResponse::Query`].
     Command(&'a DatabaseScope, &'a str, &'a Statement),
-    Definitions(&'a DatabaseScope),
+    /// Reads the definitions of the cluster, or at least those that the named database needs.
+    Definitions(&'a DatabaseScope, Option<&'a str>),
     TimeBounds(&'a DatabaseScope, &'a DatabaseDefinition),
     Fingerprint(&'a DatabaseScope, &'a DatabaseDefinition, TimeRange),
     /// Runs an operation on one member.
@@ -37,6 +38,12 @@ pub enum DataResponse {
     TimeBounds(Option<TimeRange>),
     Fingerprint(Fingerprint),
     Operate,
+    /// The database has rejected one definition of a [`DataOperation::Define`]. The earlier ones
+    /// have run, and the later ones have not.
+    Rejected {
+        at: usize,
+        why: String,
+    },
     /// The command has ended, with any exit code.
     Worker(CommandOutput),
 }

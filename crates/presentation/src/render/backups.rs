@@ -99,7 +99,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 "Restore complete!",
                 text,
                 list(
-                    "Warning: these users, privileges or other global objects were not restored:",
+                    "Warning: these definitions were not restored. Create them manually:",
                     not_restored,
                 ) + &skipped,
             )

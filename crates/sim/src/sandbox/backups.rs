@@ -57,7 +57,7 @@ impl Sandbox {
             }
             DataRequest::Query(scope, _)
             | DataRequest::Command(scope, ..)
-            | DataRequest::Definitions(scope)
+            | DataRequest::Definitions(scope, _)
             | DataRequest::TimeBounds(scope, _)
             | DataRequest::Fingerprint(scope, ..)
             | DataRequest::Operate(scope, ..) => {

@@ -93,8 +93,11 @@ pub(crate) async fn access(
         DataRequest::Command(scope, pod, statement) => {
             DataResponse::Query(run_command(api, scope, pod, statement).await?)
         }
-        DataRequest::Definitions(scope) => DataResponse::Definitions(
+        DataRequest::Definitions(scope, None) => DataResponse::Definitions(
             read(api, scope, |engine, answers| engine.definitions(answers)).await?,
+        ),
+        DataRequest::Definitions(scope, Some(database)) => DataResponse::Definitions(
+            read(api, scope, |engine, answers| engine.definitions_of(database, answers)).await?,
         ),
         DataRequest::TimeBounds(scope, database) => DataResponse::TimeBounds(
             read(api, scope, |engine, answers| engine.time_bounds(database, answers)).await?,
@@ -104,7 +107,7 @@ pub(crate) async fn access(
                 .await?,
         ),
         DataRequest::Operate(scope, member, operation) => {
-            operate(api, scope, member, operation).await.map(|()| DataResponse::Operate)?
+            operate(api, scope, member, operation).await?
         }
         DataRequest::Worker(pod, command) => {
             DataResponse::Worker(run_worker(api, pod, command).await?)
@@ -221,13 +224,14 @@ async fn operate(
     scope: &DatabaseScope,
     member: &MemberHandle,
     operation: DataOperation<'_>,
-) -> Result<(), DataAccessError> {
+) -> Result<DataResponse, DataAccessError> {
     let (engine, logins) = (engine(scope)?, logins(api, scope).await?);
     let mut members = transports(api, scope).await?;
     members.retain(|transport| transport.name() == member.pod.name);
     let mut session = None;
     let mut pending =
         VecDeque::from(operation.instructions(engine, member.id, &password::generate()?));
+    let total = pending.len();
     while let Some(instruction) = pending.pop_front() {
         match instruction {
             Instruction::Sql(statement) => {
@@ -235,8 +239,12 @@ async fn operate(
                     Some(session) => session,
                     none => none.insert(connect(api, scope, &members, &logins).await?),
                 };
-                if let rejection @ Answer::Refused { .. } = send(session, &statement).await? {
-                    statement.check_accepted(rejection)?;
+                if let rejection @ Answer::Refused { .. } = send(session, &statement).await?
+                    && let Err(why) = statement.check_accepted(rejection)
+                {
+                    let DataOperation::Define { .. } = operation else { return Err(why.into()) };
+                    let at = total - pending.len() - 1;
+                    return Ok(DataResponse::Rejected { at, why: why.to_string() });
                 }
             }
             Instruction::Script { text, arguments } => {
@@ -268,7 +276,7 @@ async fn operate(
             }
         }
     }
-    Ok(())
+    Ok(DataResponse::Operate)
 }
 
 async fn run_worker(

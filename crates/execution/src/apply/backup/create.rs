@@ -37,7 +37,7 @@ pub(super) async fn survey(
     if catalog.manifest(&id).is_some() {
         return Err(failed(format!("backup {id} already exists. Check this computer's clock")));
     }
-    let mut definitions = databases::watch_definitions(run).await?;
+    let mut definitions = databases::watch_definitions(run, None).await?;
     definitions
         .omitted
         .extend(run.engine()?.omissions().iter().map(|omission| (*omission).to_owned()));
@@ -83,7 +83,7 @@ pub(super) async fn upload(
     let uploads =
         members.iter().map(|(address, files)| upload_member(run, summary, address, files));
     let rows = async {
-        Ok((compare_with_before(run, &backup).await?, databases::definitions(run).await?))
+        Ok((compare_with_before(run, &backup).await?, databases::definitions(run, None).await?))
     };
     let (members, (fingerprints, later)) =
         run.watch("uploading", try_join(try_join_all(uploads), rows)).await?;

@@ -61,15 +61,22 @@ async fn request(run: TaskRun<'_>, request: DataRequest<'_>) -> Result<DataRespo
     run.context.world.access_data(&request).await.map_err(failed)
 }
 
-pub(super) async fn definitions(run: TaskRun<'_>) -> Result<Definitions, StepOutcome> {
-    match request(run, DataRequest::Definitions(&run.action.database)).await? {
+/// Reads all definitions, or at least those that the database `only` needs.
+pub(super) async fn definitions(
+    run: TaskRun<'_>,
+    only: Option<&str>,
+) -> Result<Definitions, StepOutcome> {
+    match request(run, DataRequest::Definitions(&run.action.database, only)).await? {
         DataResponse::Definitions(definitions) => Ok(definitions),
         _ => Err(out_of_order()),
     }
 }
 
-pub(super) async fn watch_definitions(run: TaskRun<'_>) -> Result<Definitions, StepOutcome> {
-    run.watch("reading the definitions", definitions(run)).await
+pub(super) async fn watch_definitions(
+    run: TaskRun<'_>,
+    only: Option<&str>,
+) -> Result<Definitions, StepOutcome> {
+    run.watch("reading the definitions", definitions(run, only)).await
 }
 
 pub(super) async fn time_bounds(
@@ -99,9 +106,8 @@ pub(super) async fn operate(
     what: &str,
     member: &MemberHandle,
     operation: DataOperation<'_>,
-) -> Result<(), StepOutcome> {
+) -> Result<DataResponse, StepOutcome> {
     run.context.lock.ok_or_else(out_of_order)?.confirm().await?;
     run.watch(what, request(run, DataRequest::Operate(&run.action.database, member, operation)))
         .await
-        .map(drop)
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::backup::{DatabaseDefinition, Definition, Definitions, RestoreStage};
+use db_engine::backup::{DatabaseDefinition, Definitions, RestoreStage};
 use db_engine::cluster::version_numbers;
 use sha2::{Digest as _, Sha256};
 use tsinfra_model::backup::catalog::Catalog;
@@ -18,12 +18,10 @@ use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
 use tsinfra_model::wording::summarize_names;
 
+use super::define::define;
 use super::task_run::{TaskRun, failed, out_of_order};
 use super::{databases, repository};
 use crate::apply::outcome::StepOutcome;
-
-/// The number of statements between two checks of the lock.
-const DEFINITIONS_PER_REQUEST: usize = 200;
 
 /// A restore whose backup is selected.
 pub(super) struct RestoreProgress {
@@ -120,7 +118,7 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
             part.database
         )));
     }
-    let live = databases::watch_definitions(run).await?;
+    let live = restore.live_definitions(run).await?;
     if *target == RestoreTarget::New && live.database(&part.target).is_some() {
         Err(failed(format!(
             "database `{}` exists. Use --as to restore the backup under a different name",
@@ -132,6 +130,14 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
 }
 
 impl RestoreProgress {
+    /// Reads the definitions that exist in the target.
+    pub(super) async fn live_definitions(
+        &self,
+        run: TaskRun<'_>,
+    ) -> Result<Definitions, StepOutcome> {
+        databases::watch_definitions(run, self.part.as_ref().map(|part| part.target.as_str())).await
+    }
+
     /// Returns the databases to restore: each one's name in the backup, and its definition under
     /// the target's name.
     pub(super) fn databases(&self) -> Vec<(&str, DatabaseDefinition)> {
@@ -158,7 +164,7 @@ pub(super) async fn run(
     mut restore: RestoreProgress,
 ) -> Result<RestoreProgress, StepOutcome> {
     let (member, marks) = (loader(run).await?, marks(run).await?);
-    let existing = databases::watch_definitions(run).await?;
+    let existing = restore.live_definitions(run).await?;
     let live = define(run, &member, &mut restore, RestoreStage::First, existing.clone()).await?;
     let live = define(run, &member, &mut restore, RestoreStage::BeforeRows, live).await?;
     let selected = restore.databases();
@@ -198,7 +204,7 @@ pub(super) async fn run(
         databases::operate(run, &format!("loading {what}"), &member, import).await?;
         repository::command(run, "recording the progress", WorkerCommand::Mark(mark)).await?;
     }
-    let live = databases::watch_definitions(run).await?;
+    let live = restore.live_definitions(run).await?;
     for (_, wanted) in selected.iter().filter(|_| restore.target != RestoreTarget::Existing) {
         if let Some(found) = live.database(&wanted.name) {
             let operation = DataOperation::DropExtras { wanted, found };
@@ -208,98 +214,4 @@ pub(super) async fn run(
     }
     define(run, &member, &mut restore, RestoreStage::AfterRows, live).await?;
     Ok(restore)
-}
-
-/// Creates the definitions of one stage that `live` lacks, and checks that they exist. Returns the
-/// definitions afterwards.
-pub(super) async fn define(
-    run: TaskRun<'_>,
-    member: &MemberHandle,
-    restore: &mut RestoreProgress,
-    stage: RestoreStage,
-    live: Definitions,
-) -> Result<Definitions, StepOutcome> {
-    // An existing database keeps its TTL, which could otherwise delete rows that the backup does
-    // not have.
-    if stage == RestoreStage::Last && restore.target == RestoreTarget::Existing {
-        return Ok(live);
-    }
-    let selected: Vec<DatabaseDefinition> =
-        restore.databases().into_iter().map(|(_, database)| database).collect();
-    let global = &restore.manifest.definitions.global;
-    let global = if stage == RestoreStage::First || restore.part.is_none() {
-        missing(global, &live.global, stage)
-    } else {
-        Vec::new()
-    };
-    let own: Vec<_> = selected
-        .iter()
-        .map(|database| (database.name.as_str(), missing_in(database, &live, stage)))
-        .collect();
-    if global.is_empty() && own.iter().all(|(_, all)| all.is_empty()) {
-        return Ok(live);
-    }
-    for (database, all) in &own {
-        for (at, definitions) in all.chunks(DEFINITIONS_PER_REQUEST).enumerate() {
-            let what = format!(
-                "creating the definitions of {database}: {} of {}",
-                at * DEFINITIONS_PER_REQUEST,
-                all.len()
-            );
-            databases::operate(run, &what, member, DataOperation::Define { database, definitions })
-                .await?;
-        }
-    }
-    let mut accepted = Vec::new();
-    let mut not_restored = Vec::new();
-    for definition in global {
-        let operation = DataOperation::Define { database: "", definitions: &[definition] };
-        match databases::operate(run, "creating users and other global objects", member, operation)
-            .await
-        {
-            // A privilege that a newer release rejects must not keep the rows from being restored.
-            Err(StepOutcome::Refused(why)) if stage != RestoreStage::First => {
-                not_restored.push(why)
-            }
-            result => accepted.push(result.map(|()| definition.clone())?),
-        }
-    }
-    let live = databases::watch_definitions(run).await?;
-    for wanted in selected.iter().filter(|_| restore.target != RestoreTarget::Existing) {
-        if let Some(definition) = missing_in(wanted, &live, stage).first() {
-            return Err(failed(format!(
-                "{} still lacks the definition `{}`, although the database accepted it",
-                wanted.name, definition.key
-            )));
-        }
-    }
-    let absent = Definition::missing(&accepted, &live.global).into_iter();
-    not_restored.extend(absent.map(|definition| {
-        format!("`{}` is missing, although the database accepted it", definition.key)
-    }));
-    restore.not_restored.extend(not_restored);
-    Ok(live)
-}
-
-fn missing<'a>(
-    wanted: &'a [Definition],
-    found: &[Definition],
-    stage: RestoreStage,
-) -> Vec<&'a Definition> {
-    Definition::missing(wanted, found)
-        .into_iter()
-        .filter(|definition| definition.stage == stage)
-        .collect()
-}
-
-fn missing_in<'a>(
-    wanted: &'a DatabaseDefinition,
-    live: &Definitions,
-    stage: RestoreStage,
-) -> Vec<&'a Definition> {
-    missing(
-        &wanted.definitions,
-        live.database(&wanted.name).map_or(&[], |found| &found.definitions),
-        stage,
-    )
 }

@@ -12,6 +12,7 @@ use tsinfra_model::backup::task::{BackupResult, RestoreTarget};
 use tsinfra_model::observed::ReadScope;
 use tsinfra_model::stack::DatabaseRestore;
 
+use super::define::define;
 use super::load::RestoreProgress;
 use super::task_run::{TaskRun, failed};
 use super::{databases, load, repository};
@@ -30,7 +31,7 @@ pub(super) async fn run(
     mut restore: RestoreProgress,
 ) -> Result<BackupResult, StepOutcome> {
     let member = load::loader(run).await?;
-    let live = databases::watch_definitions(run).await?;
+    let live = restore.live_definitions(run).await?;
     let Comparison { mismatches, compared_values, skipped_values } =
         compare(run, &restore, &live).await?;
     if !mismatches.is_empty() {
@@ -53,7 +54,7 @@ pub(super) async fn run(
             kept_values = Some(trim(run, &member, &database, part).await?);
         }
     }
-    load::define(run, &member, &mut restore, RestoreStage::Last, live).await?;
+    define(run, &member, &mut restore, RestoreStage::Last, live).await?;
     let RestoreProgress { manifest, not_restored, .. } = restore;
     Ok(BackupResult::Restored {
         backup: manifest.backup,

@@ -503,7 +503,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
         | DataRequest::Command(..)
         | DataRequest::TimeBounds(..)
         | DataRequest::Fingerprint(..) => None,
-        DataRequest::Definitions(scope) => {
+        DataRequest::Definitions(scope, _) => {
             Some(format!("read the definitions of {}", scope.cluster))
         }
         DataRequest::Worker(pod, command) => {

@@ -76,7 +76,7 @@ pub(super) fn serve(
             operate(cluster, scope, topology, member, operation)?;
             DataResponse::Operate
         }
-        DataRequest::Definitions(_)
+        DataRequest::Definitions(..)
         | DataRequest::Query(..)
         | DataRequest::Command(..)
         | DataRequest::Worker(..) => {
