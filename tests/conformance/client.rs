@@ -1,32 +1,26 @@
-//! A database client that reaches one pod through a forwarded port, so that no Service has to be exposed.
+//! A database client that reaches one pod through a forwarded port, so that no Service has to be
+//! exposed. It logs in with the generated password.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use db_engine::drivers::driver;
-use db_engine::engine::{HttpRequest, Request};
-use db_engine::statement::{Answer, Statement};
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::Bytes;
-use hyper_util::rt::TokioIo;
+use db_engine::engine::Request;
+use db_engine::statement::{Answer, ResultTable, Statement, format_code};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tsinfra::desired::{certificates, labels, members};
-use tsinfra::k8s::object::Kind;
+use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::live::LiveWorld;
 use tsinfra::live::local_port::LocalPort;
 use tsinfra::observed::ListRequest;
-use tsinfra::observed::certificates::CLIENT_FILES;
 use tsinfra::stack::{Cluster, Stack};
 
-use crate::postgres;
-
-pub(crate) type Error = Box<dyn std::error::Error>;
+use crate::{Error, transport};
 
 /// The timeout of one attempt. IoTDB creates regions during the first write.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a statement that fails is retried: a group may still be electing its leader.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(180);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -38,83 +32,131 @@ pub(crate) struct Client<'a> {
 }
 
 impl Client<'_> {
-    fn serving(&self) -> ListRequest {
-        let labels = labels::serving_selector(self.stack, self.cluster);
+    fn pods_with(&self, labels: Labels) -> ListRequest {
         ListRequest { kind: Kind::Pod, namespace: Some(self.stack.namespace.clone()), labels }
     }
 
     /// The Ready pods that serve clients.
     pub(crate) async fn pods(&self) -> Result<Vec<String>, Error> {
-        Ok(self.live.ready_pods(&self.serving()).await?)
+        let serving = self.pods_with(labels::serving_selector(self.stack, self.cluster));
+        Ok(self.live.ready_pods(&serving).await?)
     }
 
-    /// Runs a statement on a pod. Errors are retried, so the statement must be idempotent.
-    pub(crate) async fn run(&self, pod: &str, statement: &Statement) -> Result<Answer, Error> {
+    pub(crate) async fn any_pod(&self) -> Result<String, Error> {
+        Ok(self.pods().await?.pop().ok_or("no pod is Ready")?)
+    }
+
+    /// Runs statements on a pod. Errors are retried, so the statements must be idempotent.
+    pub(crate) async fn run(
+        &self,
+        pod: &str,
+        all: &[Statement],
+    ) -> Result<Vec<ResultTable>, Error> {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
-            let error = match timeout(ATTEMPT_TIMEOUT, self.attempt(pod, statement)).await {
-                Ok(Ok(Answer::Refused { code, message })) => format!("code {code}: {message}"),
-                Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => format!("no response in {ATTEMPT_TIMEOUT:?}"),
-            };
-            if Instant::now() > deadline {
-                return Err(format!("`{:.80}` failed on {pod}: {error}", statement.text).into());
+            match self.run_once(pod, all).await {
+                Err(_) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
+                result => return result,
             }
-            sleep(RETRY_PAUSE).await;
         }
     }
 
-    async fn attempt(&self, pod: &str, statement: &Statement) -> Result<Answer, Error> {
-        let mut pods = self.serving();
-        pods.labels.insert("statefulset.kubernetes.io/pod-name".to_owned(), pod.to_owned());
-        let port = |pool| members::workload(self.stack, self.cluster, pool).topology_port;
-        let port = self.cluster.pools.values().find_map(port).ok_or("no pool accepts SQL")?;
-        let ports = [LocalPort::listen(port, Some(0)).await?];
+    /// Runs statements in one session, and returns their results.
+    pub(crate) async fn run_once(
+        &self,
+        pod: &str,
+        all: &[Statement],
+    ) -> Result<Vec<ResultTable>, Error> {
+        let password = self.password().await?;
+        let answers = timeout(ATTEMPT_TIMEOUT, self.send(pod, &password, all)).await??;
+        let result = |(answer, statement): (Answer, &Statement)| match answer {
+            Answer::ResultTable(table) => Ok(table),
+            Answer::Accepted => Ok(ResultTable::default()),
+            Answer::Refused { code, message } => {
+                let (text, code) = (&statement.text, format_code(code));
+                Err(format!("`{text:.200}` failed on {pod} with code {code}: {message}").into())
+            }
+        };
+        answers.into_iter().zip(all).map(result).collect()
+    }
+
+    pub(crate) async fn check_only_generated_password_works(&self) -> Result<(), Error> {
+        let (engine, pod) = (driver(self.cluster.engine), self.any_pod().await?);
+        let text =
+            if engine.info().logs_in_with_certificate() { "SELECT 1" } else { "SHOW DATABASES" };
+        let query = [Statement::read(text)];
+        self.run(&pod, &query).await?;
+        match self.send(&pod, engine.info().default_login.1, &query).await?.first() {
+            Some(Answer::Refused { code, .. }) if engine.is_login_denied(*code) => Ok(()),
+            other => Err(format!("the default password was not rejected: {other:?}").into()),
+        }
+    }
+
+    async fn secret_file(&self, secret: &ObjectKey, name: &str) -> Result<Vec<u8>, Error> {
+        let mut files = self.live.read_secret_files(secret, &[name]).await?;
+        Ok(files.pop().ok_or("the Secret is empty")?.1)
+    }
+
+    async fn password(&self) -> Result<String, Error> {
+        let secret =
+            members::password::key(self.stack, self.cluster).ok_or("no generated password")?;
+        Ok(String::from_utf8(self.secret_file(&secret, "password").await?)?)
+    }
+
+    pub(crate) async fn ca(&self) -> Result<Vec<u8>, Error> {
+        let secret = certificates::key(self.stack, self.cluster).ok_or("no certificates")?;
+        self.secret_file(&secret, "ca.crt").await
+    }
+
+    /// Runs `exchange` on a connection to a port of a pod.
+    pub(crate) async fn connect<T>(
+        &self,
+        pod: &str,
+        port: u16,
+        exchange: impl AsyncFnOnce(TcpStream) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let name = ("statefulset.kubernetes.io/pod-name".to_owned(), pod.to_owned());
+        let (pods, ports) =
+            (self.pods_with([name].into()), [LocalPort::listen(port, Some(0)).await?]);
+        let stream = TcpStream::connect(ports[0].address()).await?;
         tokio::select! {
-            answer = self.exchange(ports[0].address(), statement) => answer,
-            ended = self.live.forward(&pods, &ports, |note| println!("  {note}")) => {
+            result = exchange(stream) => result,
+            ended = self.live.forward(&pods, &ports, |_| ()) => {
                 ended?;
                 Err("the forwarded port closed".into())
             }
         }
     }
 
-    async fn exchange(&self, address: SocketAddr, statement: &Statement) -> Result<Answer, Error> {
+    /// Sends statements until one is rejected.
+    async fn send(
+        &self,
+        pod: &str,
+        password: &str,
+        all: &[Statement],
+    ) -> Result<Vec<Answer>, Error> {
         let engine = driver(self.cluster.engine);
-        let stream = TcpStream::connect(address).await?;
-        match engine.request(statement) {
-            Request::Http(request) => post(stream, engine.info().default_login, request).await,
-            Request::Sql(text) => {
-                let secret = certificates::key(self.stack, self.cluster);
-                let secret = secret.ok_or("the cluster has no certificates")?;
-                let files = self.live.read_secret_files(&secret, &CLIENT_FILES).await?;
-                let [(_, ca), (_, certificate), (_, key)] = files.as_slice() else {
-                    return Err("the Secret lacks a client file".into());
-                };
-                postgres::query(stream, [ca, certificate, key], &text).await
+        let port = |pool| members::workload(self.stack, self.cluster, pool).topology_port;
+        let port = self.cluster.pools.values().find_map(port).ok_or("no pool accepts SQL")?;
+        let mut answers = Vec::new();
+        for statement in all {
+            let Request::Http(request) = engine.request(statement) else {
+                let (ca, texts) = (self.ca().await?, all.iter().map(|each| each.text.as_str()));
+                let session =
+                    async |stream| transport::postgres(stream, &ca, password, texts).await;
+                return self.connect(pod, port, session).await;
+            };
+            let login = STANDARD.encode(format!("{}:{password}", engine.info().default_login.0));
+            let head = hyper::Request::post(request.path)
+                .header("content-type", request.content_type)
+                .header("authorization", format!("Basic {login}"));
+            let post = async |stream| transport::http(stream, head, request.body).await;
+            let response = self.connect(pod, port, post).await?;
+            answers.push((request.parse_response)(response.status().as_u16(), response.body())?);
+            if matches!(answers.last(), Some(Answer::Refused { .. })) {
+                break;
             }
-            other => Err(format!("unsupported request: {other:?}").into()),
         }
+        Ok(answers)
     }
-}
-
-async fn post(
-    stream: TcpStream,
-    (user, password): (&str, &str),
-    request: HttpRequest,
-) -> Result<Answer, Error> {
-    let host = stream.peer_addr()?.to_string();
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection);
-    let http = hyper::Request::post(request.path)
-        .header("host", host)
-        .header("content-type", request.content_type)
-        .header("authorization", format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
-        .body(Full::new(Bytes::from(request.body)))?;
-    let response = sender.send_request(http).await?;
-    let status = response.status().as_u16();
-    let body = response.into_body().collect().await?.to_bytes();
-    Ok((request.parse_response)(status, &body)?)
 }

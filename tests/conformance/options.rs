@@ -1,5 +1,7 @@
 //! The test's options, read from environment variables.
 
+use std::collections::BTreeMap;
+
 use db_engine::cluster::EngineKind;
 use toml::Table;
 
@@ -9,6 +11,8 @@ pub(crate) const CONTEXT: &str = "TSINFRA_CONFORMANCE_CONTEXT";
 /// Three members, and one more for the scale-out.
 const LOCAL_NODES_MIN: usize = 4;
 
+const BULK_ROWS: u64 = 2_000_000;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
     pub(crate) context: String,
@@ -17,6 +21,15 @@ pub(crate) struct Options {
     pub(crate) volume_size: String,
     pub(crate) cpu: Option<String>,
     pub(crate) memory: Option<String>,
+    /// The zones of the nodes. If there are any, the stacks set `spread = "zone"`.
+    pub(crate) zones: Vec<String>,
+    pub(crate) may_cordon: bool,
+    /// The restic repository below which each run creates its own.
+    pub(crate) repository: Option<String>,
+    /// The keys of the repository's Secret.
+    pub(crate) repository_login: BTreeMap<String, String>,
+    /// The number of rows in the large table.
+    pub(crate) bulk_rows: u64,
 }
 
 /// One engine to test, and its overrides.
@@ -24,6 +37,8 @@ pub(crate) struct Options {
 pub(crate) struct EngineOptions {
     pub(crate) kind: EngineKind,
     pub(crate) version: Option<String>,
+    /// The release with which the run starts, before it upgrades.
+    pub(crate) from_version: Option<String>,
     pub(crate) image: Option<String>,
     pub(crate) settings: Table,
 }
@@ -57,6 +72,7 @@ impl Options {
             Ok(EngineOptions {
                 kind,
                 version: get(&format!("{word}_VERSION")),
+                from_version: get(&format!("{word}_FROM_VERSION")),
                 image: get(&format!("{word}_IMAGE")),
                 settings: settings["settings"].as_table().cloned().unwrap_or_default(),
             })
@@ -72,6 +88,14 @@ impl Options {
                 ));
             }
         };
+        let mut repository_login =
+            BTreeMap::from([("RESTIC_PASSWORD".to_owned(), "conformance".to_owned())]);
+        for pair in get("REPOSITORY_LOGIN").iter().flat_map(|pairs| list(pairs)) {
+            let help = "TSINFRA_CONFORMANCE_REPOSITORY_LOGIN must be like `KEY=VALUE,KEY=VALUE`";
+            let (key, value) = pair.split_once('=').ok_or(help)?;
+            repository_login.insert(key.to_owned(), value.to_owned());
+        }
+        let bulk_rows = get("ROWS").map_or(Ok(BULK_ROWS), |text| text.parse());
         Ok(Some(Self {
             context,
             engines: kinds.into_iter().map(engine).collect::<Result<_, String>>()?,
@@ -79,6 +103,11 @@ impl Options {
             volume_size: get("VOLUME_SIZE").unwrap_or_else(|| "10Gi".to_owned()),
             cpu: get("CPU"),
             memory: get("MEMORY"),
+            zones: get("ZONES").map(|names| list(&names)).unwrap_or_default(),
+            may_cordon: get("CORDON").is_some_and(|flag| flag != "0"),
+            repository: get("REPOSITORY"),
+            repository_login,
+            bulk_rows: bulk_rows.map_err(|_| "TSINFRA_CONFORMANCE_ROWS must be a number")?,
         }))
     }
 
@@ -112,7 +141,13 @@ fn runs_only_with_named_context() {
 
 #[test]
 fn invalid_options_are_errors() {
-    for (name, value) in [("ENGINES", "iotbd"), ("LOCAL_NODES", "a,b,c"), ("IOTDB_SETTINGS", "a")] {
+    for (name, value) in [
+        ("ENGINES", "iotbd"),
+        ("LOCAL_NODES", "a,b,c"),
+        ("IOTDB_SETTINGS", "a"),
+        ("REPOSITORY_LOGIN", "a"),
+        ("ROWS", "2m"),
+    ] {
         let error = Options::from_pairs(&[("CONTEXT", "lab"), (name, value)]).unwrap_err();
         assert!(error.contains(name), "{error}");
     }

@@ -8,13 +8,39 @@ use crate::options::{EngineOptions, Options, Storage};
 /// The parent of all local volumes on a node. Each run uses its own subdirectory.
 pub(crate) const LOCAL_ROOT: &str = "/var/tmp";
 
+pub(crate) const BACKUP: &str = "conformance";
+pub(crate) const REPOSITORY_SECRET: &str = "repository-login";
+
+const CLUSTER_KEYS: &str = r#"
+protect = false
+credentials = { secret = "root-login", generate = true }
+network_policy = { clients = [{ labels = {} }] }
+metrics = { discovery = "annotations" }
+"#;
+
+/// The test starts the unattended run itself, so the CronJob's image is never needed.
+const UNATTENDED: &str = r#"
+unattended = { image = "tsinfra.invalid/tsinfra:unused", every = "24h", allow = ["restore-objects"] }
+"#;
+
+/// A restore gives a database only one replica, unless the stack declares more.
+const TDENGINE_DATABASES: &str = r#"
+database.metering = { replica = 3, vgroups = 2 }
+database.bulk = { replica = 3, vgroups = 1 }
+database.awkward = { replica = 3, vgroups = 1, precision = "us" }
+"#;
+
 fn shipped(kind: EngineKind) -> Table {
     let text = match kind {
         EngineKind::Iotdb => include_str!("../../stacks/quickstart.toml"),
         EngineKind::Tdengine => include_str!("../../stacks/tdengine.toml"),
         EngineKind::Kaiwudb(_) => include_str!("../../stacks/kaiwudb.toml"),
     };
-    text.parse().expect("a shipped stack is TOML")
+    parse(text)
+}
+
+fn parse(text: &str) -> Table {
+    text.parse().expect("valid TOML")
 }
 
 fn table<const N: usize>(entries: [(&str, Value); N]) -> Value {
@@ -25,32 +51,80 @@ fn child<'a>(parent: &'a mut Table, key: &str) -> &'a mut Table {
     parent.entry(key).or_insert_with(|| table([])).as_table_mut().expect("a table")
 }
 
-/// The engine's shipped stack with `extra` more storage nodes. `name` is both the stack's name and its namespace.
-pub(crate) fn text(options: &Options, engine: &EngineOptions, name: &str, extra: i64) -> String {
-    let mut stack = shipped(engine.kind);
+/// What differs between the stacks of one run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Shape {
+    /// The name of both the stack and its namespace.
+    pub(crate) name: String,
+    /// The number of storage members beyond those of the shipped stack.
+    pub(crate) extra_members: i64,
+    /// An earlier release than the one under test.
+    pub(crate) version: Option<String>,
+    /// The stack whose backup this one restores.
+    pub(crate) source: Option<String>,
+}
+
+impl Shape {
+    pub(crate) fn file(&self) -> String {
+        format!("{}.toml", self.name)
+    }
+}
+
+/// The engine's shipped stack, with the options and the shape.
+pub(crate) fn text(options: &Options, engine: &EngineOptions, shape: &Shape) -> String {
+    let (mut stack, name) = (shipped(engine.kind), shape.name.as_str());
     stack.remove("target");
     let paths = vec![format!("{LOCAL_ROOT}/{name}")];
     stack.insert("stack".into(), table([("name", name.into()), ("paths", paths.into())]));
+    stack.extend(parse(UNATTENDED));
+    let repository = options.repository.as_ref().map(|root| {
+        let path = format!("{root}/{}", shape.source.as_deref().unwrap_or(name));
+        parse(&format!("repository = {path:?}\nsecret = {REPOSITORY_SECRET:?}"))
+    });
+    let cluster_name = child(&mut stack, "cluster").keys().next().expect("a cluster").clone();
+    match repository {
+        Some(source) if shape.source.is_some() => {
+            child(child(&mut stack, "cluster"), &cluster_name)
+                .insert("restore".into(), source.into());
+        }
+        Some(mut backup) => {
+            backup.insert("cluster".into(), cluster_name.into());
+            backup.insert("drill_path".into(), format!("{LOCAL_ROOT}/{name}/drill").into());
+            child(&mut stack, "backup").insert(BACKUP.into(), backup.into());
+        }
+        None => {}
+    }
     let mut tiers = Table::new();
     for (_, cluster) in child(&mut stack, "cluster").iter_mut() {
         let cluster = cluster.as_table_mut().expect("a cluster");
-        override_cluster(cluster, engine);
+        override_cluster(cluster, engine, shape);
+        if !options.zones.is_empty() {
+            cluster.insert("spread".into(), "zone".into());
+        }
         for (pool_name, pool) in child(cluster, "pool").iter_mut() {
             // One tier for each pool, so that no PVC takes the local volume of another pool.
             tiers.insert(pool_name.clone(), tier(options, &format!("{name}/{pool_name}")));
-            override_pool(pool.as_table_mut().expect("a pool"), pool_name, options, extra);
+            override_pool(
+                pool.as_table_mut().expect("a pool"),
+                pool_name,
+                options,
+                shape.extra_members,
+            );
         }
     }
     stack.insert("storage".into(), tiers.into());
     stack.to_string()
 }
 
-fn override_cluster(cluster: &mut Table, engine: &EngineOptions) {
-    // The test's client uses the vendor's default password, so the database must not be reachable from outside.
-    cluster.remove("credentials");
+fn override_cluster(cluster: &mut Table, engine: &EngineOptions, shape: &Shape) {
     cluster.remove("expose");
-    cluster.insert("protect".into(), false.into());
-    if let Some(version) = &engine.version {
+    cluster.extend(parse(CLUSTER_KEYS));
+    cluster.extend(parse(match engine.kind {
+        EngineKind::Iotdb => "",
+        EngineKind::Tdengine => TDENGINE_DATABASES,
+        EngineKind::Kaiwudb(_) => "database = { conformance = {}, bulk = {} }",
+    }));
+    if let Some(version) = shape.version.as_ref().or(engine.version.as_ref()) {
         cluster.insert("version".into(), version.as_str().into());
     }
     if let Some(image) = &engine.image {
@@ -111,7 +185,8 @@ fn read(pairs: &[(&str, &str)], extra: i64) -> Vec<tsinfra::stack::Stack> {
     let options = Options::from_pairs(&[&[("CONTEXT", "lab")], pairs].concat());
     let options = options.expect("valid options").expect("an opt-in");
     let read = |engine| {
-        let stack = tsinfra::language::read("stack.toml", &text(&options, engine, "run", extra));
+        let shape = Shape { name: "run".to_owned(), extra_members: extra, ..Shape::default() };
+        let stack = tsinfra::language::read("stack.toml", &text(&options, engine, &shape));
         stack.unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)))
     };
     options.engines.iter().map(read).collect()
