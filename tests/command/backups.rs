@@ -11,23 +11,29 @@ use super::golden::check;
 use super::{err, folder, out, run, stack};
 
 /// A directory with a running, loaded cluster that has `[backup.nightly]`.
-struct Site(tempfile::TempDir);
+pub(super) struct Site(tempfile::TempDir);
 
 impl Site {
     fn new(shipped: &str, cluster: &str, keys: &str) -> Self {
-        let (site, text) = (Self(folder()), fs::read_to_string(stack(shipped)).expect("the stack"));
+        let text = fs::read_to_string(stack(shipped)).expect("the stack");
         let backup = format!(
             "[backup.nightly]\ncluster = \"{cluster}\"\nsecret = \"backup-login\"\n{keys}\n"
         );
-        fs::write(site.0.path().join("stack.toml"), format!("{text}\n{backup}")).expect("written");
-        site.run("apply --auto-approve", 0);
+        let site = Self::applied(&format!("{text}\n{backup}"));
         site.run("load --databases 2 --groups 4 --size 1Gi", 0);
+        site
+    }
+
+    pub(super) fn applied(text: &str) -> Self {
+        let site = Self(folder());
+        fs::write(site.0.path().join("stack.toml"), text).expect("written");
+        site.run("apply --auto-approve", 0);
         site
     }
 
     /// Runs a command on `stack.toml`, checks its exit code, and returns both output streams.
     #[track_caller]
-    fn run(&self, line: &str, code: i32) -> String {
+    pub(super) fn run(&self, line: &str, code: i32) -> String {
         let mut words: Vec<&str> = line.split(' ').collect();
         if words[0] != "sandbox" {
             words.splice(1..1, ["stack.toml", "--sandbox"]);
@@ -39,16 +45,20 @@ impl Site {
     }
 
     #[track_caller]
-    fn expect(&self, line: &str, code: i32, words: &str) {
+    pub(super) fn expect(&self, line: &str, code: i32, words: &str) {
         let text = unwrap_lines(&self.run(line, code)).replace('\n', " ");
         assert!(text.contains(words), "{line}: {text}");
     }
 
-    fn edit(&self, from: &str, to: &str) {
+    pub(super) fn edit(&self, from: &str, to: &str) {
         let path = self.0.path().join("stack.toml");
         let text = fs::read_to_string(&path).expect("the stack");
         assert!(text.contains(from), "{from}");
         fs::write(path, text.replacen(from, to, 1)).expect("written");
+    }
+
+    pub(super) fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.path().join(name)).expect("a file")
     }
 
     fn backups(&self) -> Vec<Value> {

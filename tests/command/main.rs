@@ -21,6 +21,7 @@ mod iotdb_start;
 mod reserved_port;
 mod json;
 mod stored_formats;
+mod kaiwudb;
 mod kubeconfigs;
 mod formatting;
 mod load;

@@ -1,6 +1,8 @@
 //! Trials of `backup`, the `restore` key and `drill`, with a fault at each of their effects.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod rejections;
+
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;

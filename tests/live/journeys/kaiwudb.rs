@@ -6,7 +6,8 @@ const KAIWUDB: &str = include_str!("../stacks/kaiwudb.toml");
 
 /// Bootstraps a cluster, scales it out and in, upgrades it, and re-creates it on its retained volumes.
 pub(super) fn nodes(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
-    let mut three = named(KAIWUDB, "nodes");
+    let credentials = "credentials = { secret = \"root\", generate = true }\nengine =";
+    let mut three = named(KAIWUDB, "nodes").replacen("engine =", credentials, 1);
     stage.write("stack.toml", &three);
     transcript.run(&["apply", "--auto-approve"]);
     transcript.state("nodes", "nodes");

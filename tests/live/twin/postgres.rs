@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind, Read, Write as _};
 use std::net::{IpAddr, TcpStream};
 
+use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::kaiwudb::dialect::kwdb::{CALLS, TABLES};
 use db_engine::statement::{Answer, ResultTable, Statement, format_code, sqlstate};
 use serde_json::Value;
@@ -19,7 +20,12 @@ const MESSAGE_BYTES_MAX: u32 = 1 << 20;
 const TEXT: u32 = 25;
 
 /// Serves a connection until the client disconnects or sends an unsupported message.
-pub(super) fn serve(mut stream: &TcpStream, ip: IpAddr, shared: &Shared) -> io::Result<()> {
+pub(super) fn serve(
+    mut stream: &TcpStream,
+    ip: IpAddr,
+    shared: &Shared,
+    needs_password: bool,
+) -> io::Result<()> {
     loop {
         match number(&body(&mut stream)?) {
             Some(PROTOCOL) => break,
@@ -30,6 +36,17 @@ pub(super) fn serve(mut stream: &TcpStream, ip: IpAddr, shared: &Shared) -> io::
     // Before the cluster is bootstrapped, a node accepts the connection but does not respond.
     if shared.answer(ip, &Statement::read(TABLES.cluster.text)).is_none() {
         return discard_input(stream);
+    }
+    if needs_password {
+        stream.write_all(&message(b'R', &[0, 0, 0, 3]))?;
+        stream.read_exact(&mut [0])?;
+        let password = String::from_utf8_lossy(&body(&mut stream)?).replace('\0', "");
+        let login = super::basic_auth("root", &password);
+        if !shared.is_authorized(ip, EngineKind::Kaiwudb(KaiwudbVariant::Kwdb), &login) {
+            let message = "password authentication failed for user root".to_owned();
+            let refused = Answer::Refused { code: sqlstate("28P01"), message };
+            return stream.write_all(&encode_answer("", &refused));
+        }
     }
     let version = message(b'S', b"server_version\x009.5.0\0");
     stream.write_all(&[message(b'R', &[0; 4]), version, ready()].concat())?;

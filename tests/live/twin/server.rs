@@ -61,7 +61,7 @@ fn serve_iotdb(stream: &TcpStream, ip: IpAddr, shared: &Shared) {
     }
     if first == [TLS_HANDSHAKE] {
         let http =
-            |inner: &TcpStream| serve_http(inner, |request| iotdb_reply(request, ip, shared));
+            |inner: &TcpStream, _| serve_http(inner, |request| iotdb_reply(request, ip, shared));
         drop(shared.certificates(ip).map(|secret| tls::serve(stream, &secret, http)));
     } else {
         serve_http(stream, |request| {
@@ -85,19 +85,23 @@ fn serve_kwbase(stream: &TcpStream, ip: IpAddr, shared: &Shared) {
     }
     let plain = |stream: &TcpStream| match first {
         [b'P'] => drop(grpc::serve(stream, ip, shared)),
-        _ => drop(postgres::serve(stream, ip, shared)),
+        _ => drop(postgres::serve(stream, ip, shared, false)),
     };
     // Connection errors are left for the client to report.
     match (shared.certificates(ip), first) {
         (None, _) => plain(stream),
         (Some(secret), [TLS_HANDSHAKE]) => {
-            drop(tls::serve(stream, &secret, |inner| drop(grpc::serve(inner, ip, shared))));
+            drop(tls::serve(stream, &secret, |inner, has_certificate| {
+                drop(has_certificate.then(|| grpc::serve(inner, ip, shared)));
+            }));
         }
         // A member with certificates rejects plaintext connections.
         (Some(_), [b'P']) => {}
         (Some(secret), _) => {
             if postgres::accept_tls(stream) {
-                drop(tls::serve(stream, &secret, |inner| drop(postgres::serve(inner, ip, shared))));
+                drop(tls::serve(stream, &secret, |inner, has_certificate| {
+                    drop(postgres::serve(inner, ip, shared, !has_certificate));
+                }));
             }
         }
     }

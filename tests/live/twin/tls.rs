@@ -1,4 +1,4 @@
-//! The twin's TLS, with the certificates of a member's pod. For KaiwuDB, a client must present a certificate from the same CA.
+//! The twin's TLS, with the certificates of a member's pod. For KaiwuDB, a client's certificate must be from the same CA.
 
 use std::error::Error;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -15,11 +15,11 @@ use serde_json::Value;
 use tokio::io::copy_bidirectional;
 use tokio_rustls::TlsAcceptor;
 
-/// Terminates TLS and passes the plaintext stream to `handler`.
+/// Terminates TLS. `handler` gets the plaintext stream, and whether the client has a certificate.
 pub(super) fn serve(
     stream: &TcpStream,
     secret: &Value,
-    handler: impl FnOnce(&TcpStream) + Send,
+    handler: impl FnOnce(&TcpStream, bool) + Send,
 ) -> Result<(), Box<dyn Error>> {
     let config = Arc::new(config(secret)?);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
@@ -28,7 +28,6 @@ pub(super) fn serve(
     let outer = stream.try_clone()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     std::thread::scope(|scope| {
-        scope.spawn(move || handler(&inner));
         runtime.block_on(async {
             let tokio = |stream: TcpStream| {
                 stream.set_nonblocking(true)?;
@@ -36,6 +35,8 @@ pub(super) fn serve(
             };
             let mut plain = tokio(plain)?;
             let mut secured = TlsAcceptor::from(config).accept(tokio(outer)?).await?;
+            let has_certificate = secured.get_ref().1.peer_certificates().is_some();
+            scope.spawn(move || handler(&inner, has_certificate));
             copy_bidirectional(&mut secured, &mut plain).await?;
             Ok(())
         })
@@ -60,7 +61,7 @@ fn config(secret: &Value) -> Result<ServerConfig, Box<dyn Error>> {
     let key = PrivateKeyDer::from_pem_slice(&file("node.key")?)?;
     let config = ServerConfig::builder_with_provider(provider);
     let config = config.with_safe_default_protocol_versions()?;
-    let config = config.with_client_cert_verifier(clients.build()?);
+    let config = config.with_client_cert_verifier(clients.allow_unauthenticated().build()?);
     let mut config = config.with_single_cert(own, key)?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(config)
