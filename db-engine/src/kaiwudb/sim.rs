@@ -39,6 +39,9 @@ pub struct KaiwudbSim {
     variant: KaiwudbVariant,
     cluster_id: String,
     version: String,
+    /// The release that each node last started, by address.
+    #[serde(default)]
+    versions: BTreeMap<String, String>,
     #[serde(rename = "is_founded")]
     is_bootstrapped: bool,
     next_id: i64,
@@ -112,6 +115,7 @@ impl KaiwudbSim {
             variant,
             cluster_id: cluster_id.to_owned(),
             version: version.to_owned(),
+            versions: BTreeMap::new(),
             is_bootstrapped: false,
             next_id: 1,
             nodes: BTreeMap::new(),

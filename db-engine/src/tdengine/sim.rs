@@ -75,6 +75,9 @@ pub struct TdengineSim {
     bootstrap: TdengineBootstrap,
     /// The hosts, keyed by address.
     hosts: BTreeMap<String, Host>,
+    /// The release that each host last started, by address.
+    #[serde(default)]
+    versions: BTreeMap<String, String>,
     /// The clusters in bootstrap order. There are several only if the seed node lost its data.
     clusters: Vec<TdengineCluster>,
     /// The time at which each host's entrypoint next polls the seed node.
@@ -94,6 +97,7 @@ impl TdengineSim {
         Self {
             bootstrap,
             hosts: BTreeMap::new(),
+            versions: BTreeMap::new(),
             clusters: Vec::new(),
             entrypoint_polls: BTreeSet::new(),
             waiting: BTreeSet::new(),
@@ -267,7 +271,9 @@ impl TdengineSim {
         let index = self.reachable_cluster(recipient)?;
         let cluster = &mut self.clusters[index];
         let text = statement.text.trim().trim_end_matches(';').trim_end();
-        if let Some(table) = tables::table(text, &self.bootstrap, cluster, now_ms) {
+        let version = self.versions.get(recipient).unwrap_or(&self.bootstrap.version).clone();
+        let server = TdengineBootstrap { version, ..self.bootstrap.clone() };
+        if let Some(table) = tables::table(text, &server, cluster, now_ms) {
             return Some(Answer::ResultTable(table));
         }
         let change = match statements::parse(text) {

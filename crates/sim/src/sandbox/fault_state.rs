@@ -9,6 +9,9 @@ use tsinfra_model::k8s::object::ObjectKey;
 
 use super::values::node_name;
 
+/// A fault that lasts longer than a year ends only with `tsinfra sandbox recover`.
+const PERMANENT_MS: u64 = 365 * 24 * 3600 * 1000;
+
 /// The injected faults, each with its virtual end time in milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InjectedFaults {
@@ -74,6 +77,11 @@ impl InjectedFaults {
             .extract_if(.., |_, until| *until <= now)
             .map(|(node, _)| node)
             .collect()
+    }
+
+    /// Returns whether a re-created pod crash-loops too. A shorter fault only delays its start.
+    pub(super) fn crashes_permanently(&self, key: &ObjectKey, now: u64) -> bool {
+        self.crashing.get(key).is_some_and(|until| until.saturating_sub(now) > PERMANENT_MS)
     }
 
     /// Returns whether a fault prevents a pod from starting.

@@ -17,6 +17,7 @@ impl Simulation for KaiwudbSim {
     fn member_up(&mut self, process: &DatabaseProcess, now_ms: u64) {
         let version = process.version();
         if !version.is_empty() {
+            self.versions.insert(process.address.clone(), version.clone());
             self.version = version;
         }
         if process

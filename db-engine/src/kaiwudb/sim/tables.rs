@@ -83,7 +83,7 @@ fn nodes(sim: &KaiwudbSim) -> Vec<Vec<Value>> {
         vec![
             json!(id.to_string()),
             json!(address),
-            json!(format!("V{}", sim.version)),
+            json!(format!("V{}", sim.versions.get(&node.address).unwrap_or(&sim.version))),
             json!(since),
             json!(match sim.variant {
                 _ if sim.compute_nodes.contains(&node.address) => LOCALITY.to_owned(),

@@ -35,6 +35,7 @@ impl TdengineSim {
             self.bootstrap.cluster_id = id;
         }
         self.bootstrap.version.clone_from(&observed.version);
+        self.versions.clear();
         (self.entrypoint_polls, self.waiting) = (BTreeSet::new(), BTreeSet::new());
         let mut cluster = TdengineCluster::empty(self.bootstrap.cluster_id, 0);
         cluster.settings.clone_from(&observed.settings);

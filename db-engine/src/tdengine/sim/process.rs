@@ -48,6 +48,7 @@ impl Simulation for TdengineSim {
 
     fn member_up(&mut self, process: &DatabaseProcess, now_ms: u64) {
         self.set_version(process.version());
+        self.versions.insert(process.address.clone(), process.version());
         let dnode = Dnode {
             address: process.address.clone(),
             data: process.data.clone(),

@@ -21,6 +21,8 @@ use crate::sandbox::{databases, directories};
 
 /// An image pull fails if the image tag contains this string. For demos and tests.
 const NO_SUCH_IMAGE: &str = "does-not-exist";
+/// The exit code of a process that gives up during its start. It does not count as an unclean stop.
+const FAILED_START_EXIT_CODE: i32 = 255;
 const PULL_MS: u64 = 2_000;
 const BACK_OFF_MS: u64 = 1_000;
 const INIT_MS: u64 = 1_000;
@@ -190,6 +192,11 @@ fn advance(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
         return;
     };
     if cluster.faults.blocks_start(key, pod, now) {
+        let has_crashed = !at(pod, "/status/containerStatuses/0/lastState").is_null();
+        let has_image = unavailable_image(pod).is_none();
+        if cluster.faults.crashes_permanently(key, now) && has_image && !has_crashed {
+            report_crash(cluster, key, FAILED_START_EXIT_CODE);
+        }
         return;
     }
     match stage {
@@ -233,18 +240,24 @@ pub(crate) fn crash_containers(cluster: &mut SimCluster, key: &ObjectKey) -> boo
         workers::kill(cluster, key);
         return true;
     }
+    report_crash(cluster, key, 137);
+    true
+}
+
+/// Reports that a pod's containers have exited with an error, and are waiting for a restart.
+fn report_crash(cluster: &mut SimCluster, key: &ObjectKey, exit_code: i32) {
     set_stage(cluster, key, PodStage::Initializing);
     let message = "back-off restarting failed container";
     let waiting = WaitingState { reason: "CrashLoopBackOff", message };
     write_status(cluster, key, PodStage::Initializing, Some(waiting));
-    let killed = json!({ "exitCode": 137, "reason": "Error", "finishedAt": cluster.timestamp() });
+    let exit =
+        json!({ "exitCode": exit_code, "reason": "Error", "finishedAt": cluster.timestamp() });
     cluster.modify("kubelet", key, |pod| {
         for container in items_mut(pod, "/status/containerStatuses") {
-            put(container, &["lastState", "terminated"], killed.clone());
+            put(container, &["lastState", "terminated"], exit.clone());
         }
     });
     cluster.warn(key, "BackOff", "Back-off restarting failed container");
-    true
 }
 
 pub(crate) fn restart(cluster: &mut SimCluster, key: &ObjectKey) {
