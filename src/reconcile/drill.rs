@@ -31,7 +31,8 @@ pub struct DrillRequest<'a> {
     pub backup: &'a BackupSpec,
     /// The backup's ID, or `None` for the newest backup.
     pub id: Option<String>,
-    /// Restores into the cluster as it runs now, and then applies the stack's changes to the copy.
+    /// Restores into the cluster as it runs now, applies the stack's changes to the copy, and
+    /// compares the rows again.
     pub with_plan: bool,
 }
 
@@ -162,6 +163,10 @@ impl Reconciler<'_> {
             on_part("Applying the stack's changes to the restored copy.");
             end = parts.apply(&changed).await;
         }
+        if drill.with_plan && matches!(end, Ok(ReconcileEnd::Complete)) {
+            on_part("Comparing the rows of the changed copy with the backup.");
+            end = parts.compare(&changed).await;
+        }
         // The copy is removed even after a failure or Ctrl-C. A second Ctrl-C ends the process.
         let uninterrupted = Reconciler { stop: &AtomicBool::new(false), ..parts.reconciler };
         let cleanup = DrillParts { reconciler: uninterrupted, ..parts };
@@ -225,6 +230,12 @@ impl DrillParts<'_> {
 
     async fn apply(&self, stack: &Stack) -> Result<ReconcileEnd, PlanError> {
         let request = self.request(stack, Operation::Drill { command: self.command.to_owned() });
+        Ok(self.reconciler.run(&request).await?.1)
+    }
+
+    async fn compare(&self, stack: &Stack) -> Result<ReconcileEnd, PlanError> {
+        let (command, request) = (self.command.to_owned(), BackupRequest::Compare);
+        let request = self.request(stack, Operation::Backup { command, request });
         Ok(self.reconciler.run(&request).await?.1)
     }
 

@@ -205,6 +205,24 @@ fn drill_with_plan_takes_the_consent_of_the_original() {
 }
 
 #[test]
+fn drill_with_plan_fails_if_the_upgrade_loses_rows() {
+    let site = Site::new("quickstart", "demo", S3);
+    site.run("backup --auto-approve", 0);
+    site.edit("\"2.0.12\"", "\"2.0.13\"");
+    let values = site.backups().remove(0)["values"].take();
+    let drill = "drill --with-plan --auto-approve";
+    let set_lossy_tag = |tag: Option<&str>| {
+        let sandbox = Sandbox::open(&site.0.path().join(".tsinfra")).expect("the sandbox");
+        sandbox.modify_cluster(|cluster| cluster.backups.lossy_tag = tag.map(str::to_owned));
+    };
+    set_lossy_tag(Some("2.0.13-standalone"));
+    site.expect(drill, 3, "the stack's changes caused data loss in the copy");
+    assert!(site.backups()[0]["verified"].is_null());
+    set_lossy_tag(None);
+    site.expect(drill, 0, &format!("The fingerprints of {values} values still match."));
+}
+
+#[test]
 fn backup_before_an_upgrade_deletes_no_older_backup() {
     let keys = format!("{S3}\nbefore_risky_steps = true\nkeep = {{ last = 1 }}");
     let site = Site::new("quickstart", "cluster.demo", &keys);

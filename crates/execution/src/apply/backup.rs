@@ -164,6 +164,9 @@ impl Handover<'_> {
             (BackupTask::Verify, TaskOutput::Loaded(restore)) => {
                 return verify::run(run, restore).await.map(Some);
             }
+            (BackupTask::Compare, TaskOutput::Selected(restore)) => {
+                return verify::compare_again(run, restore).await.map(Some);
+            }
             (BackupTask::Check, _) => repository::check(run).await?,
             (BackupTask::Record { id, seconds }, _) => {
                 return repository::record(run, catalog, id, *seconds).await.map(Some);

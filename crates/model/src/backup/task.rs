@@ -41,6 +41,8 @@ pub enum BackupTask {
     Load,
     /// Compares the fingerprints, and creates the remaining definitions.
     Verify,
+    /// Compares the fingerprints of a cluster that was restored earlier, and changes nothing.
+    Compare,
     /// Reads and verifies all data in the repository.
     Check,
     /// Stores in the repository that a drill has restored the backup `id` in `seconds`.
@@ -84,6 +86,7 @@ impl BackupTask {
             Self::Select { .. } => "select",
             Self::Load => "load",
             Self::Verify => "verify",
+            Self::Compare => "compare",
             Self::Check => "check",
             Self::Record { .. } => "record",
             Self::Close { .. } => "close",
@@ -119,6 +122,10 @@ pub enum BackupResult {
         kept_values: Option<u64>,
         /// The users, privileges and other global objects that the database rejected.
         not_restored: Vec<String>,
+    },
+    Compared {
+        backup: BackupSummary,
+        compared_values: u64,
     },
     Verified {
         backup: BackupSummary,

@@ -113,7 +113,7 @@ impl Operation {
                 BackupRequest::Create(_) => CommandKind::Backup,
                 BackupRequest::List(_) => CommandKind::ListBackups,
                 BackupRequest::Restore { .. } => CommandKind::Restore,
-                BackupRequest::Record { .. } => CommandKind::Drill,
+                BackupRequest::Compare | BackupRequest::Record { .. } => CommandKind::Drill,
             },
             Self::Drill { .. } | Self::EndDrill { .. } => CommandKind::Drill,
             Self::Destroy

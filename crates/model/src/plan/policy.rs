@@ -120,7 +120,7 @@ fn backup_kind(step: &Step) -> Option<Repair> {
         | BackupTask::Commit
         | BackupTask::Expire { .. }
         | BackupTask::Close { .. } => Some(Repair::Backup),
-        BackupTask::Check | BackupTask::Record { .. } => Some(Repair::Drill),
+        BackupTask::Compare | BackupTask::Check | BackupTask::Record { .. } => Some(Repair::Drill),
         BackupTask::Select { .. } | BackupTask::Load | BackupTask::Verify => None,
     }
 }

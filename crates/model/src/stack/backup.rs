@@ -101,6 +101,9 @@ pub enum BackupRequest {
         source: Box<RestoreSource>,
         part: DatabaseRestore,
     },
+    /// The part of a drill that follows the changes to its copy: compares the rows of every cluster
+    /// with the backup that it was restored from.
+    Compare,
     /// The last part of a drill: checks the repository, and records that the backup `id` was
     /// restored in `seconds`.
     Record { backup: String, id: String, seconds: u64 },

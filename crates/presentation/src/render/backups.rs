@@ -104,6 +104,10 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 ) + &skipped,
             )
         }
+        BackupResult::Compared { compared_values, .. } => {
+            let text = format!("The fingerprints of {} still match.", values(*compared_values));
+            return escaped(&text, "");
+        }
         BackupResult::Verified { backup } => {
             let took = seconds(backup.verified.unwrap_or_default().restore_seconds);
             (
@@ -180,6 +184,7 @@ pub fn result_json(result: &BackupResult) -> Value {
     let mut fields = json!(result);
     if let BackupResult::Created { backup, .. }
     | BackupResult::Restored { backup, .. }
+    | BackupResult::Compared { backup, .. }
     | BackupResult::Verified { backup } = result
     {
         fields["backup"] = summary_json(backup);

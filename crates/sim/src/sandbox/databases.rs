@@ -177,6 +177,9 @@ pub(super) fn notify_started(cluster: &mut SimCluster, key: &ObjectKey, pod: &Va
     if let Some(sim) = cluster.databases.get_mut(&name) {
         sim.member_up(&process, now);
     }
+    if cluster.backups.lossy_tag.is_some() {
+        cluster.backups.lose_rows(&name, &process.image);
+    }
 }
 
 /// Notifies the database that a pod's containers have exited. The pod's DNS name still resolves.

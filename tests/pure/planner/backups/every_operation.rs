@@ -75,6 +75,7 @@ impl Scene {
             task(Operation::Drill { command: command.clone() }),
             task(Operation::EndDrill { command }),
             task(Operation::Expand([(claim, "30Gi".to_owned())].into())),
+            requested(stack, BackupRequest::Compare),
         ]
     }
 
@@ -113,6 +114,7 @@ fn number(operation: &Operation) -> usize {
         Operation::Drill { .. } => 17,
         Operation::EndDrill { .. } => 18,
         Operation::Expand(_) => 19,
+        Operation::Backup { request: BackupRequest::Compare, .. } => 20,
     }
 }
 
@@ -141,7 +143,7 @@ fn task_of(step: &Step) -> Option<&BackupTask> {
 fn every_operation_passes_every_safeguard() {
     let scene = Scene::new();
     let numbers = scene.tasks().into_iter().map(|task| number(&task.operation));
-    assert!(numbers.eq(0..20));
+    assert!(numbers.eq(0..21));
     let (mut backed_up, mut unstalled) = (0, 0);
     for (name, plan) in scene.plans(&[OVERWRITE, "cluster.typo"]) {
         let is_risky = |step: &Step| {

@@ -39,11 +39,9 @@ pub(super) async fn run(
         }
         // The next run loads every unit again, from the same backup.
         load::reset_marks(run, &restore.mark).await?;
-        let more = mismatches.len().saturating_sub(MISMATCHES_SHOWN);
-        let more = if more > 0 { format!("; and {more} more") } else { String::new() };
-        let shown = mismatches[..mismatches.len().min(MISMATCHES_SHOWN)].join("; ");
+        let shown = summarize(&mismatches);
         return Err(failed(format!(
-            "the restored rows differ from backup {}: {shown}{more}",
+            "the restored rows differ from backup {}: {shown}",
             restore.manifest.backup.id
         )));
     }
@@ -62,6 +60,32 @@ pub(super) async fn run(
         kept_values,
         not_restored,
     })
+}
+
+/// Compares the rows of a drill's copy after the stack's changes. The restore has matched, so a
+/// mismatch is no evidence against the backup.
+pub(super) async fn compare_again(
+    run: TaskRun<'_>,
+    restore: RestoreProgress,
+) -> Result<BackupResult, StepOutcome> {
+    let live = databases::watch_definitions(run).await?;
+    let Comparison { mismatches, compared_values, .. } = compare(run, &restore, &live).await?;
+    let backup = restore.manifest.backup;
+    if mismatches.is_empty() {
+        return Ok(BackupResult::Compared { backup, compared_values });
+    }
+    Err(failed(format!(
+        "the stack's changes caused data loss in the copy, so do not apply them to the original. \
+         The rows now differ from backup {}: {}",
+        backup.id,
+        summarize(&mismatches)
+    )))
+}
+
+fn summarize(mismatches: &[String]) -> String {
+    let more = mismatches.len().saturating_sub(MISMATCHES_SHOWN);
+    let more = if more > 0 { format!("; and {more} more") } else { String::new() };
+    mismatches[..mismatches.len().min(MISMATCHES_SHOWN)].join("; ") + &more
 }
 
 #[derive(Default)]

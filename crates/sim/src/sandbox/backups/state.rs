@@ -27,6 +27,10 @@ pub struct SimBackups {
     pub is_unreachable: bool,
     /// An injected fault: the files in every repository fail their checksums.
     pub is_corrupt: bool,
+    /// An injected fault: a member that starts with this image tag deletes a series of each
+    /// database.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lossy_tag: Option<String>,
 }
 
 /// A series with one value per second.
@@ -76,6 +80,17 @@ pub(super) struct SimWorker {
 impl SimBackups {
     pub(in crate::sandbox) fn is_unused(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Applies [`Self::lossy_tag`] to the start of a member of `database` (`namespace/cluster`).
+    pub(in crate::sandbox) fn lose_rows(&mut self, database: &str, image: &str) {
+        if self.lossy_tag.as_ref().is_some_and(|tag| image.ends_with(&format!(":{tag}"))) {
+            let prefix = format!("{database}/");
+            let own = self.rows.iter_mut().filter(|(key, _)| key.starts_with(&prefix));
+            for rows in own.flat_map(|(_, databases)| databases.values_mut()) {
+                rows.pop_first();
+            }
+        }
     }
 
     pub(super) fn clean(&mut self, staging: Option<&String>) {

@@ -16,6 +16,12 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
     let names = match request {
         BackupRequest::Create(names) | BackupRequest::List(names) => names.as_slice(),
         BackupRequest::Record { backup, .. } => std::slice::from_ref(backup),
+        BackupRequest::Compare => {
+            for cluster in &input.model.clusters {
+                restore::compare_again(input, plan, cluster);
+            }
+            return;
+        }
         BackupRequest::Restore { cluster, source, part } => {
             let clusters = input.model.clusters.iter();
             for named in clusters.filter(|model| model.address.name() == cluster) {

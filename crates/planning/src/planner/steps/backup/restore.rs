@@ -58,6 +58,31 @@ pub fn database(
     }
 }
 
+/// Plans another comparison of a restored cluster's rows with its backup.
+pub fn compare_again(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
+    let Some((source, pool)) =
+        cluster.declared.restore.as_ref().zip(cluster.storage_pools().next())
+    else {
+        return;
+    };
+    let address = cluster.address.to_string();
+    let mut chain = TaskChain::new(input, address, cluster, &source.repository, BTreeSet::new());
+    chain.open(plan, vec![tsinfra_model::names::pod(&pool.stateful_set, 0).name], false);
+    let select = BackupTask::Select {
+        source: Box::new(source.clone()),
+        part: None,
+        target: RestoreTarget::New,
+    };
+    chain.then(plan, select, "read the manifest of the backup", "it has the fingerprints");
+    chain.then(
+        plan,
+        BackupTask::Compare,
+        "compare the rows with the manifest again",
+        "a member that starts does not prove that it has kept its data",
+    );
+    chain.close(plan, None);
+}
+
 fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
