@@ -30,7 +30,7 @@ pub use protocol::{
     CommandOutput, GrpcCall, HttpRequest, LoginCacheSetting, MalformedOutput, PodCommand, Protocol,
     Request,
 };
-pub use releases::{Releases, UpgradeError};
+pub use releases::{DowngradeSupport, Releases, UpgradeError};
 pub use replication::{LagSource, Replication, Setting, UNCLEAN_STOP};
 pub use settings::{EngineSettings, InvalidSetting};
 pub use stack_keys::{CountKey, CountKind, DatabaseKeys, EngineCount, OptionConflict};

@@ -2,6 +2,7 @@
 
 mod info;
 mod backup;
+mod downgrade;
 mod durability;
 pub mod globals;
 pub mod decommission;

@@ -21,7 +21,7 @@ pub(super) struct StackArgument {
 const CONSENT_HELP: &str = "\
 Confirm a change that is otherwise refused. Can be repeated.
 - cluster.NAME: destroy a protected or undeclared cluster, or
-  run an upgrade that needs downtime or preparation
+  run a risky upgrade or downgrade
 - cluster.NAME.image-tag: use a tag that differs from `version`
 - storage.TIER: change `reclaim` from retain to delete
 - an object address: overwrite another manager's fields

@@ -8,6 +8,7 @@ mod practice;
 mod reports;
 mod text;
 mod tolerance;
+mod upgrades;
 
 use std::fs;
 

@@ -96,6 +96,19 @@ fn allow_applies_the_whole_plan_or_nothing() {
 }
 
 #[test]
+fn unattended_run_reports_an_unfinished_upgrade() {
+    let site = Site::new("\n[unattended]\nimage = \"tsinfra:VERSION\"\nallow = []\n");
+    site.run("sandbox fail demo-data-2", 0);
+    site.edit("\"2.0.12\"", "\"2.0.13\"");
+    site.run("apply --auto-approve", 5);
+    let report = tsinfra::render::text::unwrap_lines(&site.run("unattended", 2));
+    let summary = "The upgrade of cluster.demo from 2.0.12 to 2.0.13 is unfinished.";
+    for words in [&format!("{summary} Waiting for approval"), "logs demo-data-2 --previous"] {
+        assert!(report.contains(words), "{report}");
+    }
+}
+
+#[test]
 fn allow_never_covers_new_rights_of_unattended_runs() {
     let site = Site::new("");
     site.edit("[stack]", "unattended = { image = \"tsinfra:test\", allow = [] }\n[stack]");

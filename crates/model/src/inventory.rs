@@ -26,7 +26,7 @@ use crate::stack::addresses::RenameMap;
 
 /// The state format that this program writes. It reads any state with the same major version.
 /// Unknown fields from a later minor version are ignored, and dropped on the next write.
-pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 12 };
+pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 13 };
 
 /// The state of a stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,6 +146,22 @@ pub struct ClusterState {
     /// True from the first step of an imported cluster's takeover until the first ordinary apply.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_taking_over: bool,
+    /// The most recent upgrade.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<UpgradeRecord>,
+}
+
+/// What the pods no longer show once they run the new release.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpgradeRecord {
+    pub from: String,
+    pub to: String,
+    /// The ID of the newest backup from before the upgrade.
+    pub last_backup: Option<String>,
+    /// True if the upgrade takes a backup before it restarts a member, and `last_backup` does not
+    /// name that backup yet. The backup after `last_backup` is then from before the upgrade too.
+    pub takes_backup: bool,
+    pub is_finished: bool,
 }
 
 /// The last statement that changed the settings of a running member.

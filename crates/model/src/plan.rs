@@ -21,6 +21,7 @@ pub mod saved;
 pub mod snapshot;
 pub mod selection;
 pub mod step;
+pub mod upgrade;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +39,7 @@ use selection::PlanSelection;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use step::{Action, Expect, Risk, Step, StepId, Until};
+use upgrade::UpgradeProgress;
 
 use crate::inventory::Inventory;
 use crate::inventory::history::CommandKind;
@@ -106,6 +108,9 @@ pub struct Plan {
     #[serde(rename = "outlooks", default)]
     pub impacts: Vec<RegionImpact>,
     pub notes: Vec<String>,
+    /// The upgrades that the plan starts or continues.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub upgrades: Vec<UpgradeProgress>,
     /// The fixes for members that will not recover automatically, by pod name. Plan files keep only
     /// the text of these fixes.
     #[serde(skip)]

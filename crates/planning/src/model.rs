@@ -4,6 +4,7 @@
 pub mod member;
 pub mod pool;
 pub mod cluster;
+pub mod upgrade;
 
 use std::collections::BTreeMap;
 

@@ -12,6 +12,7 @@ pub mod state;
 pub mod steps;
 pub mod phases;
 
+use facts::databases::versions::planned_upgrade;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::selection::{ObjectOwners, Selection};
@@ -104,6 +105,11 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, selection: &Selection) ->
     }
 
     state::record_progress(input, &mut plan);
+    if covers_stack && plan.purpose == PlanPurpose::Apply {
+        let clusters = input.model.clusters.iter();
+        plan.upgrades = clusters.filter_map(|cluster| planned_upgrade(input, cluster)).collect();
+    }
+    plan.refusals.extend(restarts::refuse_rollout(input, &plan));
     if covers_stack && plan.selection.is_none() {
         plan.is_state_outdated =
             !plan.inventory.has_same_content(input.observed.inventory.as_ref());

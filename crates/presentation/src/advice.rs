@@ -4,6 +4,7 @@ mod backups;
 mod certificates;
 mod problems;
 mod health;
+mod upgrade;
 pub mod replication;
 pub mod tolerance;
 pub mod unattended;
@@ -82,6 +83,7 @@ pub fn next(
         };
     }
     let for_problem = next_for_problem(survey, plan, invocation, now);
+    let for_problem = upgrade::next(survey, plan, invocation, for_problem);
     let for_problem = for_problem.or_else(|| tolerance::promise::next(survey, plan, invocation));
     for_problem.or_else(|| backups::next(survey, invocation))
 }

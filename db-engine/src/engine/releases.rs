@@ -1,5 +1,7 @@
 //! An engine's releases and their images.
 
+use serde::{Deserialize, Serialize};
+
 use crate::engine::Unsupported;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,7 +11,27 @@ pub enum UpgradeError {
     NeedsPreparation(Unsupported),
 }
 
+/// How a cluster can return to an older release with the data that a newer release has written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DowngradeSupport {
+    /// The members restart one at a time.
+    Rolling,
+    /// All members restart at once.
+    FullStop,
+    /// The older release may not read the data. The way back is a backup.
+    Unsupported,
+}
+
 pub trait Releases {
+    /// Returns how a cluster that has run `newer` can return to `older`.
+    ///
+    /// IoTDB's maintainers advise against a downgrade, and KWDB's manual describes only a
+    /// reinstallation with a restore.
+    fn downgrade_support(&self, _newer: &str, _older: &str) -> DowngradeSupport {
+        DowngradeSupport::Unsupported
+    }
+
     /// Checks that tsinfra can manage this database release. Plans refuse other releases; `status`
     /// and `destroy` still work.
     ///

@@ -10,7 +10,7 @@
 //!   taosX.
 
 use crate::cluster::version_numbers;
-use crate::engine::Releases;
+use crate::engine::{DowngradeSupport, Releases};
 use crate::tdengine::Tdengine;
 
 /// The behaviour of a range of TDengine releases, from version `since` up to the next entry in the
@@ -82,6 +82,10 @@ pub fn for_version(version: &str) -> &'static TdengineRelease {
 }
 
 impl Releases for Tdengine {
+    fn downgrade_support(&self, newer: &str, older: &str) -> DowngradeSupport {
+        super::downgrade::support(newer, older)
+    }
+
     /// A dnode rejects messages from a dnode whose version differs in the first three numbers
     /// (`dmProcessRpcMsg` in `source/dnode/mgmt/node_mgmt/src/dmTransport.c`).
     fn versions_interoperate(&self, one: &str, other: &str) -> bool {

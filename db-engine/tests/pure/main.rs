@@ -7,6 +7,7 @@ mod closer;
 mod comparison;
 mod config;
 mod databases;
+mod downgrade;
 mod estimate;
 mod evacuate;
 mod extremes;

@@ -202,8 +202,11 @@ fn waiting(situation: &Situation) -> Option<Cause> {
     } else {
         String::new()
     };
+    let unfinished = plan.upgrades.iter().filter(|upgrade| upgrade.has_begun());
+    let unfinished: String = unfinished.map(|upgrade| upgrade.summary() + " ").collect();
     let message = format!(
-        "Waiting for approval ({}): {}{more}. Run `tsinfra apply STACK` to review the plan.",
+        "{unfinished}Waiting for approval ({}): {}{more}. Run `tsinfra apply STACK` to review the \
+         plan.",
         count(steps.len(), "step"),
         titles.join("; ")
     );

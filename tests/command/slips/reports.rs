@@ -12,10 +12,7 @@ fn offline_upgrade_reports_downtime() {
     let plan = project.json(command, 0);
     assert_eq!(plan["impact"]["restarts"], 3);
     assert!(plan["impact"]["downtime_seconds"]["db"].as_u64() > Some(0), "{}", plan["impact"]);
-    assert_eq!(
-        plan["impact"]["irreversible"]["reason"],
-        "an older release may not read the data afterwards"
-    );
+    assert!(plan["impact"]["irreversible"].is_null(), "{}", plan["impact"]);
     let stops = |step: &&serde_json::Value| {
         step["effects"].as_array().unwrap().contains(&json!("stops_database"))
     };

@@ -8,6 +8,7 @@ use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::observed::{ListRequest, Observed, ReadScope};
 use tsinfra_model::plan::step::{Action, StepName};
+use tsinfra_model::plan::upgrade::UpgradeBackup;
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::world::World;
 
@@ -166,12 +167,27 @@ async fn observe_inventory(
             cluster.restoring.remove(database);
         }
     }
+    note_upgrades(plan, outcome, &mut inventory);
     let may_exist =
         |key: &ObjectKey| observed.objects.contains_key(key) || unconfirmed.contains(key);
     if is_stack_removal(plan.purpose) && !inventory.items.keys().any(may_exist) {
         inventory.items.clear();
     }
     Ok(inventory)
+}
+
+/// Records the backup that preceded each upgrade, and whether the upgrade has finished.
+fn note_upgrades(plan: &Plan, outcome: &ApplyOutcome, inventory: &mut Inventory) {
+    let is_complete = !plan.steps.is_empty() && outcome.done.len() == plan.steps.len();
+    for upgrade in &plan.upgrades {
+        let state = inventory.clusters.get_mut(&upgrade.cluster);
+        let Some(record) = state.and_then(|state| state.upgrade.as_mut()) else { continue };
+        record.is_finished |= is_complete;
+        let is_newer = |backup: &UpgradeBackup| Some(&backup.id) > record.last_backup.as_ref();
+        if let Some(backup) = outcome.backup_before(plan, upgrade).filter(is_newer) {
+            (record.last_backup, record.takes_backup) = (Some(backup.id), false);
+        }
+    }
 }
 
 /// Marks a manifest as applied in the state if its step completed, or if the live object matches it

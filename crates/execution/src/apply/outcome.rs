@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::lock::StackLock;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::policy::window::Postponement;
 use tsinfra_model::plan::step::StepId;
+use tsinfra_model::plan::upgrade::{UpgradeBackup, UpgradeProgress};
 use tsinfra_model::wording::escape_untrusted;
 use tsinfra_model::world::{ReadError, StepOutput, WriteError};
 
@@ -94,6 +96,17 @@ pub struct ApplyOutcome {
 }
 
 impl ApplyOutcome {
+    /// Returns the newest known backup from before an upgrade, which this apply may have taken.
+    pub fn backup_before(&self, plan: &Plan, upgrade: &UpgradeProgress) -> Option<UpgradeBackup> {
+        let taken = plan.backup_actions().filter_map(|(id, action)| {
+            let StepOutput::Backup(result) = self.outputs.get(id)? else { return None };
+            let BackupResult::Created { backup, .. } = &**result else { return None };
+            (action.database.cluster == upgrade.cluster && !upgrade.has_begun())
+                .then(|| UpgradeBackup { name: backup.series.name.clone(), id: backup.id.clone() })
+        });
+        taken.last().or_else(|| upgrade.backup.clone())
+    }
+
     pub(super) fn add(&mut self, id: StepId, result: StepResult) {
         match result {
             Ok(output) => {

@@ -54,9 +54,11 @@ pub static TOPICS: [Topic; 27] = [
         title: "upgrade",
         terms: &["downgrade", "rollback"],
         description: "To upgrade, change the cluster's `version` and run `tsinfra apply`. Back up \
-                      first: tsinfra refuses a downgrade and has no rollback. Most upgrades are \
-                      rolling restarts. An upgrade that must stop all members causes downtime, \
-                      and requires `--consent`.",
+                      first: only TDengine supports some downgrades, and otherwise the way back is \
+                      to restore that backup into a new cluster. Most upgrades are rolling \
+                      restarts. An upgrade that must stop all members causes downtime, and \
+                      requires `--consent`. After a failed upgrade, `tsinfra status` prints the \
+                      way forward and the way back.",
         page: "upgrade.md",
     },
     Topic {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::version_numbers;
 use db_engine::database_change::DatabaseCondition;
+use db_engine::engine::DowngradeSupport;
 use serde::Serialize;
 
 use super::Plan;
@@ -21,6 +22,8 @@ const STATEMENT_SECONDS: u64 = 15;
 /// The typical time that a step waits for anything except a member's start or a database statement,
 /// in seconds.
 const WAIT_SECONDS: u64 = 5;
+
+const CONVERTS_DATA: &str = "an older release may not read the data afterwards";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Impact {
@@ -92,7 +95,7 @@ impl Plan {
             }
             if impact.irreversible.is_none() {
                 let found = |reason| Irreversible { step: id.clone(), number: index + 1, reason };
-                impact.irreversible = why_irreversible(step).map(found);
+                impact.irreversible = self.why_step_is_final(step).map(found);
             }
             impact.effects.extend(effects);
         }
@@ -108,6 +111,16 @@ impl Plan {
         impact
     }
 
+    /// Like [`why_irreversible`], but the engine's rules decide whether an upgrade can be undone.
+    fn why_step_is_final(&self, step: &Step) -> Option<&'static str> {
+        match self.upgrades.iter().find(|upgrade| upgrade.is_advanced_by(step)) {
+            Some(upgrade) => {
+                (upgrade.downgrade == DowngradeSupport::Unsupported).then_some(CONVERTS_DATA)
+            }
+            None => why_irreversible(step),
+        }
+    }
+
     /// Returns the name of the cluster that a pod or a StatefulSet belongs to.
     pub fn cluster_of(&self, object: &ObjectKey) -> String {
         let set = self.inventory.pools.set_of(object).unwrap_or_else(|| object.clone());
@@ -119,11 +132,12 @@ impl Plan {
     }
 }
 
-/// Returns why a step cannot be undone, or `None` if it can.
+/// Returns why a step cannot be undone, or `None` if it can. Every upgrade counts here, so that a
+/// reversible one is preceded by a backup too.
 pub fn why_irreversible(step: &Step) -> Option<&'static str> {
     match (&step.action, &step.until) {
         _ if step.has_effect(StepEffect::DeletesData) => Some("it deletes data"),
-        _ if step.upgrades => Some("an older release may not read the data afterwards"),
+        _ if step.upgrades => Some(CONVERTS_DATA),
         _ if step.removes_failed_member() => {
             Some("the failed member cannot rejoin, and its unreplicated rows are lost")
         }

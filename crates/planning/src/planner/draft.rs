@@ -141,6 +141,7 @@ impl PlanDraft {
             command_kind: input.operation.command_kind(),
             missing: self.missing,
             conclusions: self.conclusions,
+            upgrades: Vec::new(),
             inventory,
             is_state_outdated: self.is_state_outdated,
             databases: self

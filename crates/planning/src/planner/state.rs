@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
-use tsinfra_model::inventory::{Inventory, InventoryItem};
+use tsinfra_model::inventory::{Inventory, InventoryItem, UpgradeRecord};
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
@@ -15,8 +15,9 @@ use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
 use tsinfra_model::stack::addresses::ResourceAddress;
 
+use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
-use crate::planner::facts::databases::{database, replication};
+use crate::planner::facts::databases::{database, replication, versions};
 use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::deleted_members;
 use crate::planner::facts::membership::members::online_settings;
@@ -90,6 +91,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
         entry.is_taking_over = false;
         if plan.purpose == PlanPurpose::Apply {
             fixed_settings::store_in_inventory(input, cluster.name, entry);
+            entry.upgrade = upgrade_record(input, plan, cluster);
             // A partial plan may create the members without the restore, which then stays due.
             match cluster_restore(input, cluster) {
                 ClusterRestore::Due(..) => {
@@ -105,6 +107,31 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     note_online_settings(input, plan, &mut inventory);
     store_database_ids(input, &mut inventory);
     inventory
+}
+
+/// Returns the record of a cluster's last upgrade, which may be the one that `plan` starts.
+fn upgrade_record(
+    input: &PlanInput<'_>,
+    plan: &Plan,
+    cluster: &ClusterModel<'_>,
+) -> Option<UpgradeRecord> {
+    let has_data = cluster.members().any(|member| !member.claims.is_empty());
+    let stored = cluster.state.and_then(|state| state.upgrade.clone()).filter(|_| has_data);
+    let Some(planned) = versions::planned_upgrade(input, cluster) else {
+        return stored.map(|record| UpgradeRecord { is_finished: true, ..record });
+    };
+    let (from, to) = (planned.from.clone(), planned.to.clone());
+    if planned.has_begun()
+        && let Some(record) = stored.filter(|record| record.from == from)
+    {
+        return Some(UpgradeRecord { to, is_finished: false, ..record });
+    }
+    let commits = plan.backup_actions().any(|(_, action)| {
+        action.task == BackupTask::Commit && action.database.cluster == cluster.name
+    });
+    let takes_backup = commits && !planned.has_begun();
+    let last_backup = planned.backup.map(|backup| backup.id);
+    Some(UpgradeRecord { from, to, last_backup, takes_backup, is_finished: false })
 }
 
 /// Records in a plan's state what a later plan must know if this one is interrupted.

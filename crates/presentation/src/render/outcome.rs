@@ -9,6 +9,7 @@ use tsinfra_model::lock::StackLock;
 use tsinfra_model::plan::policy::window::Postponement;
 use tsinfra_model::plan::policy::{StepKind, required_effects};
 use tsinfra_model::plan::step::{Action, StepId};
+use tsinfra_model::plan::upgrade::UpgradeProgress;
 use tsinfra_model::plan::{Plan, PlanPurpose, PlanSummary, Refusal};
 use tsinfra_model::world::records::RecordError;
 
@@ -217,7 +218,41 @@ pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
         ),
     };
     text.push_str(&paragraph(&next_step, "", ""));
+    let upgrades = plan.upgrades.iter().filter(|_| !is_different_database);
+    text.extend(upgrades.filter_map(|upgrade| failed_upgrade(plan, outcome, upgrade)));
     text
+}
+
+/// Describes the way back, if a step has failed after an upgrade has reached a member.
+fn failed_upgrade(
+    plan: &Plan,
+    outcome: &ApplyOutcome,
+    upgrade: &UpgradeProgress,
+) -> Option<String> {
+    let has_failed = outcome.failed.iter().any(|(id, end)| {
+        let is_failure = matches!(end, StepOutcome::TimedOut(_) | StepOutcome::Refused(_));
+        is_failure && plan.steps.get(id).is_some_and(|step| step.action.backup().is_none())
+    });
+    let has_restarted = plan.steps.iter().any(|(id, step)| {
+        let has_timed_out = matches!(outcome.failed.get(id), Some(StepOutcome::TimedOut(_)));
+        (outcome.done.contains(id) || has_timed_out) && upgrade.is_advanced_by(step)
+    });
+    if !has_failed || !(has_restarted || upgrade.has_begun()) {
+        return None;
+    }
+    // Only a new observation shows whether the restarted containers have started.
+    let upgrade = UpgradeProgress {
+        has_started: true,
+        backup: outcome.backup_before(plan, upgrade),
+        ..upgrade.clone()
+    };
+    let text = format!(
+        "{} Run `tsinfra status STACK` for each member's version and the log to read. {}",
+        upgrade.summary(),
+        upgrade.way_back()
+    );
+    let text = plan.effective_invocation().expand_commands(&text);
+    Some(format!("\n{}", paragraph(&text, "", "")))
 }
 
 /// Returns whether a run that ended early may have changed anything.

@@ -4,6 +4,8 @@ pub mod history;
 pub mod tolerance;
 pub mod unattended;
 
+use std::collections::BTreeMap;
+
 use comfy_table::{Table, presets};
 use db_engine::cluster::VolumeContent;
 use db_engine::engine::{EngineTerms, Topology, host};
@@ -15,13 +17,14 @@ use tsinfra_model::observed::shutdown::Shutdown;
 use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
 use tsinfra_model::plan::colocation;
 use tsinfra_model::plan::region_impact::leaders::LeaderCounts;
+use tsinfra_model::plan::upgrade::UpgradeProgress;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::wording::{capitalized, count};
 use tsinfra_planning::desired::{Desired, DesiredCluster, interference_warnings};
-use tsinfra_planning::model::Model;
 use tsinfra_planning::model::cluster::ClusterModel;
 use tsinfra_planning::model::member::MemberModel;
 use tsinfra_planning::model::pool::PoolModel;
+use tsinfra_planning::model::{Model, upgrade};
 
 use super::outcome::held_by;
 use super::replication;
@@ -55,6 +58,8 @@ struct MemberRow {
     database: String,
     /// The number of region replicas on the member.
     regions: String,
+    /// The version in the pod's image.
+    version: Option<String>,
 }
 
 impl MemberRow {
@@ -82,6 +87,10 @@ impl MemberRow {
             claim: claims(member, observed),
             database,
             regions,
+            version: member
+                .pod
+                .and_then(|pod| upgrade::pod_version(pod.as_pod()))
+                .map(str::to_owned),
         }
     }
 }
@@ -184,6 +193,30 @@ fn topology_lines(topology: &Topology, terms: &EngineTerms) -> String {
     lines.map(|line| wrap(&escape_untrusted(&line), "  ", "    ") + "\n").collect()
 }
 
+/// Formats an unfinished upgrade, with one line of members for each version.
+fn upgrade_lines(upgrade: &UpgradeProgress) -> String {
+    let mut by_version: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (member, version) in &upgrade.members {
+        by_version.entry(version).or_default().push(member);
+    }
+    let line = |text: String, indent: &str| wrap(&text, indent, "      ") + "\n";
+    let versions = by_version
+        .into_iter()
+        .map(|(version, members)| line(format!("{version}: {}", members.join(", ")), "    "));
+    let title = format!("Unfinished upgrade: {} to {}", upgrade.from, upgrade.to);
+    line(title, "  ") + &versions.collect::<String>()
+}
+
+fn upgrade_json(upgrade: UpgradeProgress) -> Value {
+    json!({
+        "from": upgrade.from,
+        "to": upgrade.to,
+        "has_started": upgrade.has_started,
+        "downgrade": upgrade.downgrade,
+        "backup": upgrade.backup,
+    })
+}
+
 /// Formats warnings about replica groups that have all replicas on one Kubernetes node or all
 /// replicas in one zone.
 fn colocated(counts: colocation::ColocatedGroups, terms: &EngineTerms) -> String {
@@ -223,7 +256,7 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
         let mut reasons = String::new();
         let absent = if shutdown(cluster, observed).is_some() { "stopped" } else { "missing" };
         for member in member_rows(cluster, observed) {
-            let MemberRow { name, title, pod, node, claim, database, regions } = member;
+            let MemberRow { name, title, pod, node, claim, database, regions, .. } = member;
             let pod = if pod == NO_POD {
                 absent.to_owned()
             } else if pod.chars().count() > POD_WIDTH {
@@ -240,6 +273,7 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
             text.push_str(line.trim_end());
             text.push('\n');
         }
+        reasons.extend(upgrade::unfinished(stack, observed, cluster).as_ref().map(upgrade_lines));
         if let Some(topology) = cluster.topology {
             reasons.push_str(&topology_lines(topology, terms));
             let counts = colocation::colocated_groups(observed, &stack.namespace, topology);
@@ -280,10 +314,12 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
                     "claim": member.claim,
                     "database": member.database,
                     "regions": member.regions,
+                    "version": member.version,
                 })
             })
             .collect();
         let health = health(desired, cluster.desired, observed);
+        let upgrade = upgrade::unfinished(stack, observed, cluster).map(upgrade_json);
         let tolerance = Deployment::observe(observed, &cluster.database)
             .map(|deployment| tolerance::json(&deployment, cluster.declared.spread));
         (
@@ -296,6 +332,7 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
                 "shutdown": shutdown(cluster, observed),
                 "unclean_stops": health.unclean_stops,
                 "pending_restart": health.pending_restart,
+                "unfinished_upgrade": upgrade,
                 "failure_tolerance": tolerance,
             }),
         )

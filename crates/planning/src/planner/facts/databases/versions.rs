@@ -8,18 +8,17 @@ use db_engine::engine::Topology;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::names;
-use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Change;
 use tsinfra_model::plan::impact::is_newer_image;
+use tsinfra_model::plan::upgrade::UpgradeProgress;
 use tsinfra_model::stack::Cluster;
 
+use crate::model::cluster::ClusterModel;
+use crate::model::upgrade::{self, tag_version, version_of};
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::objects::nodes::{self, PodNodeState};
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
-
-/// The minimum number of components in a version, as in `3.3.7`.
-const VERSION_PARTS: usize = 3;
 
 /// The pool name used in the ID of a step that waits for an idle database on behalf of all pools of
 /// a cluster.
@@ -37,14 +36,9 @@ pub fn release<'a>(input: &PlanInput<'_>, cluster: &'a Cluster) -> &'a str {
 /// matches no pod's tag.
 pub fn tagged_release<'a>(input: &PlanInput<'_>, cluster: &'a Cluster) -> Option<&'a str> {
     let tagged = tag_version(cluster.image.tag.as_deref()?)?;
-    let is_same = |one: &str, other: &str| {
-        version_numbers(one).iter().zip(version_numbers(other)).all(|(one, other)| *one == other)
-    };
-    let has_own_numbers = input.observed.topology(&cluster.name).is_some_and(|topology| {
-        let mut tags = images(input, &cluster.name).map(|(has, _)| version_of(has)).peekable();
-        tags.peek().is_some()
-            && tags.all(|tag| tag.is_some_and(|tag| !is_same(tag, &topology.version)))
-    });
+    let model = input.model.cluster(&cluster.name);
+    let has_own_numbers =
+        model.is_some_and(|model| upgrade::has_own_numbers(input.observed, model));
     let differs = version_numbers(tagged) != version_numbers(&cluster.version);
     (differs && !has_own_numbers).then_some(tagged)
 }
@@ -74,7 +68,8 @@ pub fn incompatible_versions<'a>(
             .find(is_incompatible)
             .filter(|_| !all_running)
     };
-    running_version.or_else(outdated_version).map(|from| (from, to))
+    let reverted_version = || newer_started(input, declared).filter(is_incompatible);
+    running_version.or_else(outdated_version).or_else(reverted_version).map(|from| (from, to))
 }
 
 /// Returns whether all members of a cluster must restart at once.
@@ -130,32 +125,32 @@ pub fn upgrades(
         })
 }
 
-/// Returns the newest version that any member of a cluster has started, and so may have written its
-/// data with.
-pub fn newest_started<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str> {
-    let started = |pod: &'a LiveObject| {
-        let container = pod.as_pod().main_container()?;
-        let status = pod.as_pod().statuses().find(|status| status.name() == container.name())?;
-        let has_run =
-            status.running().or(status.termination()).or(status.last_termination()).is_some();
-        version_of(container.image()?).filter(|_| has_run)
-    };
-    let pods = ownership::pods_of_cluster(input, cluster);
-    pods.filter_map(|(_, pod)| started(pod)).max_by_key(|version| version_numbers(version))
+/// Returns the newest version that a member has started, and so may have written its data with, if
+/// that version is newer than the cluster's [`release`].
+pub fn newer_started<'a>(input: &PlanInput<'a>, cluster: &Cluster) -> Option<&'a str> {
+    let model = input.model.cluster(&cluster.name)?;
+    if upgrade::has_own_numbers(input.observed, model) {
+        return None;
+    }
+    // The number in a tag that stays is no downgrade, whatever it means.
+    let wanted = model.pools.first().and_then(|pool| upgrade::pod_version(pool.template()));
+    let release = version_numbers(release(input, cluster));
+    let pods = ownership::pods_of_cluster(input, &cluster.name);
+    pods.filter_map(|(_, pod)| upgrade::started_version(pod))
+        .filter(|version| Some(*version) != wanted && version_numbers(version) > release)
+        .max_by_key(|version| version_numbers(version))
 }
 
-/// Returns the version in an image's tag, if there is one.
-fn version_of(image: &str) -> Option<&str> {
-    let (_, tag) = image.split('@').next()?.rsplit_once(':')?;
-    tag_version(tag)
-}
-
-/// Returns the version at the start of a tag, such as `2.0.5` for `v2.0.5-standalone@sha256:...`.
-fn tag_version(tag: &str) -> Option<&str> {
-    let tag = tag.strip_prefix('v').unwrap_or(tag);
-    let numbers = tag
-        .split(|character: char| !character.is_ascii_digit() && character != '.')
-        .next()?
-        .trim_end_matches('.');
-    (version_numbers(numbers).len() >= VERSION_PARTS).then_some(numbers)
+/// Returns the upgrade that an apply starts or continues. A rollback is not an upgrade.
+pub fn planned_upgrade(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+) -> Option<UpgradeProgress> {
+    let release = release(input, cluster.declared);
+    let mut planned = upgrade::towards(input.stack, input.observed, cluster, Some(release))
+        .filter(|planned| version_numbers(&planned.to) == version_numbers(release))?;
+    if !planned.has_begun() {
+        planned.backup = upgrade::backups(input.stack, input.observed, cluster.name).pop();
+    }
+    Some(planned)
 }

@@ -2,28 +2,38 @@
 
 use db_engine::cluster::{VolumeContent, version_numbers};
 use db_engine::drivers::driver;
-use db_engine::engine::UpgradeError;
+use db_engine::engine::{DowngradeSupport, UpgradeError};
 use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
 use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::upgrade::restore_instructions;
 use tsinfra_model::stack::Cluster;
 
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::upgrade;
 use crate::planner::facts::databases::versions;
 use crate::planner::facts::membership::retired_pools;
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
-/// Checks an upgrade that restarts all members at once. The downtime requires consent, and no
+/// Checks a version change that restarts all members at once. The downtime requires consent, and no
 /// members may be added or removed.
 pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let is_newer = |(from, to): &(&str, &str)| version_numbers(to) >= version_numbers(from);
-    let Some((from, to)) = versions::incompatible_versions(input, cluster.name).filter(is_newer)
-    else {
+    let Some((from, to)) = versions::incompatible_versions(input, cluster.name) else {
         return found;
     };
     let address = &cluster.address;
+    let is_downgrade = version_numbers(to) < version_numbers(from);
+    let (rule, change) =
+        if is_downgrade { (Rule::Downgrade, "downgrade") } else { (Rule::Upgrade, "upgrade") };
+    // The same consent would confirm data loss, so its refusal must not mention only downtime.
+    if is_downgrade
+        && cluster.engine.downgrade_support(from, to) == DowngradeSupport::Unsupported
+        && !input.has_consent(address)
+    {
+        return found;
+    }
     let title = cluster.pools.first().map_or("member", |pool| pool.title);
     // A member whose StatefulSet was deleted or scaled down does not join: it restarts with the
     // others.
@@ -48,10 +58,12 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     {
         found.block(
             address,
-            Rule::Upgrade,
-            format!("cannot add or remove members during the upgrade from {from} to {to}"),
-            "revert the pools and their `nodes` to match Kubernetes, and apply only the new \
-             version. Change the pools after the upgrade",
+            rule,
+            format!("cannot add or remove members during the {change} from {from} to {to}"),
+            format!(
+                "revert the pools and their `nodes` to match Kubernetes, and apply only the new \
+                 version. Change the pools after the {change}"
+            ),
         );
     }
     let downtime = format!(
@@ -64,48 +76,66 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
          release series"
     );
     let refusal = RefusalDraft::new(format!("downtime: {downtime}"), help);
-    if found.require_consent(input, &address.to_string(), address, Rule::Upgrade, refusal) {
+    if found.require_consent(input, &address.to_string(), address, rule, refusal) {
         found.note(format!("Warning: downtime. In {address}, {downtime}."));
     }
     found
 }
 
-/// Refuses a downgrade of an unresponsive database, judged by the version in its pods' images. With
-/// `--consent`, the user can revert from a version that never started successfully.
-fn check_offline_downgrade(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluster) {
+/// Checks a downgrade that the engine does not support. Consent allows it only as the rollback of
+/// an upgrade that has failed.
+fn check_downgrade(input: &PlanInput<'_>, model: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let (cluster, address) = (model.declared, &model.address);
     let release = versions::release(input, cluster);
-    let is_older = |ran: &&str| version_numbers(release) < version_numbers(ran);
-    let Some(ran) = versions::newest_started(input, &cluster.name).filter(is_older) else { return };
-    let address = input.stack.cluster_address(&cluster.name).to_string();
-
-    let why = format!(
-        "the members were started with version {ran} and do not respond. Version {release} may \
-         not be able to read the data that they wrote"
-    );
+    // The member that responds may be one that the upgrade has not reached.
+    let reported = model.topology.map(|topology| topology.version.as_str());
+    let ran = reported.into_iter().chain(versions::newer_started(input, cluster));
+    let Some(ran) = ran.max_by_key(|version| version_numbers(version)) else { return found };
+    if version_numbers(release) >= version_numbers(ran)
+        || model.engine.downgrade_support(ran, release) != DowngradeSupport::Unsupported
+    {
+        return found;
+    }
+    let backup = upgrade::backup_for(input.stack, input.observed, model, release);
     let help = format!(
-        "set version = \"{ran}\" or later. If {ran} never worked, confirm the downgrade with \
-         --consent {address}"
+        "set version = \"{ran}\" or later. {}",
+        restore_instructions(release, backup.as_ref())
     );
-    let refusal = with_tag_help(input, cluster, RefusalDraft::new(why, help));
-    found.require_consent(input, &address, &address, Rule::Downgrade, refusal);
+    let is_rollback = upgrade::unfinished(input.stack, input.observed, model)
+        .is_some_and(|unfinished| version_numbers(&unfinished.from) <= version_numbers(release));
+    let state = match reported {
+        None => format!("the members were started with version {ran} and do not respond"),
+        Some(_) if is_rollback => format!("members have already started with version {ran}"),
+        Some(_) => {
+            let why = format!(
+                "the cluster runs version {ran}, and version {release} may not be able to read its \
+                 data"
+            );
+            let refusal = with_tag_help(input, cluster, RefusalDraft::new(why, help));
+            found.refuse(address, Rule::Downgrade, refusal);
+            return found;
+        }
+    };
+    let risk = format!("Version {release} may not be able to read the data that {ran} wrote");
+    let help = format!(
+        "{help}. To downgrade in place and risk data loss, confirm with --consent {address}"
+    );
+    let refusal =
+        with_tag_help(input, cluster, RefusalDraft::new(format!("{state}. {risk}"), help));
+    if found.require_consent(input, &address.to_string(), address, Rule::Downgrade, refusal) {
+        found.note(format!("Warning: risk of data loss in {address}. {risk}."));
+    }
+    found
 }
 
-/// Checks a cluster's version change. A downgrade is refused, because the older version may not
-/// read the existing data.
+/// Checks a cluster's version change against the engine's rules.
 pub fn check_version_changes(input: &PlanInput<'_>, model: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let cluster = model.declared;
     warn_tag_mismatch(input, &mut found, cluster);
-    let Some(topology) = model.topology else {
-        check_offline_downgrade(input, &mut found, cluster);
-        return found;
-    };
-    let why = format!(
-        "the cluster runs version {}, and version {} may not be able to read its data",
-        topology.version,
-        versions::release(input, cluster)
-    );
-    found.merge(refuse_older(input, cluster, &topology.version, why));
+    found.merge(check_downgrade(input, model));
+    let Some(topology) = model.topology else { return found };
     found.merge(check_upgrade(input, cluster, &topology.version));
     found
 }
@@ -138,13 +168,24 @@ pub fn check_upgrade(input: &PlanInput<'_>, cluster: &Cluster, from: &str) -> Fi
     found
 }
 
-/// Refuses the cluster's version with the reason `why` if it is older than `than`.
+/// Checks that the cluster's version can start on retained data that version `than` wrote. `why`
+/// is the reason of a refusal.
 pub fn refuse_older(input: &PlanInput<'_>, cluster: &Cluster, than: &str, why: String) -> Findings {
     let mut found = Findings::default();
-    if version_numbers(versions::release(input, cluster)) < version_numbers(than) {
-        let help = format!("set version = \"{than}\" or later");
-        let refusal = with_tag_help(input, cluster, RefusalDraft::new(why, help));
-        found.refuse(input.stack.cluster_address(&cluster.name), Rule::Downgrade, refusal);
+    let release = versions::release(input, cluster);
+    if version_numbers(release) >= version_numbers(than) {
+        return found;
+    }
+    let address = input.stack.cluster_address(&cluster.name).to_string();
+    let help = format!("set version = \"{than}\" or later");
+    let refusal = |help| with_tag_help(input, cluster, RefusalDraft::new(why, help));
+    match driver(cluster.engine).downgrade_support(than, release) {
+        DowngradeSupport::Rolling => {}
+        DowngradeSupport::FullStop => {
+            let help = format!("{help}, or confirm the downgrade with --consent {address}");
+            found.require_consent(input, &address, &address, Rule::Downgrade, refusal(help));
+        }
+        DowngradeSupport::Unsupported => found.refuse(&address, Rule::Downgrade, refusal(help)),
     }
     found
 }

@@ -3,10 +3,12 @@
 use tsinfra_model::k8s::object::{
     ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, LABEL_INHERITED, ObjectKey,
 };
+use tsinfra_model::plan::effect::StepEffect;
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
+use tsinfra_model::plan::{Change, ChangeOperation, FieldChange, Plan, Refusal};
 use tsinfra_model::wording::summarize_names;
 
+use crate::model::upgrade::pod_version;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::objects::differences::{is_in_template, restarts_members};
 use crate::planner::findings::Findings;
@@ -64,6 +66,40 @@ pub fn refuse_other_changes(input: &PlanInput<'_>, draft: &PlanDraft) -> Finding
         );
     }
     found
+}
+
+/// Refuses a requested restart that would continue an interrupted rollout: one that changes a
+/// member's version, or that restarts a running member that the request does not name.
+pub fn refuse_rollout(input: &PlanInput<'_>, plan: &Plan) -> Option<Refusal> {
+    if !input.operation.is_restart() || !plan.refusals.is_empty() {
+        return None;
+    }
+    let restarts = plan.steps.values().filter(|step| step.has_effect(StepEffect::RestartsMember));
+    restarts.filter_map(|step| step.action.object()).find_map(|key| {
+        let (pool, member) = input.model.member(key)?;
+        let pod = member.pod?;
+        let is_requested =
+            input.operation.restarts(pod.uid()) || input.desired.pods_to_move.contains(pod.uid());
+        let reason = match pod_version(pod.as_pod()).zip(pod_version(pool.template())) {
+            Some((old, new)) if old != new => format!(
+                "the change from version {old} to {new} is unfinished, and the restart would \
+                 continue it with {}",
+                key.name
+            ),
+            _ if pod.is_ready() && !is_requested => format!(
+                "a rollout is unfinished, and the restart would continue it with {}",
+                key.name
+            ),
+            _ => return None,
+        };
+        Some(Refusal {
+            address: pool.stateful_set.to_string(),
+            rule: Rule::Unapplied,
+            reason,
+            help: "run `tsinfra apply STACK` first".to_owned(),
+            consents: Vec::new(),
+        })
+    })
 }
 
 /// True if a change leaves an object as it is, or only updates its pod template to this tsinfra

@@ -1,0 +1,137 @@
+//! The releases that a cluster's members run, and the progress of an upgrade.
+
+use std::collections::BTreeMap;
+
+use db_engine::cluster::version_numbers;
+use tsinfra_model::backup::cache;
+use tsinfra_model::k8s::views::PodView;
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::upgrade::{UpgradeBackup, UpgradeProgress};
+use tsinfra_model::stack::Stack;
+
+use super::cluster::ClusterModel;
+
+/// The minimum number of components in a version, as in `3.3.7`.
+const VERSION_PARTS: usize = 3;
+
+/// Returns the upgrade that has changed a StatefulSet, but has not brought up all members yet.
+pub fn unfinished(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &ClusterModel<'_>,
+) -> Option<UpgradeProgress> {
+    towards(stack, observed, cluster, None)
+}
+
+/// Like [`unfinished`], but also returns an upgrade to `target` that has not begun.
+pub fn towards(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &ClusterModel<'_>,
+    target: Option<&str>,
+) -> Option<UpgradeProgress> {
+    if has_own_numbers(observed, cluster) || observed.shutdown(&stack.name, cluster.name).is_some()
+    {
+        return None;
+    }
+    let pods = || cluster.sets().flat_map(|set| observed.pods_of(set));
+    let members: BTreeMap<String, String> = pods()
+        .filter_map(|(key, pod)| Some((key.name.clone(), pod_version(pod.as_pod())?.to_owned())))
+        .collect();
+    let templates =
+        cluster.pools.iter().filter_map(|pool| pod_version(pool.live?.as_set().template()));
+    let versions: Vec<&str> = members.values().map(String::as_str).chain(templates).collect();
+    let oldest = versions.iter().copied().min_by_key(|version| version_numbers(version))?;
+    let to = versions.into_iter().chain(target).max_by_key(|version| version_numbers(version))?;
+    let from = if version_numbers(oldest) < version_numbers(to) {
+        oldest
+    } else {
+        // Every pod has the new image, but the last one may have failed to start.
+        let record = cluster.state?.upgrade.as_ref().filter(|record| {
+            !record.is_finished && version_numbers(&record.to) == version_numbers(to)
+        })?;
+        cluster.members().find(|member| !member.is_serving())?;
+        &record.from
+    };
+    let mut started = pods().filter_map(|(_, pod)| started_version(pod));
+    let (from, to) = (from.to_owned(), to.to_owned());
+    Some(UpgradeProgress {
+        cluster: cluster.name.to_owned(),
+        address: cluster.address.to_string(),
+        has_started: started.any(|version| version_numbers(version) > version_numbers(&from)),
+        downgrade: cluster.engine.downgrade_support(&to, &from),
+        backup: backup_for(stack, observed, cluster, &from),
+        members,
+        from,
+        to,
+    })
+}
+
+/// Returns the known backups of a cluster, oldest first.
+pub fn backups(stack: &Stack, observed: &Observed, cluster: &str) -> Vec<UpgradeBackup> {
+    let declared = stack.backups.values().filter(|backup| backup.cluster == cluster);
+    let mut all: Vec<UpgradeBackup> = declared
+        .flat_map(|backup| cache::read_current(stack, observed, backup))
+        .map(|summary| UpgradeBackup { name: summary.series.name, id: summary.id })
+        .collect();
+    // An ID starts with the backup's time.
+    all.sort_by(|one, other| one.id.cmp(&other.id));
+    all
+}
+
+/// Returns the newest backup from before the last upgrade, if `version` can restore it.
+pub fn backup_for(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &ClusterModel<'_>,
+    version: &str,
+) -> Option<UpgradeBackup> {
+    let record = cluster.state?.upgrade.as_ref()?;
+    if version_numbers(version) < version_numbers(&record.from) {
+        return None;
+    }
+    let mut all = backups(stack, observed, cluster.name);
+    let earlier = all.partition_point(|backup| Some(&backup.id) <= record.last_backup.as_ref());
+    all.truncate(earlier + usize::from(record.takes_backup));
+    all.pop()
+}
+
+/// True if the images appear to use their own version numbers, because the release that the
+/// database reports matches no pod's tag.
+pub fn has_own_numbers(observed: &Observed, cluster: &ClusterModel<'_>) -> bool {
+    let Some(topology) = cluster.topology else { return false };
+    let pods = cluster.sets().flat_map(|set| observed.pods_of(set));
+    let mut tags = pods.map(|(_, pod)| pod_version(pod.as_pod())).peekable();
+    let reported = version_numbers(&topology.version);
+    let differs =
+        |tag: &str| version_numbers(tag).iter().zip(&reported).any(|(one, other)| one != other);
+    tags.peek().is_some() && tags.all(|tag| tag.is_some_and(differs))
+}
+
+/// Returns the version in the image of a pod or a pod template.
+pub fn pod_version(pod: PodView<'_>) -> Option<&str> {
+    version_of(pod.main_container()?.image()?)
+}
+
+/// Returns the version in a pod's image, if the container has started at least once.
+pub fn started_version(pod: &LiveObject) -> Option<&str> {
+    let status = pod.as_pod().main_status()?;
+    status.running().or(status.termination()).or(status.last_termination())?;
+    pod_version(pod.as_pod())
+}
+
+/// Returns the version in an image's tag, if there is one.
+pub fn version_of(image: &str) -> Option<&str> {
+    let (_, tag) = image.split('@').next()?.rsplit_once(':')?;
+    tag_version(tag)
+}
+
+/// Returns the version at the start of a tag, such as `2.0.5` for `v2.0.5-standalone@sha256:...`.
+pub fn tag_version(tag: &str) -> Option<&str> {
+    let tag = tag.strip_prefix('v').unwrap_or(tag);
+    let numbers = tag
+        .split(|character: char| !character.is_ascii_digit() && character != '.')
+        .next()?
+        .trim_end_matches('.');
+    (version_numbers(numbers).len() >= VERSION_PARTS).then_some(numbers)
+}

@@ -1,0 +1,71 @@
+//! The advice for an unfinished upgrade: the way forward and the way back.
+
+use db_engine::cluster::version_numbers;
+use tsinfra_execution::apply::pods;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::invocation::{Invocation, kubectl};
+use tsinfra_model::plan::upgrade::UpgradeProgress;
+use tsinfra_planning::model::cluster::ClusterModel;
+use tsinfra_planning::model::upgrade;
+use tsinfra_planning::survey::{StackSurvey, connection};
+
+use super::{Advice, command_for_plan};
+
+/// Returns the advice for the first unfinished upgrade, or else `other`. `other` also decides the
+/// command if the upgrade does not explain its problem.
+pub(super) fn next(
+    survey: &StackSurvey,
+    plan: Option<&Plan>,
+    invocation: &Invocation,
+    other: Option<Advice>,
+) -> Option<Advice> {
+    let model = survey.model();
+    let Some((cluster, upgrade)) = model.clusters.iter().find_map(|cluster| {
+        Some((cluster, upgrade::unfinished(&survey.stack, &survey.observed, cluster)?))
+    }) else {
+        return other;
+    };
+    let (summary, way_back) = (upgrade.summary(), invocation.expand_commands(&upgrade.way_back()));
+    let command = invocation.command(plan.map_or("plan STACK", command_for_plan));
+    let declared = cluster.pools.first().and_then(|pool| upgrade::pod_version(pool.template()));
+    let reverted =
+        declared.filter(|version| version_numbers(version) < version_numbers(&upgrade.to));
+    let why = match (reverted, failing_member(survey, cluster, &upgrade), other) {
+        (None, Some(failure), _) => {
+            format!("{summary} {failure} {way_back} To finish the upgrade, fix the cause and run:")
+        }
+        (_, None, Some(other)) => {
+            return Some(Advice { why: format!("{summary} {way_back} {}", other.why), ..other });
+        }
+        (Some(version), ..) => {
+            format!("{summary} The stack sets version {version}. To continue the rollback, run:")
+        }
+        (None, None, None) => format!("{summary} {way_back} To finish the upgrade, run:"),
+    };
+    Some(Advice { why, command })
+}
+
+/// Describes the first member that has the new image and is not ready although its node is, and
+/// the command that shows the cause.
+fn failing_member(
+    StackSurvey { stack, observed, .. }: &StackSurvey,
+    cluster: &ClusterModel<'_>,
+    upgrade: &UpgradeProgress,
+) -> Option<String> {
+    cluster.members().find_map(|member| {
+        let (name, pod) = (&member.key.name, member.pod?);
+        let has_node = member.node.is_some() && member.live_node().is_none_or(LiveObject::is_ready);
+        if upgrade.is_behind(name) || !has_node {
+            return None;
+        }
+        let (_, why) = pods::why_pod_not_ready(&member.key, pod, observed)?;
+        let (what, arguments) = match upgrade::started_version(pod) {
+            None => ("events", format!("describe pod {name}")),
+            Some(_) if pods::is_crashing(pod) => ("log", format!("logs {name} --previous")),
+            Some(_) => ("log", format!("logs {name}")),
+        };
+        let command = kubectl(&connection(stack), &stack.namespace, &arguments);
+        Some(format!("{why}. Read its {what} with `{command}`."))
+    })
+}
