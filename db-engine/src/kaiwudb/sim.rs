@@ -42,6 +42,9 @@ pub struct KaiwudbSim {
     variant: KaiwudbVariant,
     cluster_id: String,
     version: String,
+    /// The release that each node last started, by address.
+    #[serde(default)]
+    versions: BTreeMap<String, String>,
     #[serde(rename = "is_founded")]
     is_bootstrapped: bool,
     next_id: i64,
@@ -121,6 +124,7 @@ impl KaiwudbSim {
             variant,
             cluster_id: cluster_id.to_owned(),
             version: version.to_owned(),
+            versions: BTreeMap::new(),
             is_bootstrapped: false,
             next_id: 1,
             nodes: BTreeMap::new(),
