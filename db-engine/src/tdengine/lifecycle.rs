@@ -49,9 +49,23 @@ pub fn restart_command() -> Vec<String> {
     bash(RESTART)
 }
 
-/// Returns a command that succeeds if taosd responds and taosAdapter accepts connections.
+/// Returns a command that succeeds if taosd has started and taosAdapter accepts connections.
 pub fn readiness_command() -> Vec<String> {
-    bash("taos-check startup && : < /dev/tcp/127.0.0.1/6041\n")
+    bash(&format!("{} && : < /dev/tcp/127.0.0.1/6041\n", has_status("23")))
+}
+
+/// Returns a command that succeeds if taosd is starting or running.
+pub fn liveness_command() -> Vec<String> {
+    bash(&format!("{}\n", has_status("123")))
+}
+
+/// Returns a shell test of taosd's status, which needs neither a login nor an mnode leader.
+///
+/// `taos --check` exits with code 0 in every state, and prints `0: unavailable`, `1: network ok`,
+/// `2: service ok`, `3: service degraded` or `4: exiting` (`shellCheckServerStatus` in
+/// `tools/shell/src/shellUtil.c` at 80e229ce).
+fn has_status(codes: &str) -> String {
+    format!(r"[[ $(taos --check) =~ [{codes}]:\ (network|service) ]]")
 }
 
 /// Detects from a pod's command or `preStop` hook how long the pod keeps running after taosd exits.

@@ -183,8 +183,8 @@ impl TdengineSim {
         dnode.is_some_and(|dnode| dnode.status(cluster.elected_ms, now_ms).0 == "ready")
     }
 
-    /// Returns whether the vendor's `taos-check` passes at `address`. It also passes on a dropped
-    /// dnode.
+    /// Returns whether `taos --check` reports a running server at `address`. It also does on a
+    /// dropped dnode.
     pub fn passes_check(&self, address: &str, now_ms: u64) -> bool {
         self.as_of(now_ms).hosts.get(address).is_some_and(|host| host.passes_check(now_ms))
     }

@@ -4,10 +4,9 @@
 //! It relies on this behaviour of the image (paths and commits in taosdata/TDengine):
 //! - `packaging/docker/Dockerfile` at 80e229ce: bash, coreutils and TDengine's binaries are on the
 //!   path, and the user is root.
-//! - `packaging/docker/bin/taos-check` at dc511788 takes no argument, and passes unless taosd is
-//!   unavailable or stopping. Since 3.4.1.0 it takes `startup` or `service` (`03-kubernetes.md` of
-//!   the deployment manual at 4c1dc93f). `service` needs an mnode quorum, so it would fail on all
-//!   members at once.
+//! - Every image has `taos`, so the probes use it. For the images from 3.3.8.8 on, the vendor
+//!   documents its probe script only from 3.4.1.0 (`packaging/docker/v3/tsdb/README.md` at
+//!   a95b881a).
 //! - taosd reads settings from environment variables ([`settings`](crate::tdengine::settings)),
 //!   except for the global settings of an existing cluster ([`globals`]).
 
@@ -66,7 +65,7 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
             failure_threshold: 1800,
         },
         readiness: exec_probe(lifecycle::readiness_command(), 10, 3),
-        liveness: exec_probe(["taos-check", "startup"].map(str::to_owned).into(), 20, 6),
+        liveness: exec_probe(lifecycle::liveness_command(), 20, 6),
         persistent_dirs: vec![PersistentDir {
             content: VolumeContent::Data,
             sub_path: "data",

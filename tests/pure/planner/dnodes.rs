@@ -122,7 +122,7 @@ fn leadership_transfers_before_mnode_removal() {
     assert_settled(&world, &fewer);
 }
 
-/// `taos-check` passes and the pod is Ready, so only the database shows that the dnode was dropped (observed on 3.3.7.5).
+/// The probe passes and the pod is Ready, so only the database shows that the dnode was dropped (observed on 3.3.7.5).
 #[test]
 fn running_dropped_dnode_is_refused() {
     let world = world(&changed(STACK, "nodes = 3\nstorage", "nodes = 4\nstorage"));

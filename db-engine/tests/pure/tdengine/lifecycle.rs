@@ -101,7 +101,7 @@ impl Drop for Container {
 #[test]
 fn kubernetes_expands_nothing_in_the_scripts() {
     let names = ["POD_NAME", "TZ", "TAOS_FQDN"].map(|name| (name.to_owned(), "x".to_owned()));
-    for command in [lifecycle::start_command(), lifecycle::readiness_command()] {
+    for command in [lifecycle::start_command(), lifecycle::readiness_command(), lifecycle::liveness_command()] {
         let script = ("script".to_owned(), command[2].clone());
         assert_eq!(environment(names.iter().cloned().chain([script]))["script"], command[2]);
     }
@@ -241,12 +241,32 @@ fn restart_stops_taosd_before_pid_1() {
 fn a_member_is_ready_only_with_taosd_and_its_adapter() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    let is_ready = |check: &str| {
+    let is_ready = |output: &str| {
         let script = lifecycle::readiness_command()[2].replace("/6041", &format!("/{port}"));
-        let script = format!("taos-check() {{ {check}; }}; {script}");
-        Command::new("bash").args(["-c", &script]).output().unwrap().status.success()
+        probe_passes(&script, output)
     };
-    assert!(is_ready("true") && !is_ready("false"));
+    assert_eq!(CHECK_OUTPUTS.map(is_ready), [false, false, true, true, false, false]);
     drop(listener);
-    assert!(!is_ready("true"));
+    assert!(!is_ready("2: service ok"));
+}
+
+#[test]
+fn a_member_is_alive_while_taosd_starts_or_runs() {
+    let is_alive = |output: &str| probe_passes(&lifecycle::liveness_command()[2], output);
+    assert_eq!(CHECK_OUTPUTS.map(is_alive), [false, true, true, true, false, false]);
+}
+
+const CHECK_OUTPUTS: [&str; 6] = [
+    "0: unavailable",
+    "1: network ok",
+    "2: service ok",
+    "3: service degraded",
+    "4: exiting",
+    "12/30 04:01:12: failed to load the configuration",
+];
+
+/// Runs a probe against a `taos --check` that prints `output` and exits with code 0.
+fn probe_passes(script: &str, output: &str) -> bool {
+    let script = format!("taos() {{ [ $1 = --check ] && printf '{output}\\r\\n'; }}; {script}");
+    Command::new("bash").args(["-c", &script]).output().unwrap().status.success()
 }
