@@ -63,7 +63,12 @@ upload)
 download)
     rm -rf "$STAGING/files"
     stage
-    $restic restore --json --verify --target "$STAGING/files/$2" "$1:files/$2" >"$tmp/progress"
+    # No database needs extended attributes, and root cannot set `security.*` without CAP_SYS_ADMIN. restic 0.17 lacks the option.
+    case $(restic restore --help) in
+    *--exclude-xattr*) attributes='--exclude-xattr=*' ;;
+    *) attributes='' ;;
+    esac
+    $restic restore --json --verify $attributes --target "$STAGING/files/$2" "$1:files/$2" >"$tmp/progress"
     rm "$tmp/progress"
     # As root, restic restores the owner that the files had in the source cluster.
     mkdir -p "$STAGING/files/$2"
