@@ -43,7 +43,7 @@ const CASES: [Case; 3] = [
         engine: "tdengine",
         cluster: "version = \"3.3.7.5\"\npool.data = { role = \"mixed\", nodes = 1, storage = { tier = \"disk\", size = \"9Gi\" } }",
         pages: &[include_str!("metrics/tdengine.txt")],
-        faults: &[("TDengineAdapterMemoryHigh", "taosadapter_system_mem_percent", "70x60")],
+        faults: &[("TDengineAdapterMemoryHigh", "process_resident_memory_bytes", "60000000000x60")],
     },
     Case {
         engine: "kaiwudb",
@@ -82,7 +82,7 @@ impl Case {
                 let (name, labels) = series.split_once('{').unwrap_or((series, "}"));
                 let constant = format!("{}x60", value.parse::<f64>().expect("a number"));
                 all.push(json!({
-                    "series": format!("{name}{{tsinfra_dev_stack=\"plant\",tsinfra_dev_cluster=\"db\",pod=\"db-{member}\",{labels}"),
+                    "series": format!("{name}{{tsinfra_dev_stack=\"plant\",tsinfra_dev_cluster=\"db\",pod=\"db-data-{member}\",{labels}"),
                     "values": edit(member, name).map_or(constant, str::to_owned),
                 }));
             }
@@ -179,7 +179,7 @@ fn every_panel_has_data() {
     let folder = tempfile::tempdir().expect("a directory");
     let targets = CASES.iter().flat_map(|case| {
         case.pages.iter().enumerate().map(|(member, page)| {
-            let labels = json!({ "tsinfra_dev_stack": "plant", "tsinfra_dev_cluster": case.engine, "pod": format!("db-{member}") });
+            let labels = json!({ "tsinfra_dev_stack": "plant", "tsinfra_dev_cluster": case.engine, "pod": format!("db-data-{member}") });
             json!({ "targets": [serve(page)], "labels": labels })
         })
     });

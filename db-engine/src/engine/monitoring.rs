@@ -6,6 +6,10 @@ use crate::engine::{Setting, Unsupported};
 /// The placeholder in a PromQL query for the label matchers that select one cluster's members.
 pub const MEMBERS: &str = "MEMBERS";
 
+/// The placeholder in an alert's query for a member's memory limit in bytes. Such a query is
+/// repeated for each pool.
+pub const MEMORY_LIMIT: &str = "MEMORY_LIMIT";
+
 pub struct Monitoring {
     /// Returns the exporter of a member with this role and these settings, or the setting that
     /// prevents a scrape.

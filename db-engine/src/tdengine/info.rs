@@ -155,11 +155,13 @@ static MONITORING: Monitoring = Monitoring {
     ),
     alerts: &[Alert {
         name: "TDengineAdapterMemoryHigh",
-        query: "max by (pod) (taosadapter_system_mem_percent{MEMBERS}) > 50",
+        // `taosadapter_system_mem_percent` is relative to the node's memory (taosdata/taosadapter,
+        // `tools/monitor/collect.go`).
+        query: "max by (pod) (process_resident_memory_bytes{MEMBERS}) > MEMORY_LIMIT / 2",
         minutes: 10,
         is_critical: false,
-        description: "taosAdapter in {{ $labels.pod }} uses more than 50% of the memory, and \
-                      taosd needs the rest. Increase `resources.memory`.",
+        description: "taosAdapter in {{ $labels.pod }} uses more than 50% of the memory limit, \
+                      and taosd needs the rest. Increase `resources.memory`.",
     }],
     panels: &[
         Panel::new(
@@ -170,9 +172,9 @@ static MONITORING: Monitoring = Monitoring {
         ),
         Panel::new(
             "taosAdapter memory",
-            "max by (pod) (taosadapter_system_mem_percent{MEMBERS})",
+            "max by (pod) (process_resident_memory_bytes{MEMBERS})",
             "{{pod}}",
-            "percent",
+            "bytes",
         ),
     ],
 };

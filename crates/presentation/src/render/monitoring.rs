@@ -5,7 +5,7 @@ pub mod dashboard;
 use std::fmt::Write as _;
 
 use db_engine::drivers::driver;
-use db_engine::engine::{Alert, MEMBERS};
+use db_engine::engine::{Alert, MEMBERS, MEMORY_LIMIT};
 use serde_json::json;
 use tsinfra_model::k8s::object::Labels;
 use tsinfra_model::stack::{Cluster, Stack};
@@ -62,7 +62,7 @@ pub fn prometheus_rule(stack: &Stack) -> String {
 
 /// Formats one rule. Strings are JSON, which is valid YAML.
 fn rule(stack: &Stack, cluster: &Cluster, alert: &Alert, query_end: &str) -> String {
-    let query = alert.query.replace(MEMBERS, &matchers(stack, cluster)) + query_end;
+    let query = fill_query(stack, cluster, alert.query) + query_end;
     let severity = if alert.is_critical { "critical" } else { "warning" };
     let address = stack.cluster_address(&cluster.name);
     format!(
@@ -74,6 +74,20 @@ fn rule(stack: &Stack, cluster: &Cluster, alert: &Alert, query_end: &str) -> Str
         json!({ "severity": severity, "stack": stack.name, "database": address.name() }),
         json!(alert.description)
     )
+}
+
+/// Replaces the placeholders of an alert's query.
+fn fill_query(stack: &Stack, cluster: &Cluster, query: &str) -> String {
+    let members = matchers(stack, cluster);
+    if !query.contains(MEMORY_LIMIT) {
+        return query.replace(MEMBERS, &members);
+    }
+    let pools = cluster.pools.iter().map(|(name, pool)| {
+        let set = stack.stateful_set(&cluster.name, name).name;
+        let limited = query.replace(MEMORY_LIMIT, &pool.memory.bytes().to_string());
+        limited.replace(MEMBERS, &format!("{members},pod=~\"{set}-[0-9]+\""))
+    });
+    pools.collect::<Vec<_>>().join(" or ")
 }
 
 /// Returns the label matchers for a cluster's members. The pods of a renamed cluster may have any
