@@ -199,7 +199,7 @@ fn older_release_does_not_restore_a_backup() {
 fn drill_with_plan_takes_the_consent_of_the_original() {
     let site = Site::new("tdengine", "power", S3);
     site.run("backup --auto-approve", 0);
-    site.edit("\"3.3.8.8\"", "\"3.4.0.0\"");
+    site.edit("\"3.3.6.13\"", "\"3.4.0.0\"");
     site.expect("drill --with-plan --auto-approve", 4, "--consent");
     site.expect("drill --with-plan --consent cluster.power --auto-approve", 0, "Drill complete!");
 }

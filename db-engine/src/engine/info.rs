@@ -41,9 +41,10 @@ pub struct EngineInfo {
 
     /// The first release whose image accepts tsinfra's environment variables.
     pub oldest_release: &'static str,
-    /// The newest release that tsinfra knows. `tsinfra init` puts this version in new stacks; plans
-    /// warn about later ones.
+    /// The newest release that tsinfra knows. Plans warn about later ones.
     pub newest_release: &'static str,
+    /// The release that `tsinfra init` puts in new stacks.
+    pub default_release: &'static str,
     pub image_needs_root: bool,
     /// The words by which the engine's images are recognized in objects that tsinfra did not
     /// create.

@@ -79,6 +79,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     supports_certificates: true,
     oldest_release: releases::V1_3_0.since,
     newest_release: releases::NEWEST,
+    default_release: releases::NEWEST,
     image_needs_root: false,
     image_words: &["iotdb"],
     known_settings: settings::KNOWN,

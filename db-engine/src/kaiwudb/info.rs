@@ -56,6 +56,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         supports_certificates: dialect.direct.is_some(),
         oldest_release: releases.rows.first().map_or(releases.newest, |row| row.since),
         newest_release: releases.newest,
+        default_release: releases.newest,
         image_needs_root: true,
         image_words: &["kwdb", "kaiwudb", "bini", "znbase", "cockroach"],
         known_settings: dialect.settings.names(),

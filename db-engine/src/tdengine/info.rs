@@ -98,6 +98,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     supports_certificates: true,
     oldest_release: releases::RELEASES[0].since,
     newest_release: releases::NEWEST,
+    default_release: releases::DEFAULT,
     image_needs_root: true,
     image_words: &["tdengine"],
     known_settings: settings::KNOWN,

@@ -67,10 +67,13 @@ pub(super) const RELEASES: [TdengineRelease; 4] = [
 ];
 
 /// The newest TDengine release that tsinfra covers. The vendor documents its image in
-/// `docs/en/12-operations-and-tooling/02-operations/03-deployment/02-docker.md` at e43d1472. For
-/// 3.4, the system tables, the password rules and the handling of changed settings have not been
-/// checked.
+/// `docs/en/12-operations-and-tooling/02-operations/03-deployment/02-docker.md`  at e43d1472. The
+/// queries follow the system tables of 3.4 (`docs/en/05-tdengine-sql/09-system-info/01-meta.md` at
+/// 0c78dcd1), but have not run on it.
 pub(super) const NEWEST: &str = "3.3.8.8";
+
+/// The last community image of the only series that has run in pods under tsinfra (issue 35351).
+pub(super) const DEFAULT: &str = "3.3.6.13";
 
 /// Returns the behaviour of a TDengine version. A version older than all known releases is treated
 /// as the oldest one.

@@ -23,12 +23,12 @@ fn note(plan: &Plan, words: &str) -> String {
 }
 
 #[test]
-fn shipped_stacks_and_modules_use_the_newest_release() {
+fn shipped_stacks_and_modules_use_the_default_release() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     for path in crate::structure::files(&root.join("stacks"), &["toml"]) {
         for cluster in stack(&std::fs::read_to_string(&path).unwrap()).clusters.values() {
-            let newest = driver(cluster.engine).info().newest_release;
-            assert_eq!(cluster.version, newest, "{}", path.display());
+            let default = driver(cluster.engine).info().default_release;
+            assert_eq!(cluster.version, default, "{}", path.display());
         }
     }
     for path in crate::structure::files(&root.join("modules"), &["toml"]) {
@@ -39,7 +39,7 @@ fn shipped_stacks_and_modules_use_the_newest_release() {
             let kind =
                 kinds.find(|kind| cluster["engine"].as_str() == Some(kind.as_str())).unwrap();
             let version = module["inputs"]["version"]["default"].as_str();
-            assert_eq!(version, Some(driver(kind).info().newest_release), "{}", path.display());
+            assert_eq!(version, Some(driver(kind).info().default_release), "{}", path.display());
         }
     }
 }

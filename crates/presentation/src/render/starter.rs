@@ -107,7 +107,7 @@ fn unformatted_text(starter: &StarterOptions) -> String {
     }
     text.push_str(&format!(
         "\n[cluster.db]\nengine  = \"{word}\"\nversion = \"{}\"\n",
-        driver.info().newest_release
+        driver.info().default_release
     ));
     if !is_throwaway {
         text.push_str("protect = true    # `destroy` requires --consent cluster.db\n");
