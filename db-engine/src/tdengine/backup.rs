@@ -33,6 +33,7 @@ impl Backups for TdengineBackups {
             "passwords and host allowlists of users",
             "consumer groups and their offsets",
             "views and TSMAs",
+            "tables with a BLOB column",
             "the part of a VARCHAR value that follows a zero byte",
         ]
     }

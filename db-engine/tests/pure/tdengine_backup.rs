@@ -203,7 +203,7 @@ fn tables_that_cannot_be_exported_are_an_error() {
             .to_string()
     };
     assert!(error("`k)` INT", "`k)` GEOMETRY(64)").contains("combines DECIMAL with GEOMETRY"));
-    assert!(error("`v` DOUBLE", "`v` BLOB").contains("has a column whose type"));
+    assert!(error("`v` DOUBLE", "`v` VECTOR").contains("has a column whose type"));
     assert!(error("`price`", r"`x\nDROP DATABASE shop`").contains("control character"));
     assert!(error(".`m` (`ts`", ".`-A` (`ts`").contains("would read as an option"));
     assert!(
@@ -238,4 +238,24 @@ proptest::proptest! {
         static ANSWERS: std::sync::LazyLock<Answers> = std::sync::LazyLock::new(recorded);
         crate::backup::read_damaged(backups(), &ANSWERS, damage);
     }
+}
+
+#[test]
+fn a_blob_table_is_named_as_omitted_and_the_other_tables_are_exported() {
+    let mut answers = recorded();
+    let create = &mut result(&mut answers, "SHOW CREATE TABLE `shop`.`m`").rows[0][1];
+    *create = json!(create.as_str().unwrap().replacen(") TAGS (", ", `image` BLOB) TAGS (", 1));
+    let all = backups().definitions(&answers).unwrap();
+    let named = "table `shop`.`m` and all its rows, because it has a BLOB column".to_owned();
+    assert!(all.omitted.contains(&named), "{:?}", all.omitted);
+    let shop = &all.databases[0];
+    assert_eq!(text(&shop.definitions, "table/m"), None);
+    assert_eq!(text(&shop.definitions, "child/brief"), None);
+    assert!(shop.definitions.iter().any(|definition| definition.key.starts_with("table/")));
+    let units = backups().units(&topology(), &all, false).unwrap();
+    let export = backups().export(1, &units, &all);
+    let [db_engine::backup::Instruction::Script { arguments, .. }] = &export[..] else {
+        panic!("{export:?}")
+    };
+    assert!(!arguments.iter().any(|word| ["all", "m", "`m`"].contains(&word.as_str())));
 }

@@ -145,7 +145,7 @@ fn sums(column: &TaosColumn, table: &TaosTable) -> Vec<DigestSum> {
         TaosType::Geometry => vec![hash(&format!("ST_AsText({name})"))],
         // No function reads the content of the remaining types.
         TaosType::Varbinary => vec![length],
-        TaosType::Json | TaosType::Unknown => Vec::new(),
+        TaosType::Json | TaosType::Blob | TaosType::Unknown => Vec::new(),
     }
 }
 

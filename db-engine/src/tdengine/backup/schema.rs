@@ -34,7 +34,9 @@ pub(super) enum TaosType {
     Varbinary,
     Geometry,
     Json,
-    /// A type of a later release, such as BLOB.
+    /// Exists since 3.3.7.0.
+    Blob,
+    /// A type of a later release.
     Unknown,
 }
 
@@ -82,6 +84,7 @@ impl TaosColumn {
             "VARBINARY" => (TaosType::Varbinary, length?),
             "GEOMETRY" => (TaosType::Geometry, length?),
             "JSON" => (TaosType::Json, JSON_BYTES),
+            "BLOB" => (TaosType::Blob, NUMBER_BYTES),
             _ => (TaosType::Unknown, NUMBER_BYTES),
         };
         Some(Self { name, kind, bytes, is_key: rest.contains(" KEY") })

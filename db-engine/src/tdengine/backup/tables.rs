@@ -25,7 +25,7 @@ struct TableListing {
 
 /// Adds the tables to `database`, and returns what a backup omits of them.
 ///
-/// The shapes have no columns, because the definitions contain them. The shape of a virtual table
+/// The shapes have no columns, because the definitions contain them. The shape of an omitted table
 /// has no time column.
 pub(super) fn read(
     database: &mut DatabaseDefinition,
@@ -35,16 +35,25 @@ pub(super) fn read(
     let listing = list(name, answers)?;
     let describe = |(table, comment): (&String, &String)| {
         let (table, definition) = describe(name, table, comment, answers)?;
+        // No export of BLOB values has been verified. The other tables must still get a backup.
+        if table.fields().any(|field| field.kind == TaosType::Blob) {
+            return Ok((table, None));
+        }
         let none = ChildOptions::new();
         let options = listing.children.get(&table.name).unwrap_or(&none);
         let children = children::read(name, &table, options, answers)?;
-        Ok((table, definition, children))
+        Ok((table, Some([definition].into_iter().chain(children).collect::<Vec<_>>())))
     };
-    let (mut omitted, mut tables) = (Vec::new(), Vec::new());
-    for (table, definition, children) in sql::gather(listing.comments.iter().map(describe))? {
+    let (mut omitted, mut tables, mut blob_tables) = (Vec::new(), Vec::new(), Vec::new());
+    for (table, definitions) in sql::gather(listing.comments.iter().map(describe))? {
+        let Some(definitions) = definitions else {
+            let path = sql::path(name, &table.name);
+            omitted.push(format!("table {path} and all its rows, because it has a BLOB column"));
+            blob_tables.push(table.name);
+            continue;
+        };
         omitted.extend(rounded_values(name, &table));
-        database.definitions.push(definition);
-        database.definitions.extend(children);
+        database.definitions.extend(definitions);
         tables.push(table);
     }
     database.definitions.extend(indexes(name, &tables, answers)?);
@@ -52,7 +61,8 @@ pub(super) fn read(
     omitted.extend(virtual_tables.map(|table| format!("virtual table {}", sql::path(name, table))));
     let shape = |(name, time_column)| TableShape { name, time_column, columns: Vec::new() };
     let stored = tables.into_iter().map(|table| (table.name, Some(table.time)));
-    let all = stored.chain(listing.virtual_tables.into_iter().map(|name| (name, None)));
+    let skipped = listing.virtual_tables.into_iter().chain(blob_tables);
+    let all = stored.chain(skipped.map(|name| (name, None)));
     database.tables = all.map(shape).collect();
     Ok(omitted)
 }

@@ -24,7 +24,7 @@ pub(super) fn check(database: &DatabaseDefinition) -> Result<(), Unexportable> {
         {
             "has a backtick, a backslash, `>>` or a control character in its name or in a column \
              name"
-        } else if has(TaosType::Unknown) {
+        } else if has(TaosType::Blob) || has(TaosType::Unknown) {
             "has a column whose type tsinfra cannot back up"
         } else if table.needs_csv() && (has(TaosType::Geometry) || has(TaosType::Json)) {
             "combines DECIMAL with GEOMETRY or JSON, which neither taosdump nor a CSV export \
@@ -66,8 +66,8 @@ pub(super) fn import(unit: &ExportUnit, target: &str) -> Instruction {
 fn listed_tables(database: &DatabaseDefinition, tables: &[TaosTable]) -> Option<Vec<String>> {
     let names: Vec<String> =
         tables.iter().filter(|table| !table.needs_csv()).map(|table| table.name.clone()).collect();
-    // The shapes also include the virtual tables, which taosdump would export as copies of their
-    // rows.
+    // The shapes also include the omitted tables: those with a BLOB column, and the virtual ones,
+    // which taosdump would export as copies of their rows.
     (names.len() < database.tables.len()).then_some(names)
 }
 
