@@ -18,6 +18,7 @@ pub use fingerprint::{Fingerprint, SeriesDigest};
 pub use ranges::TimeRange;
 use serde::{Deserialize, Serialize};
 
+use crate::engine::Unsupported;
 use crate::statement::Statement;
 use crate::topology::Topology;
 
@@ -30,6 +31,14 @@ pub trait Backups: Sync {
 
     /// What no backup of this engine contains, as noun phrases.
     fn omissions(&self) -> &'static [&'static str];
+
+    /// Checks that tsinfra can back up this release, and restore into it.
+    ///
+    /// # Errors
+    /// Why it cannot, and the alternatives.
+    fn check_release(&self, _version: &str) -> Result<(), Unsupported> {
+        Ok(())
+    }
 
     /// Reads the definitions of all user databases, and of the objects that belong to no database.
     fn definitions(&self, answers: &Answers) -> QueryResult<Definitions>;

@@ -92,30 +92,49 @@ pub enum DatabaseCondition {
     #[serde(rename = "quiet")]
     Idle,
     #[serde(rename = "listed")]
-    MemberRunning { address: String },
+    MemberRunning {
+        address: String,
+    },
     /// The member is a running metadata voter.
     #[serde(rename = "votes")]
-    Voter { address: String },
+    Voter {
+        address: String,
+    },
     /// The member is not the leader, and is running if it is a voter.
     #[serde(rename = "follows")]
-    NotLeader { address: String },
+    NotLeader {
+        address: String,
+    },
     /// The member is not a metadata voter.
     #[serde(rename = "abstains")]
-    NotVoter { address: String },
+    NotVoter {
+        address: String,
+    },
     #[serde(rename = "queries")]
-    HasQnode { address: String },
+    HasQnode {
+        address: String,
+    },
+    HasSnode {
+        address: String,
+    },
     /// The member is read-only, so it receives no data.
     #[serde(rename = "computes")]
-    ReadOnly { address: String },
+    ReadOnly {
+        address: String,
+    },
     /// The member holds no replicas and is excluded from placement.
     #[serde(rename = "stores_nothing")]
-    EmptyComputeNode { address: String },
+    EmptyComputeNode {
+        address: String,
+    },
     /// No zone constraint excludes compute-only members from storing data (KaiwuDB).
     #[serde(rename = "stores_anywhere")]
     NoPlacementConstraint,
     /// Each of these members holds about the average number of replicas.
     #[serde(rename = "hold_shares")]
-    Balanced { addresses: BTreeSet<String> },
+    Balanced {
+        addresses: BTreeSet<String>,
+    },
     #[serde(rename = "has")]
     DatabaseReady {
         database: String,
@@ -126,7 +145,10 @@ pub enum DatabaseCondition {
     },
     /// The database exists, and has these values in [`Topology::database_options`].
     #[serde(rename = "options")]
-    OptionsSet { database: String, options: BTreeMap<String, String> },
+    OptionsSet {
+        database: String,
+        options: BTreeMap<String, String>,
+    },
     /// The database has this durability in [`Topology::database_durability`].
     #[serde(rename = "durable")]
     DurabilitySet {
@@ -137,15 +159,22 @@ pub enum DatabaseCondition {
     /// The database is configured for at least this many data region groups in
     /// [`Topology::group_counts`].
     #[serde(rename = "grows")]
-    GroupCount { database: String, groups: u64 },
+    GroupCount {
+        database: String,
+        groups: u64,
+    },
     /// The cluster's default replica count equals `replicas`. Individual region groups can override
     /// the default.
     #[serde(rename = "replicates")]
-    DefaultReplicas { replicas: u32 },
+    DefaultReplicas {
+        replicas: u32,
+    },
     /// By default, a region group splits when it exceeds `above` bytes. Individual groups can
     /// override the default.
     #[serde(rename = "splits")]
-    SplitSize { above: u64 },
+    SplitSize {
+        above: u64,
+    },
     /// The setting has the given value on all members.
     #[serde(rename = "set")]
     SettingApplied {
@@ -155,13 +184,18 @@ pub enum DatabaseCondition {
     },
     /// The region group was split and no longer exists.
     #[serde(rename = "cut")]
-    GroupSplit { group: i64 },
+    GroupSplit {
+        group: i64,
+    },
     /// The database accepts the stack's credentials.
     #[serde(rename = "guarded")]
     PasswordSet,
     /// The region group is on exactly these members in [`Topology::groups`], and has a leader.
     #[serde(rename = "held")]
-    ReplicasOn { group: i64, members: BTreeSet<String> },
+    ReplicasOn {
+        group: i64,
+        members: BTreeSet<String>,
+    },
 }
 
 /// The reason why a [`DatabaseCondition`] is not met yet.
@@ -189,6 +223,7 @@ impl DatabaseCondition {
             | Self::NotVoter { address }
             | Self::NotLeader { address }
             | Self::HasQnode { address }
+            | Self::HasSnode { address }
             | Self::EmptyComputeNode { address }
             | Self::ReadOnly { address } => vec![address],
             Self::ReplicasOn { members, .. } | Self::Balanced { addresses: members } => {
@@ -216,6 +251,7 @@ impl DatabaseCondition {
             Self::MemberRunning { .. } => "the database lists the member as running".to_owned(),
             Self::Voter { .. } => "the database lists the member's mnode as ready".to_owned(),
             Self::HasQnode { .. } => "the database lists the member's qnode".to_owned(),
+            Self::HasSnode { .. } => "the database lists the member's snode".to_owned(),
             Self::ReadOnly { .. } => "the database lists the member as ReadOnly".to_owned(),
             Self::EmptyComputeNode { .. } => "the compute nodes hold no replicas".to_owned(),
             Self::NoPlacementConstraint => {
@@ -295,6 +331,12 @@ impl DatabaseCondition {
             Self::HasQnode { address } => {
                 if !topology.compute_members.contains(address) {
                     return pending(format!("{} has no qnode yet", host(address)));
+                }
+            }
+            Self::HasSnode { address } => {
+                let streams = topology.streams.as_ref();
+                if !streams.is_some_and(|streams| streams.snodes.contains(address)) {
+                    return pending(format!("{} has no snode yet", host(address)));
                 }
             }
             Self::ReadOnly { address } => {

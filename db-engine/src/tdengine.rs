@@ -17,6 +17,7 @@ pub mod settings;
 pub mod shows;
 pub mod sim;
 pub mod queries;
+mod streams;
 pub mod vgroups;
 pub mod workload;
 
@@ -31,7 +32,7 @@ use crate::engine::{
 };
 use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, Statement};
-use crate::topology::TopologyPart;
+use crate::topology::{StreamObjects, TopologyPart};
 use crate::workload::Workload;
 
 /// The engine for TDengine 3.3 (TSDB-OSS). Each submodule notes the release in which a behaviour
@@ -114,7 +115,9 @@ impl TopologyQueries for Tdengine {
 
     fn detail_statements(&self, topology: &Topology) -> Vec<Statement> {
         let has_globals = releases::for_version(&topology.version).stores_global_settings;
-        has_globals.then(|| Statement::read(shows::VARIABLES.text)).into_iter().collect()
+        let queries = streams::queries(&topology.version).iter().copied();
+        let queries = queries.chain(has_globals.then_some(shows::VARIABLES));
+        queries.map(|query| Statement::read(query.text)).collect()
     }
 
     fn read_details(
@@ -122,9 +125,11 @@ impl TopologyQueries for Tdengine {
         responses: &[Answer],
         mut topology: Topology,
     ) -> Result<Topology, ResponseError> {
+        let streams = streams::read(&topology.version, responses).map(Some);
+        topology.streams = topology.or_unknown(TopologyPart::Streams, streams);
         if releases::for_version(&topology.version).stores_global_settings {
-            topology.settings =
-                topology.or_unknown(TopologyPart::Settings, globals::read(responses.first()));
+            let settings = globals::read(responses.get(streams::queries(&topology.version).len()));
+            topology.settings = topology.or_unknown(TopologyPart::Settings, settings);
         }
         Ok(topology)
     }
@@ -151,7 +156,12 @@ impl Bootstrap for Tdengine {
         let status = "leader, ready".to_owned();
         let seed =
             (seed.to_owned(), Voter { is_leader: true, state: MemberState::Running, status });
-        Topology { voters: [seed].into(), settings: globals::defaults(), ..Topology::default() }
+        Topology {
+            voters: [seed].into(),
+            settings: globals::defaults(),
+            streams: Some(StreamObjects::default()),
+            ..Topology::default()
+        }
     }
 
     fn pending_changes(
@@ -168,7 +178,12 @@ impl Bootstrap for Tdengine {
             topology.unknown.get(&TopologyPart::Settings).filter(|_| !cluster.settings.is_empty());
         let unread = unread
             .map(|why| format!("this plan does not check the global settings, because {why}."));
-        durability::warnings(cluster, topology).into_iter().chain(unread).collect()
+        durability::warnings(cluster, topology)
+            .into_iter()
+            .chain(unread)
+            .chain(streams::upgrade_warning(&cluster.version, topology))
+            .chain(globals::endless_transaction_warning(topology))
+            .collect()
     }
 }
 

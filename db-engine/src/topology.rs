@@ -38,6 +38,13 @@ pub struct Topology {
     /// with the compute locality, once they receive no data).
     #[serde(rename = "queriers", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub compute_members: BTreeSet<String>,
+    /// The objects of the stream engine, or `None` if they are unknown (TDengine).
+    #[serde(skip)]
+    pub streams: Option<StreamObjects>,
+    /// True if the database has a transaction that never ends. That transaction is not in `busy`,
+    /// because restarts are safe, but it blocks membership changes (TDengine 3.3.8).
+    #[serde(skip)]
+    pub has_endless_transaction: bool,
     /// Databases by name, if each has its own replica count (TDengine, KaiwuDB).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub databases: BTreeMap<String, ObservedDatabase>,
@@ -127,6 +134,16 @@ pub enum TopologyPart {
     /// step disturbs a member.
     Regions,
     Settings,
+    Streams,
+}
+
+/// What exists of a cluster's stream engine.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StreamObjects {
+    /// The addresses of the members that have an snode.
+    pub snodes: BTreeSet<String>,
+    /// The statements that drop these snodes, and all objects that an upgrade cannot keep.
+    pub drops: Vec<String>,
 }
 
 fn is_zero(number: &u32) -> bool {

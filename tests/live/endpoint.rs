@@ -161,7 +161,8 @@ fn tdengine_matches_engine_expectations() {
         for keep_days in [365, 730] {
             let spec = probe_spec(&topology, keep_days);
             let due = engine.pending_changes(&spec, &seeds, &endpoint.observe().await);
-            let due = due.expect("no change is refused");
+            let mut due = due.expect("no change is refused");
+            due.retain(|change| !change.name.starts_with("snode/"));
             assert_eq!(due.len(), 1, "{due:#?}");
             let statement = due[0].statement.as_ref().expect("a statement");
             assert_eq!(endpoint.send(statement).await, Answer::Accepted, "{}", statement.text);

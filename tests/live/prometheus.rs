@@ -179,7 +179,7 @@ fn every_panel_has_data() {
     let folder = tempfile::tempdir().expect("a directory");
     let targets = CASES.iter().flat_map(|case| {
         case.pages.iter().enumerate().map(|(member, page)| {
-            let labels = json!({ "tsinfra_dev_stack": "plant", "tsinfra_dev_cluster": case.engine, "pod": format!("db-data-{member}") });
+            let labels = json!({ "tsinfra_dev_stack": "plant", "tsinfra_dev_cluster": case.engine, "pod": format!("db-{member}") });
             json!({ "targets": [serve(page)], "labels": labels })
         })
     });

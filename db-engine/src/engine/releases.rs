@@ -1,6 +1,7 @@
 //! An engine's releases and their images.
 
 use crate::engine::Unsupported;
+use crate::topology::Topology;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UpgradeError {
@@ -42,11 +43,17 @@ pub trait Releases {
         true
     }
 
-    /// Checks an upgrade to a later release.
+    /// Checks an upgrade to a later release. The topology is `None` if the database does not
+    /// respond.
     ///
     /// # Errors
     /// Why the upgrade is impossible, or what must be done first.
-    fn check_upgrade(&self, _from: &str, _to: &str) -> Result<(), UpgradeError> {
+    fn check_upgrade(
+        &self,
+        _from: &str,
+        _to: &str,
+        _: Option<&Topology>,
+    ) -> Result<(), UpgradeError> {
         Ok(())
     }
 }

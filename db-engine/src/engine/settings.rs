@@ -54,6 +54,18 @@ pub trait EngineSettings {
         None
     }
 
+    /// Checks that this release can safely run [`Self::setting_statement`].
+    ///
+    /// # Errors
+    /// The reason, and the alternative.
+    fn check_setting_change(
+        &self,
+        _version: &str,
+        _setting: &str,
+    ) -> Result<(), super::Unsupported> {
+        Ok(())
+    }
+
     /// True if a statement stores this setting, but members read it only when they start.
     fn is_read_at_startup(&self, _setting: &str) -> bool {
         false

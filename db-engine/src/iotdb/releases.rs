@@ -7,6 +7,7 @@ use crate::cluster::version_numbers;
 use crate::engine::{Releases, Unsupported, UpgradeError};
 use crate::iotdb::Iotdb;
 use crate::iotdb::settings::{ALL_INTERFACES, POD_DNS_NAME, RPC_ADDRESS};
+use crate::topology::Topology;
 
 /// The newest IoTDB release that tsinfra knows, and the one that the real-pod tests run.
 /// `docker/ReadMe.md` documents the image tag of each release: `apache/iotdb:VERSION-standalone`.
@@ -179,7 +180,12 @@ impl Releases for Iotdb {
         ))
     }
 
-    fn check_upgrade(&self, from: &str, to: &str) -> Result<(), UpgradeError> {
+    fn check_upgrade(
+        &self,
+        from: &str,
+        to: &str,
+        _: Option<&Topology>,
+    ) -> Result<(), UpgradeError> {
         let old = for_version(from);
         // Without a cluster ID, tsinfra cannot restart members one at a time, so the releases never
         // run together.

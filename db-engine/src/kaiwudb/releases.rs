@@ -5,6 +5,7 @@
 use crate::cluster::{KaiwudbVariant, version_numbers};
 use crate::engine::{Releases, Unsupported, UpgradeError};
 use crate::kaiwudb::Kaiwudb;
+use crate::topology::Topology;
 
 #[derive(Debug)]
 pub struct KaiwudbReleaseTable {
@@ -172,7 +173,12 @@ fn check_series(from: &str, to: &str, needs_all_nodes: bool) -> Result<(), Upgra
 }
 
 impl Releases for Kaiwudb {
-    fn check_upgrade(&self, from: &str, to: &str) -> Result<(), UpgradeError> {
+    fn check_upgrade(
+        &self,
+        from: &str,
+        to: &str,
+        _: Option<&Topology>,
+    ) -> Result<(), UpgradeError> {
         let table = KaiwudbReleaseTable::for_variant(self.dialect.variant);
         table.upgrades.check(from, to)?;
         table.check_preparation(from, to)

@@ -4,7 +4,7 @@
 //! Every assumption in these modules was checked against TDengine 3.3.6.6 (taosdata/TDengine at
 //! 80e229ce).
 
-mod sql;
+pub(super) mod sql;
 mod schema;
 mod children;
 mod tables;
@@ -18,7 +18,9 @@ use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, Instruction,
     QueryResult, TimeRange, Unexportable, UnsupportedName,
 };
+use crate::engine::Unsupported;
 use crate::statement::Statement;
+use crate::tdengine::releases;
 use crate::topology::{MemberState, Topology, host};
 
 pub(super) struct TdengineBackups;
@@ -36,6 +38,23 @@ impl Backups for TdengineBackups {
             "tables with a BLOB column",
             "the part of a VARCHAR value that follows a zero byte",
         ]
+    }
+
+    /// 3.4 changes the columns of `ins_user_privileges`. 3.4.2.0 rewrites taosdump, with different
+    /// options, files and output (`docs/en/12-operations-and-tooling/04-tools/03-taosdump.md` at
+    /// bceb5cef).
+    fn check_release(&self, version: &str) -> Result<(), Unsupported> {
+        if !releases::is_at_least(version, "3.4.0.0") {
+            return Ok(());
+        }
+        Err(Unsupported::new(
+            format!(
+                "tsinfra cannot back up TDengine {version} or restore into it, because 3.4 changes \
+                 taosdump and the privileges"
+            ),
+            "use TDengine's own tools for this cluster. To restore a backup that tsinfra took, \
+             create a cluster with the 3.3 release of that backup",
+        ))
     }
 
     fn definitions(&self, answers: &Answers) -> QueryResult<Definitions> {

@@ -8,6 +8,7 @@ use crate::cluster::ClusterSpec;
 use crate::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
 use crate::removal::{member_unavailable, require_listed};
 use crate::statement::Statement;
+use crate::tdengine::globals;
 
 /// Returns the statement that removes the member at `address`.
 ///
@@ -55,6 +56,9 @@ fn check_not_seed(cluster: &ClusterSpec, address: &str) -> Result<(), Unsupporte
 /// Checks that no TDengine transaction is running. TDengine refuses to change the membership while
 /// another membership change or a database change is in progress.
 pub(super) fn check_not_busy(topology: &Topology) -> Result<(), Unsupported> {
+    if let Some(unsupported) = globals::endless_transaction(topology) {
+        return Err(unsupported);
+    }
     let Some(change) = topology.busy.first() else { return Ok(()) };
     let help = match topology.blocked_removals.first() {
         // Only recovery ends the transaction: it cannot be killed, and the dnode can no longer be

@@ -18,6 +18,9 @@ use crate::tdengine::shows::VARIABLES;
 /// login. Effects and defaults were recorded from the community edition of that release.
 const TABLE: &str = include_str!("globals.txt");
 
+/// The name of the transaction `update-config-with-dnode`, cut to `TSDB_TRANS_OPER_LEN`.
+pub(super) const ENDLESS_TRANSACTION: &str = "update-config-w";
+
 /// The effect of `ALTER ALL DNODES` on a global setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlterEffect {
@@ -68,6 +71,50 @@ pub fn is_set_by_statement(version: &str, setting: &str) -> bool {
         && effect(setting).is_some_and(AlterEffect::is_alterable)
 }
 
+/// True if `ALTER ALL DNODES` starts a transaction that never ends in this release.
+///
+/// Pull request 33324 added the transaction, whose response handler never completes it
+/// (`mndProcessConfigDnodeRsp` in `mndConfig.c` at eb7254c9). Pull request 33793 fixed it for
+/// 3.4.0.0. Any transaction conflicts with a change of the dnodes or mnodes
+/// (`mndCheckTransConflict` in `mndTrans.c` at 80e229ce).
+pub(super) fn has_endless_transaction(version: &str) -> bool {
+    releases::is_at_least(version, "3.3.8.0") && !releases::is_at_least(version, "3.4.0.0")
+}
+
+/// Checks that `ALTER ALL DNODES` can change a global setting in this release.
+pub(super) fn check_change(version: &str, name: &str) -> Result<(), Unsupported> {
+    if !has_endless_transaction(version) {
+        return Ok(());
+    }
+    Err(Unsupported::new(
+        format!(
+            "on TDengine {version}, changing global setting `{name}` starts a transaction that \
+             never ends. No dnode or mnode could be added or removed afterwards"
+        ),
+        format!(
+            "remove `{name}` from the stack, so that it keeps its current value. For a new \
+             cluster, you can use {} instead",
+            releases::DEFAULT
+        ),
+    ))
+}
+
+/// Returns the problem of a cluster that has the transaction of [`has_endless_transaction`].
+pub(super) fn endless_transaction(topology: &Topology) -> Option<Unsupported> {
+    topology.has_endless_transaction.then(|| {
+        Unsupported::new(
+            "`ALTER ALL DNODES` has left a transaction that never ends on this release, so \
+             TDengine refuses to add or remove a dnode or an mnode",
+            "upgrade to 3.4.0.0 or later, or restore a backup into a new cluster",
+        )
+    })
+}
+
+pub(super) fn endless_transaction_warning(topology: &Topology) -> Option<String> {
+    let Unsupported { reason, help } = endless_transaction(topology)?;
+    Some(format!("{reason}. To fix this, {help}."))
+}
+
 /// Returns the default value of each global setting that every edition can change with
 /// `ALTER ALL DNODES`.
 pub fn defaults() -> BTreeMap<String, String> {
@@ -104,8 +151,10 @@ pub fn pending_changes(
         let value = normalize(value);
         let is_fixed = FIXED.iter().any(|(fixed, _)| fixed == name);
         let displayed = display_value(value, current);
-        (!is_fixed && !displayed.eq_ignore_ascii_case(current))
-            .then(|| alter(name, value, displayed, current, &topology.edition))
+        (!is_fixed && !displayed.eq_ignore_ascii_case(current)).then(|| {
+            let change = alter(name, value, displayed, current, &topology.edition)?;
+            check_change(&cluster.version, name).map(|()| change)
+        })
     };
     cluster.settings.iter().filter_map(pending_change).collect()
 }

@@ -1,5 +1,5 @@
-//! Computes the changes that reconcile a TDengine cluster with its stack: mnodes, qnodes, settings
-//! and databases.
+//! Computes the changes that reconcile a TDengine cluster with its stack: mnodes, qnodes, the
+//! snode, settings and databases.
 //!
 //! The changes run one at a time, because most conflict with any running transaction (code 979,
 //! recorded).
@@ -11,7 +11,7 @@ use crate::database_change::{DatabaseChange, DatabaseCondition, DatabaseTarget};
 use crate::engine::{ObservedDatabase, Topology, TopologyMember, Unsupported, host};
 use crate::statement::Statement;
 use crate::tdengine::moves::check_scale_out;
-use crate::tdengine::{durability, globals, options};
+use crate::tdengine::{durability, globals, options, streams};
 
 /// The maximum number of mnodes. Creating another fails with code 937.
 const MNODES_MAX: usize = 3;
@@ -31,6 +31,7 @@ pub fn pending_changes(
     changes.extend(
         cluster.compute_members.iter().filter(is_pending).map(|address| create_qnode(address)),
     );
+    let node_changes = changes.len();
     let mut results = globals::pending_changes(cluster, topology);
     let can_split = check_scale_out(ScaleOut::Split, Some(topology)).is_ok();
     let mut capacity = free_capacity(topology);
@@ -58,6 +59,10 @@ pub fn pending_changes(
             Ok(change) => changes.push(change),
             Err(unsupported) => errors.push(unsupported),
         }
+    }
+    if let Some(snode) = streams::pending_change(&cluster.seed_host, topology, !changes.is_empty())
+    {
+        changes.insert(node_changes, snode);
     }
     if errors.is_empty() { Ok(changes) } else { Err(errors) }
 }

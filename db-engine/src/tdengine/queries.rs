@@ -17,7 +17,7 @@ use crate::statement::{Answer, QuerySpec, Statement};
 use crate::tdengine::shows::{
     CLUSTER, DATABASES, DNODES, MNODES, QNODES, TRANSACTIONS, VERSION, VGROUPS, VNODES,
 };
-use crate::tdengine::{durability, options, vgroups};
+use crate::tdengine::{durability, globals, options, vgroups};
 use crate::topology::strip_port;
 
 const TOPOLOGY_QUERIES: [QuerySpec; 9] =
@@ -47,7 +47,13 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
     let offline_dropping = offline_dropping(&rows(2)?)?;
     let voters = voters(&rows(3)?, &members)?;
     let databases = databases(&rows(4)?)?;
-    let busy = busy(&Rows::new(TRANSACTIONS, responses.get(5))?)?;
+    let is_endless = |change: &String| {
+        change.starts_with(globals::ENDLESS_TRANSACTION)
+            && globals::has_endless_transaction(&version)
+    };
+    let mut busy = busy(&Rows::new(TRANSACTIONS, responses.get(5))?)?;
+    let has_endless_transaction = busy.iter().any(is_endless);
+    busy.retain(|change| !is_endless(change));
     let vgroups = Rows::new(VGROUPS, responses.get(6))?;
     let groups = vgroups::stable(&vgroups, &members)?;
     let sole_replicas = vgroups::sole_replicas(&vgroups, &members)?;
@@ -83,6 +89,7 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
         database_options: options::read(&rows(4)?)?,
         groups,
         busy,
+        has_endless_transaction,
         out_of_sync,
         leaderless,
 

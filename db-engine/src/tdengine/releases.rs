@@ -10,8 +10,8 @@
 //!   taosX.
 
 use crate::cluster::version_numbers;
-use crate::engine::Releases;
-use crate::tdengine::Tdengine;
+use crate::engine::{Releases, Topology, UpgradeError};
+use crate::tdengine::{Tdengine, streams};
 
 /// The behaviour of a range of TDengine releases, from version `since` up to the next entry in the
 /// release table.
@@ -78,13 +78,27 @@ pub(super) const DEFAULT: &str = "3.3.6.13";
 /// Returns the behaviour of a TDengine version. A version older than all known releases is treated
 /// as the oldest one.
 pub fn for_version(version: &str) -> &'static TdengineRelease {
-    let mut numbers = version_numbers(version);
-    numbers.resize(numbers.len().max(4), 0);
-    let row = RELEASES.iter().rfind(|row| version_numbers(row.since) <= numbers);
+    let row = RELEASES.iter().rfind(|row| is_at_least(version, row.since));
     row.unwrap_or(&RELEASES[0])
 }
 
+/// True if a version is `since` or later. Missing numbers count as 0.
+pub(super) fn is_at_least(version: &str, since: &str) -> bool {
+    let mut numbers = version_numbers(version);
+    numbers.resize(numbers.len().max(4), 0);
+    version_numbers(since) <= numbers
+}
+
 impl Releases for Tdengine {
+    fn check_upgrade(
+        &self,
+        from: &str,
+        to: &str,
+        topology: Option<&Topology>,
+    ) -> Result<(), UpgradeError> {
+        streams::check_upgrade(from, to, topology)
+    }
+
     /// A dnode rejects messages from a dnode whose version differs in the first three numbers
     /// (`dmProcessRpcMsg` in `source/dnode/mgmt/node_mgmt/src/dmTransport.c`).
     fn versions_interoperate(&self, one: &str, other: &str) -> bool {

@@ -55,6 +55,10 @@ impl EngineSettings for Tdengine {
         releases::for_version(version).stores_global_settings && globals::effect(setting).is_some()
     }
 
+    fn check_setting_change(&self, version: &str, setting: &str) -> Result<(), Unsupported> {
+        globals::check_change(version, setting)
+    }
+
     fn setting_statement(&self, version: &str, setting: &str) -> Option<String> {
         globals::is_set_by_statement(version, setting).then(|| globals::statement_prefix(setting))
     }

@@ -167,6 +167,24 @@ pub const QNODES: QuerySpec = QuerySpec {
     columns: &["id", "endpoint", "create_time"],
 };
 
+/// The query for all snodes. Releases before 3.3.7.0 have only the first three columns.
+pub const SNODES: QuerySpec = QuerySpec {
+    text: "SELECT * FROM information_schema.ins_snodes",
+    columns: &["id", "endpoint", "create_time", "replicaId", "asReplicaOf"],
+};
+
+/// The query for the streams. Recorded from 3.3.6.6.
+pub const STREAMS: QuerySpec = QuerySpec {
+    text: "SELECT stream_name FROM information_schema.ins_streams",
+    columns: &["stream_name"],
+};
+
+/// The query for the TSMAs (precomputed aggregates). Recorded from 3.3.6.6.
+pub const TSMAS: QuerySpec = QuerySpec {
+    text: "SELECT tsma_name, db_name, stream_name FROM information_schema.ins_tsmas",
+    columns: &["tsma_name", "db_name", "stream_name"],
+};
+
 /// The query for the global settings, as the mnodes store them.
 pub const VARIABLES: QuerySpec =
     QuerySpec { text: "SHOW VARIABLES", columns: &["name", "value", "scope", "category", "info"] };

@@ -37,6 +37,7 @@ use statements::TdengineChange;
 
 use crate::engine::{self, StopDelay};
 use crate::statement::{Answer, Statement};
+use crate::tdengine::globals;
 use crate::topology::strip_port;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -367,7 +368,12 @@ impl TdengineSim {
             _ => None,
         };
         let wakes = matches!(change, TdengineChange::Password(..) | TdengineChange::DropDnode(..));
+        let never_ends = matches!(change, TdengineChange::Setting(..))
+            && globals::has_endless_transaction(&self.bootstrap.version);
         self.clusters[index].change(change, now_ms)?;
+        if never_ends {
+            self.clusters[index].begin_endless_transaction(now_ms);
+        }
         if wakes {
             self.wake(now_ms);
         }

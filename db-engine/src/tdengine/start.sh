@@ -67,7 +67,7 @@ running_seeds() {
 # register HOST:PORT succeeds once the cluster lists this endpoint as a dnode that holds nothing. An empty dnode that starts
 # under the id of one that held data is "ready" without its vnodes, and can then be neither repaired nor dropped.
 register() {
-  local own="endpoint = '$self'" listed second mnode qnode unused
+  local own="endpoint = '$self'" listed second mnode qnode snode unused
   listed=$(rows "$1" id ins_dnodes "$own") || return
   if [ -z "$listed" ]; then
     # Mnodes that are created out of the order of their dnode ids can hold elections forever, so member 1 registers first.
@@ -78,9 +78,9 @@ register() {
     log "registering $self through $1"
     sql "$1" "$password" "CREATE DNODE '$self'" > /dev/null
   fi
-  mnode=$(rows "$1" id ins_mnodes "$own") && qnode=$(rows "$1" id ins_qnodes "$own") || return
+  mnode=$(rows "$1" id ins_mnodes "$own") && qnode=$(rows "$1" id ins_qnodes "$own") && snode=$(rows "$1" id ins_snodes "$own") || return
   unused=$(rows "$1" id ins_dnodes "$own AND \`vnodes\` = 0 AND status = 'offline'") || return
-  [ -n "$unused" ] && [ -z "$mnode$qnode" ] && return
+  [ -n "$unused" ] && [ -z "$mnode$qnode$snode" ] && return
   [ -z "$listed" ] || log "the volume is empty, but the cluster still lists this dnode: run \"tsinfra replace STACK $POD_NAME\""
   return 1
 }

@@ -18,9 +18,9 @@ const SLOTS: [(&str, &str); 4] = [
     ("v4_dnode", "v4_status"),
 ];
 
-/// The `ins_disk_usage` columns that count towards a dnode's volume usage. Excludes `ss`, which is
-/// stored elsewhere, and `raw_data`, which is the uncompressed size.
-const ON_DISK: [&str; 6] = ["wal", "data1", "data2", "data3", "cache_rdb", "table_meta"];
+/// The `ins_disk_usage` columns that count towards a dnode's volume usage, besides the WAL.
+/// Excludes `ss`, which is stored elsewhere, and `raw_data`, which is the uncompressed size.
+const ON_DISK: [&str; 5] = ["data1", "data2", "data3", "cache_rdb", "table_meta"];
 
 /// Returns the queries that read the vgroups and their sizes. Any dnode can run them.
 pub fn replica_map_statements() -> Vec<Statement> {
@@ -60,7 +60,9 @@ pub(super) fn parse_replica_map(
 fn sizes(rows: &Rows<'_>) -> Result<BTreeMap<i64, u64>, ResponseError> {
     let ids = rows.ids("vgroup_id")?;
     let mut sizes: BTreeMap<i64, u64> = ids.iter().map(|&id| (id, 0)).collect();
-    for column in ON_DISK {
+    // 3.4 renames the column.
+    let wal = if rows.counts("wal_size").is_ok() { "wal_size" } else { "wal" };
+    for column in ON_DISK.into_iter().chain([wal]) {
         for (id, kib) in ids.iter().zip(rows.counts(column)?) {
             let size = sizes.entry(*id).or_default();
             *size = size.saturating_add(kib.saturating_mul(1024));

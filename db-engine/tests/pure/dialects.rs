@@ -187,8 +187,9 @@ fn only_kwdb_has_time_series_databases() {
 
 #[test]
 fn cockroachdb_cannot_skip_a_release_series() {
-    let check =
-        |from, to| driver(EngineKind::Kaiwudb(KaiwudbVariant::Cockroach)).check_upgrade(from, to);
+    let check = |from, to| {
+        driver(EngineKind::Kaiwudb(KaiwudbVariant::Cockroach)).check_upgrade(from, to, None)
+    };
     assert_eq!(check("20.1.17", "20.2.19"), Ok(()));
     assert_eq!(check("21.1.3", "21.1.21"), Ok(()));
     assert!(matches!(check("20.2.19", "21.1.21"), Err(UpgradeError::NeedsPreparation(_))));

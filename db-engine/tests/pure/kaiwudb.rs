@@ -114,10 +114,13 @@ fn empty_decommissioned_node_is_not_a_member() {
 #[test]
 fn upgrade_check_distinguishes_impossible_from_unprepared() {
     let engine = driver(KWDB_KIND);
-    assert_eq!(engine.check_upgrade("3.2.1", "3.2.2"), Ok(()));
-    assert!(matches!(engine.check_upgrade("2.2.0", "3.2.1"), Err(UpgradeError::Impossible(_))));
+    assert_eq!(engine.check_upgrade("3.2.1", "3.2.2", None), Ok(()));
     assert!(matches!(
-        engine.check_upgrade("3.1.0", "3.2.1"),
+        engine.check_upgrade("2.2.0", "3.2.1", None),
+        Err(UpgradeError::Impossible(_))
+    ));
+    assert!(matches!(
+        engine.check_upgrade("3.1.0", "3.2.1", None),
         Err(UpgradeError::NeedsPreparation(_))
     ));
 }

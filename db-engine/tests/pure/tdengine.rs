@@ -11,6 +11,7 @@ mod moves;
 mod options;
 mod due_changes;
 mod rest;
+mod streams;
 mod topology;
 mod vgroups;
 mod workload;

@@ -1,6 +1,7 @@
 //! The TDengine simulator: response formats and join rules.
 
 mod properties;
+mod releases;
 mod replay;
 mod members;
 mod names;

@@ -120,3 +120,13 @@ fn exposed_default_password_always_warns() {
         }
     }
 }
+
+#[test]
+fn adapter_alert_uses_the_memory_limit_of_each_pool() {
+    let pool = "[cluster.db.pool.query]\nrole = \"compute\"\nnodes = 1\n\
+                storage = { tier = \"disk\", size = \"50Gi\" }\nresources = { cpu = \"1\", memory = \"3Gi\" }\n";
+    let text = format!("{}metrics = {{ discovery = \"annotations\" }}\n{pool}", tdengine());
+    let rules = Project::new(&text).run("alerts", 0);
+    assert!(rules.contains(r#"db-query-[0-9]+\"}) > 3221225472 / 2"#), "{rules}");
+    assert_eq!(rules.matches("process_resident_memory_bytes").count(), 2, "{rules}");
+}

@@ -259,3 +259,36 @@ fn vgroups_move_directly_to_remaining_dnodes() {
     assert_settled(&world, &four);
     assert_safe(&world);
 }
+
+#[test]
+fn upgrade_across_3_3_7_0_needs_the_snode_dropped_and_creates_it_after_the_restart() {
+    let (world, wanted) = (world(&changed(STACK, "3.3.7.5", "3.3.6.13")), stack(STACK));
+    let refused = plan(&world, &wanted);
+    let fix = "DROP SNODE ON DNODE 1";
+    assert!(refused.refusals.iter().any(|refusal| refusal.help.contains(fix)), "{refused:#?}");
+    let execute = Action::Execute {
+        member: within(Kind::Pod, "power-data-0"),
+        database: members::databases(&wanted).remove(0),
+        statement: Statement::long_running(fix),
+    };
+    block_on(world.sandbox.perform(&execute)).unwrap();
+    let request = tsinfra::survey::PlanRequest {
+        stack: &wanted,
+        digest: "",
+        operation: tsinfra::plan::operation::Operation::Apply,
+        consents: &["cluster.power".to_owned()],
+    };
+    let plan = block_on(tsinfra::survey::plan(&world.sandbox, &request)).unwrap();
+    assert!(plan.refusals.is_empty(), "{plan:#?}");
+    let ids = |title: &str| -> Vec<&StepId> {
+        let steps = plan.steps.iter().filter(|(_, step)| step.title.starts_with(title));
+        steps.map(|(id, _)| id).collect()
+    };
+    let mut earlier = ids("create an snode");
+    for at in 0..1000 {
+        let Some(id) = earlier.get(at).copied() else { break };
+        earlier.extend(&plan.steps[id].after);
+    }
+    let restarts = ids("restart dnode");
+    assert!(restarts.len() == 3 && restarts.iter().all(|id| earlier.contains(id)), "{plan:#?}");
+}

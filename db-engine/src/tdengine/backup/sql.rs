@@ -14,11 +14,11 @@ const JSON_EXPANSION: usize = 6;
 /// The longest table name, in bytes (`TSDB_TABLE_NAME_LEN`).
 pub(super) const NAME_BYTES: usize = 192;
 
-pub(super) fn identifier(name: &str) -> String {
+pub(crate) fn identifier(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 
-pub(super) fn path(database: &str, table: &str) -> String {
+pub(crate) fn path(database: &str, table: &str) -> String {
     format!("{}.{}", identifier(database), identifier(table))
 }
 

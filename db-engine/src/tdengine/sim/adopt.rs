@@ -73,6 +73,9 @@ impl TdengineSim {
                 cluster.leader = Some(member.id);
             }
         }
+        let snodes = observed.streams.iter().flat_map(|streams| &streams.snodes);
+        let snodes = snodes.filter_map(|address| observed.members.get(address));
+        cluster.snodes.extend(snodes.map(|member| (member.id, 0)));
         if cluster.leader.is_none() {
             cluster.events.insert((now_ms + ELECT_MS, ClusterEvent::Mnodes));
         }

@@ -34,6 +34,10 @@ impl TdengineCluster {
             TdengineChange::DropQnode(id) => {
                 self.qnodes.remove(&id).map(drop).ok_or(TdengineError::NoQnode)
             }
+            TdengineChange::CreateSnode(id) => self.create_snode(id, now_ms),
+            TdengineChange::DropSnode(id) => {
+                self.snodes.remove(&id).map(drop).ok_or(TdengineError::NoSnode)
+            }
             TdengineChange::Redistribute(vgroup, dnodes) => {
                 self.redistribute(vgroup, &dnodes, now_ms)
             }
@@ -180,7 +184,10 @@ impl TdengineCluster {
             draft.require_dnodes(self.required_dnodes(vgroup, id));
             draft.require_dnodes([self.with_generation(vnode_move.to)]);
         }
-        let is_empty = holdings.is_empty() && !is_mnode && !self.qnodes.contains_key(&id);
+        let is_empty = holdings.is_empty()
+            && !is_mnode
+            && !self.qnodes.contains_key(&id)
+            && !self.snodes.contains_key(&id);
         if mode == DropMode::Drain && !is_empty {
             draft.require_dnodes([(id, generation)]);
         }
@@ -252,6 +259,26 @@ impl TdengineCluster {
         }
         self.qnodes.insert(id, now_ms);
         Ok(())
+    }
+
+    fn create_snode(&mut self, id: i64, now_ms: u64) -> ChangeResult {
+        if self.snodes.contains_key(&id) {
+            return Err(TdengineError::SnodeExists);
+        }
+        if !self.is_online(self.active_dnode(id)?, now_ms) {
+            return Err(TdengineError::DnodeOffline);
+        }
+        self.snodes.insert(id, now_ms);
+        Ok(())
+    }
+
+    /// Starts the transaction of `ALTER ALL DNODES` on 3.3.8, which waits for a response forever.
+    pub(super) fn begin_endless_transaction(&mut self, now_ms: u64) {
+        const NO_DNODE: i64 = 0;
+        let mut draft = TransactionDraft::for_database(globals::ENDLESS_TRANSACTION, "");
+        draft.require_dnodes([(NO_DNODE, 0)]);
+        draft.add_step(0, TransactionStep::RemoveDnode(NO_DNODE));
+        self.begin(draft, now_ms);
     }
 
     fn redistribute(&mut self, id: i64, wanted: &[i64], now_ms: u64) -> ChangeResult {

@@ -37,6 +37,9 @@ pub(super) struct TdengineCluster {
     pub(super) previous_leader: Option<i64>,
     /// The creation time of each qnode, keyed by dnode ID.
     pub(super) qnodes: BTreeMap<i64, u64>,
+    /// The creation time of each snode, keyed by dnode ID.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) snodes: BTreeMap<i64, u64>,
     pub(super) databases: BTreeMap<String, TdengineDatabase>,
     /// The options that differ from the defaults or were set explicitly, by database.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -115,6 +118,7 @@ impl TdengineCluster {
             is_stuck: false,
             previous_leader: None,
             qnodes: BTreeMap::new(),
+            snodes: BTreeMap::new(),
             databases: BTreeMap::new(),
             options: BTreeMap::new(),
             vgroups: Arc::default(),

@@ -20,6 +20,9 @@ pub(super) enum TdengineError {
     NoMnode = 929,
     QnodeExists = 930,
     NoQnode = 931,
+    /// This error and the next come from the source code of 3.3.6.6.
+    SnodeExists = 932,
+    NoSnode = 933,
     LastMnode = 936,
     TooManyMnodes = 937,
     InvalidEndpoint = 947,
@@ -58,6 +61,8 @@ impl TdengineError {
             Self::NoMnode => "Mnode not there",
             Self::QnodeExists => "Qnode already exists",
             Self::NoQnode => "Qnode not there",
+            Self::SnodeExists => "Snode can only be created 1",
+            Self::NoSnode => "Snode not there",
             Self::LastMnode => "The replica of mnode cannot less than 1",
             Self::TooManyMnodes => "The replica of mnode cannot exceed 3",
             Self::InvalidEndpoint => "Invalid dnode end point",

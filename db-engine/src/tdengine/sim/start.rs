@@ -85,6 +85,7 @@ impl TdengineSim {
             !cluster.vnode_counts().contains_key(&id)
                 && !cluster.mnodes.contains_key(&id)
                 && !cluster.qnodes.contains_key(&id)
+                && !cluster.snodes.contains_key(&id)
                 && cluster.dnodes.get(&id).is_some_and(|dnode| !dnode.dropping)
         });
         if is_unused {

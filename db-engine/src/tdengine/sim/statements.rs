@@ -15,6 +15,8 @@ pub(super) enum TdengineChange {
     DropMnode(i64),
     CreateQnode(i64),
     DropQnode(i64),
+    CreateSnode(i64),
+    DropSnode(i64),
     /// Moves a vgroup to exactly these dnodes.
     Redistribute(i64, Vec<i64>),
     Balance,
@@ -162,7 +164,7 @@ fn change(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
 }
 
 fn parse_create(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
-    match tokens.one_of(&["DNODE", "MNODE", "QNODE", "DATABASE"])? {
+    match tokens.one_of(&["DNODE", "MNODE", "QNODE", "SNODE", "DATABASE"])? {
         "DNODE" => Ok(TdengineChange::CreateDnode(tokens.endpoint()?)),
         "DATABASE" => {
             let is_conditional = tokens.accept("IF");
@@ -202,17 +204,17 @@ fn parse_create(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
         kind => {
             tokens.expect(&["ON", "DNODE"])?;
             let id = tokens.number()?;
-            Ok(if kind == "MNODE" {
-                TdengineChange::CreateMnode(id)
-            } else {
-                TdengineChange::CreateQnode(id)
+            Ok(match kind {
+                "MNODE" => TdengineChange::CreateMnode(id),
+                "SNODE" => TdengineChange::CreateSnode(id),
+                _ => TdengineChange::CreateQnode(id),
             })
         }
     }
 }
 
 fn parse_drop(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
-    match tokens.one_of(&["DNODE", "MNODE", "QNODE", "DATABASE"])? {
+    match tokens.one_of(&["DNODE", "MNODE", "QNODE", "SNODE", "DATABASE"])? {
         "DNODE" => {
             // An endpoint also parses, but never matches a dnode (recorded).
             let id = tokens.take()?.parse().unwrap_or(-1);
@@ -235,10 +237,10 @@ fn parse_drop(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
         kind => {
             tokens.expect(&["ON", "DNODE"])?;
             let id = tokens.number()?;
-            Ok(if kind == "MNODE" {
-                TdengineChange::DropMnode(id)
-            } else {
-                TdengineChange::DropQnode(id)
+            Ok(match kind {
+                "MNODE" => TdengineChange::DropMnode(id),
+                "SNODE" => TdengineChange::DropSnode(id),
+                _ => TdengineChange::DropQnode(id),
             })
         }
     }

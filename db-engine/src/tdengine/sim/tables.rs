@@ -7,8 +7,8 @@ use super::TdengineBootstrap;
 use super::cluster::{TdengineCluster, TdengineDatabase};
 use super::vgroups::Vgroup;
 use crate::statement::ResultTable;
-use crate::tdengine::globals;
 use crate::tdengine::shows::{self, QuerySpec};
+use crate::tdengine::{globals, releases};
 
 type TdengineRow = Vec<Value>;
 type TdengineRowsFn = fn(&TdengineBootstrap, &TdengineCluster, u64) -> Vec<TdengineRow>;
@@ -22,16 +22,26 @@ pub(super) fn table(
 ) -> Option<ResultTable> {
     let upper = text.split_whitespace().collect::<Vec<_>>().join(" ").to_uppercase();
     let (show, rows) = find(&upper)?;
-    Some(show.table(rows(bootstrap, cluster, now_ms)))
+    let mut table = show.table(rows(bootstrap, cluster, now_ms));
+    if let Some(wal) = table.column("wal")
+        && releases::is_at_least(&bootstrap.version, "3.4.0.0")
+    {
+        "wal_size".clone_into(&mut table.columns[wal]);
+    }
+    Some(table)
 }
 
 fn find(upper: &str) -> Option<(QuerySpec, TdengineRowsFn)> {
-    const ALL: [(QuerySpec, &str, TdengineRowsFn); 11] = [
+    const ALL: [(QuerySpec, &str, TdengineRowsFn); 14] = [
         (shows::CLUSTER, "SHOW CLUSTER", cluster_info),
         (shows::VERSION, "", version),
         (shows::DNODES, "SHOW DNODES", dnodes),
         (shows::MNODES, "SHOW MNODES", mnodes),
         (shows::QNODES, "SHOW QNODES", qnodes),
+        (shows::SNODES, "SHOW SNODES", snodes),
+        // Streams and TSMAs need tables, which are not simulated.
+        (shows::STREAMS, "", |_, _, _| Vec::new()),
+        (shows::TSMAS, "", |_, _, _| Vec::new()),
         (shows::DATABASES, "", databases),
         (shows::TRANSACTIONS, "SHOW TRANSACTIONS", transactions),
         (shows::VGROUPS, "", vgroups),
@@ -111,6 +121,14 @@ fn qnodes(_: &TdengineBootstrap, cluster: &TdengineCluster, _: u64) -> Vec<Tdeng
         vec![json!(id), endpoint(cluster, *id), json!(format_timestamp(*created))]
     };
     cluster.qnodes.iter().map(row).collect()
+}
+
+fn snodes(_: &TdengineBootstrap, cluster: &TdengineCluster, _: u64) -> Vec<TdengineRow> {
+    let row = |(id, created): (&i64, &u64)| {
+        let created = json!(format_timestamp(*created));
+        vec![json!(id), endpoint(cluster, *id), created, json!(0), json!("None")]
+    };
+    cluster.snodes.iter().map(row).collect()
 }
 
 /// Returns the rows of `ins_databases`, system databases first as recorded. Unsimulated options

@@ -229,6 +229,7 @@ impl TdengineCluster {
             TransactionStep::RemoveDnode(id) => {
                 self.remove_mnode(id, now_ms);
                 self.qnodes.remove(&id);
+                self.snodes.remove(&id);
                 self.dnodes.remove(&id);
             }
             TransactionStep::Replicas(name, replicas) => {

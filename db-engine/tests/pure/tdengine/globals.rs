@@ -53,3 +53,13 @@ fn ineffective_change_is_refused() {
     }
     assert!(due("3.3.7.5", "slowLogExceptDb", "a'b").unwrap().is_err());
 }
+
+#[test]
+fn change_with_an_endless_transaction_is_refused() {
+    let reason = due("3.3.8.8", "slowLogThreshold", "33").unwrap().unwrap_err();
+    assert!(reason.contains("transaction that never ends"), "{reason}");
+    assert_eq!(due("3.3.8.8", "monitor", "true"), None);
+    for version in ["3.3.6.13", "3.3.7.8", "3.4.0.0"] {
+        assert!(due(version, "slowLogThreshold", "33").unwrap().is_ok(), "{version}");
+    }
+}

@@ -101,7 +101,9 @@ impl Drop for Container {
 #[test]
 fn kubernetes_expands_nothing_in_the_scripts() {
     let names = ["POD_NAME", "TZ", "TAOS_FQDN"].map(|name| (name.to_owned(), "x".to_owned()));
-    for command in [lifecycle::start_command(), lifecycle::readiness_command(), lifecycle::liveness_command()] {
+    for command in
+        [lifecycle::start_command(), lifecycle::readiness_command(), lifecycle::liveness_command()]
+    {
         let script = ("script".to_owned(), command[2].clone());
         assert_eq!(environment(names.iter().cloned().chain([script]))["script"], command[2]);
     }
@@ -125,7 +127,7 @@ fn an_empty_seed_node_bootstraps_only_a_new_cluster() {
 fn an_emptied_member_joins_only_after_its_predecessor_is_dropped() {
     let scenario = r#"TSINFRA_CLUSTER_ID=7 peers=td-1
     answer() {
-      if [ "$(count pause)" -lt 5 ]; then case $1 in *offline*|*qnodes*) table;; *) table 1;; esac
+      if [ "$(count pause)" -lt 5 ]; then case $1 in *offline*|*qnodes*|*snodes*) table;; *) table 1;; esac
       elif [ "$(count 'CREATE DNODE')" -lt 2 ]; then table
       else case $1 in *ins_dnodes*) table 5;; *) table;; esac; fi
     }"#;
@@ -138,9 +140,12 @@ fn an_emptied_member_joins_only_after_its_predecessor_is_dropped() {
 }
 
 #[test]
-fn a_member_without_vnodes_does_not_take_over_an_mnode() {
-    let scenario = "peers=td-0; answer() { case $1 in *qnodes*) table;; *) table 2;; esac; }";
-    assert_eq!(Container::new("mnode", "td-1").start(scenario).count("taosd td"), 0);
+fn a_member_without_vnodes_does_not_take_over_an_mnode_or_an_snode() {
+    for kind in ["mnode", "snode"] {
+        let rows = format!("*ins_dnodes*|*ins_{kind}s*) table 2;; *) table;;");
+        let scenario = format!("peers=td-0; answer() {{ case $1 in {rows} esac; }}");
+        assert_eq!(Container::new(kind, "td-1").start(&scenario).count("taosd td"), 0);
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ use db_engine::database_change::{DatabaseChange, DatabaseCondition};
 use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
 use db_engine::statement::Statement;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::stack::nearest::nearest;
@@ -45,6 +46,10 @@ pub fn defer_unsafe_changes(
     changes.retain(
         |change| !matches!(&change.condition, DatabaseCondition::ReadOnly { address } if restarts(address)),
     );
+    // A drill's copy gets no streams, and an snode would block the upgrade that it may rehearse.
+    if matches!(input.operation, Operation::Drill { .. }) {
+        changes.retain(|change| !matches!(change.condition, DatabaseCondition::HasSnode { .. }));
+    }
     let is_quorum_change = |change: &DatabaseChange| {
         matches!(
             change.condition,
@@ -259,6 +264,8 @@ fn secret_setting_changes(
         else {
             continue;
         };
+        let checked = driver(cluster.engine).check_setting_change(&cluster.version, name);
+        checked.map_err(|unsupported| vec![unsupported])?;
         changes.push(DatabaseChange {
             name: format!("setting/{name}"),
             title: format!(

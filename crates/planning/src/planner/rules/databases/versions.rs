@@ -119,7 +119,7 @@ pub fn check_upgrade(input: &PlanInput<'_>, cluster: &Cluster, from: &str) -> Fi
         return found;
     }
     let address = input.stack.cluster_address(&cluster.name).to_string();
-    match driver(cluster.engine).check_upgrade(from, to) {
+    match driver(cluster.engine).check_upgrade(from, to, input.observed.topology(&cluster.name)) {
         Ok(()) => {}
         Err(UpgradeError::Impossible(unsupported)) => {
             found.refuse(

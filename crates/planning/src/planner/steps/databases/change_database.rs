@@ -108,6 +108,7 @@ pub fn step(
         change.condition,
         DatabaseCondition::Idle
             | DatabaseCondition::PasswordSet
+            | DatabaseCondition::HasSnode { .. }
             | DatabaseCondition::SettingApplied { .. }
             | DatabaseCondition::OptionsSet { .. }
             | DatabaseCondition::DurabilitySet { .. }

@@ -1,0 +1,145 @@
+//! The snode that streams need, and the preparation for the stream engine of 3.3.7.0.
+//!
+//! From 3.3.7.0, every stream needs an snode. Earlier releases need one for a stream on a database
+//! with several replicas (`mndCheckForSnode` in `mndStreamUtil.c` at 80e229ce). `DROP DNODE` also
+//! drops the dnode's snode (recorded).
+
+use std::collections::BTreeSet;
+
+use super::backup::sql;
+use super::releases::is_at_least;
+use super::shows::{SNODES, STREAMS, TSMAS};
+use crate::database_change::{DatabaseChange, DatabaseCondition};
+use crate::engine::{ResponseError, Topology, Unsupported, UpgradeError, host};
+use crate::rows::Rows;
+use crate::statement::{Answer, QuerySpec, Statement};
+use crate::topology::{StreamObjects, TopologyPart, strip_port};
+
+/// The first release of the new stream engine. It fails to start on the old engine's objects
+/// ("Compatibility Notes" in `docs/en/14-reference/03-taos-sql/41-stream.md` at 0121d29b).
+const NEW_ENGINE: &str = "3.3.7.0";
+
+/// The first release that has `ins_tsmas`.
+const FIRST_WITH_TSMAS: &str = "3.3.0.0";
+
+/// The most statements that one refusal prints.
+const PRINTED_MAX: usize = 10;
+
+/// The part of the preparation that no query can check.
+const CLEAN_UP: &str = "drop the result tables of all former streams, and delete \
+                        /var/lib/taos/snode and /var/lib/taos/backup/checkpoint in every pod";
+
+/// Returns the queries for the snodes, and in the old engine for the streams and TSMAs.
+pub(super) fn queries(version: &str) -> &'static [QuerySpec] {
+    if is_at_least(version, NEW_ENGINE) {
+        &[SNODES]
+    } else if is_at_least(version, FIRST_WITH_TSMAS) {
+        &[SNODES, STREAMS, TSMAS]
+    } else {
+        &[SNODES, STREAMS]
+    }
+}
+
+/// Parses the responses to [`queries`], in order.
+pub(super) fn read(version: &str, responses: &[Answer]) -> Result<StreamObjects, ResponseError> {
+    let rows = |at: usize| {
+        queries(version).get(at).map(|query| Rows::new(*query, responses.get(at))).transpose()
+    };
+    let (mut drops, mut tsma_streams) = (Vec::new(), BTreeSet::new());
+    if let Some(tsmas) = rows(2)? {
+        let names = tsmas.strings("db_name")?.into_iter().zip(tsmas.strings("tsma_name")?);
+        drops.extend(
+            names.map(|(database, name)| format!("DROP TSMA {}", sql::path(database, name))),
+        );
+        tsma_streams.extend(tsmas.strings("stream_name")?);
+    }
+    if let Some(streams) = rows(1)? {
+        // `DROP TSMA` also drops the stream that computes the TSMA.
+        let names = streams.strings("stream_name")?.into_iter();
+        let own = names.filter(|name| !tsma_streams.contains(name));
+        drops.extend(own.map(|name| format!("DROP STREAM {}", sql::identifier(name))));
+    }
+    let snodes = Rows::new(SNODES, responses.first())?;
+    drops.extend(snodes.ids("id")?.iter().map(|id| format!("DROP SNODE ON DNODE {id}")));
+    let endpoints = snodes.strings("endpoint")?.into_iter();
+    let snodes = endpoints.map(|endpoint| strip_port(endpoint).to_owned()).collect();
+    Ok(StreamObjects { snodes, drops })
+}
+
+/// Returns the change that gives a cluster without an snode one on the seed node, which no
+/// scale-in removes.
+///
+/// A change waits for an idle cluster. While a member is down, the snode is therefore created only
+/// along with other changes, so that it never delays a repair.
+pub(super) fn pending_change(
+    seed: &str,
+    topology: &Topology,
+    has_other_changes: bool,
+) -> Option<DatabaseChange> {
+    let is_missing = topology.streams.as_ref()?.snodes.is_empty();
+    let can_create =
+        topology.running(seed).is_ok() && (has_other_changes || topology.all_running());
+    let name = host(seed);
+    (is_missing && can_create).then(|| DatabaseChange {
+        name: format!("snode/{name}"),
+        title: format!("create an snode on dnode {name}: `CREATE SNODE ON DNODE`"),
+        reason: "the cluster has no snode, and `CREATE STREAM` needs one".to_owned(),
+        member: Some(seed.to_owned()),
+        statement: Some(Statement::long_running("CREATE SNODE ON DNODE ").member_id(seed)),
+        condition: DatabaseCondition::HasSnode { address: seed.to_owned() },
+    })
+}
+
+fn replaces_engine(from: &str, to: &str) -> bool {
+    !from.is_empty() && !is_at_least(from, NEW_ENGINE) && is_at_least(to, NEW_ENGINE)
+}
+
+/// Checks that an upgrade to the new stream engine finds none of the old engine's objects.
+pub(super) fn check_upgrade(
+    from: &str,
+    to: &str,
+    topology: Option<&Topology>,
+) -> Result<(), UpgradeError> {
+    if !replaces_engine(from, to) {
+        return Ok(());
+    }
+    let hazard =
+        format!("TDengine {to} fails to start if a stream, a TSMA or an snode of {from} exists");
+    let Some(topology) = topology else {
+        return Err(UpgradeError::NeedsPreparation(Unsupported::new(
+            format!("{hazard}, and tsinfra cannot query the database for them"),
+            format!("start the cluster with version {from}, and drop them. Also {CLEAN_UP}"),
+        )));
+    };
+    let Some(StreamObjects { drops, .. }) = &topology.streams else {
+        let error = topology.unknown.get(&TopologyPart::Streams);
+        return Err(UpgradeError::Impossible(Unsupported::new(
+            format!("{hazard}, and {}", error.map_or("they are unknown", String::as_str)),
+            "fix the cause of the failed query, then plan again",
+        )));
+    };
+    if drops.is_empty() {
+        return Ok(());
+    }
+    let printed = drops[..drops.len().min(PRINTED_MAX)].join("; ");
+    let rest = if drops.len() > PRINTED_MAX { " The next plan lists more." } else { "" };
+    Err(UpgradeError::Impossible(Unsupported::new(
+        format!("{hazard}, and the cluster still has some"),
+        format!(
+            "save the definitions of any streams and TSMAs, which you must create again after the \
+             upgrade. Run these statements: {printed};{rest} Then {CLEAN_UP}, and plan again"
+        ),
+    )))
+}
+
+/// Warns about the rest of the preparation, once [`check_upgrade`] passes.
+pub(super) fn upgrade_warning(to: &str, topology: &Topology) -> Option<String> {
+    let is_clear = topology.streams.as_ref()?.drops.is_empty();
+    (is_clear && replaces_engine(&topology.version, to)).then(|| {
+        format!(
+            "TDengine {NEW_ENGINE} replaces the stream engine. The cluster has no streams, TSMAs \
+             or snodes, and must get none before the upgrade. If it ever had any, first \
+             {CLEAN_UP}. Otherwise taosd fails to start."
+        )
+    })
+}
