@@ -246,3 +246,25 @@ fn plan_with_a_backup_can_be_rehearsed() {
     );
     site.run("rehearse --destroy --quick", 0);
 }
+
+#[test]
+fn tdengine_3_4_has_no_backups() {
+    let site = Site::new("tdengine", "power", S3);
+    site.run("backup --auto-approve", 0);
+    site.edit("\"3.3.6.13\"", "\"3.4.2.8\"");
+    site.expect("plan", 4, "this upgrade leaves cluster.power without backups");
+
+    // An upgrade would need `DROP SNODE` first, so the cluster is created again.
+    site.run("destroy --consent cluster.power --auto-approve", 0);
+    let (refusal, key) =
+        ("cannot back up TDengine 3.4.2.8", "\nrestore = { from = \"backup.nightly\" }");
+    site.edit("\nengine ", &format!("{key}\nengine "));
+    site.expect("apply --auto-approve", 4, refusal);
+    site.edit(key, "");
+    site.expect("apply --auto-approve", 0, "backup.nightly takes no backups");
+    site.expect("backup --auto-approve", 4, refusal);
+    site.expect("drill --auto-approve", 4, refusal);
+    site.expect("restore power --database load1 --auto-approve", 4, refusal);
+    site.edit("[backup.nightly]", "[backup.nightly]\nbefore_risky_steps = true");
+    site.expect("destroy --consent cluster.power --auto-approve", 4, refusal);
+}

@@ -66,6 +66,8 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(directories::check),
     Check::Cluster(versions::check_version_changes),
     Check::Cluster(stale_claims::check),
+    Check::Cluster(databases::release_limits::warn_no_backups),
+    Check::Cluster(databases::release_limits::warn_unchecked_upgrade),
     Check::Stack(database_identity::check),
     Check::Stack(failed_members::check),
     Check::Pool(failed_members::report),

@@ -12,6 +12,7 @@ pub mod fixed_settings;
 pub mod database;
 pub mod database_consents;
 pub mod releases;
+pub mod release_limits;
 pub mod replication;
 
 pub mod backups;

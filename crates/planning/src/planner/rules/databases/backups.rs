@@ -18,6 +18,7 @@ use crate::planner::facts::databases::restores::{
 };
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::release_limits;
 
 /// Why a cluster's members cannot export or load data now.
 #[derive(Debug, thiserror::Error)]
@@ -72,6 +73,7 @@ pub fn check_backup(backup: &BackupSpec, cluster: &ClusterModel<'_>) -> Checked<
     let members = exporting_members(cluster).map_err(|why| {
         RefusalDraft::new(format!("{} cannot be backed up now: {why}", cluster.address), SEE_STATUS)
     });
+    let members = release_limits::check_running(cluster).map_err(RefusalDraft::from).and(members);
     Findings::default().conclude(backup.address(), Rule::Backup, members)
 }
 
@@ -112,8 +114,10 @@ fn safety_backup_members(
     let required = "`before_risky_steps` requires a backup before this plan";
     let skip =
         format!("continue without a new backup, confirm with --consent {}", backup.address());
-    let members = exporting_members(cluster)
-        .map_err(|why| RefusalDraft::new(format!("{required}, but {why}"), format!("to {skip}")))?;
+    let refuse =
+        |why: String| RefusalDraft::new(format!("{required}, but {why}"), format!("to {skip}"));
+    release_limits::check_running(cluster).map_err(|unsupported| refuse(unsupported.reason))?;
+    let members = exporting_members(cluster).map_err(|why| refuse(why.to_string()))?;
     // The new backup would be the newest, so the restore would write the live rows back.
     if let Operation::Backup { request: BackupRequest::Restore { source, .. }, .. } =
         input.operation
@@ -233,6 +237,7 @@ fn loader_and_target(
     let engine = engine.ok_or_else(|| {
         RefusalDraft::new("the cluster's engine or its `connect.url` rules out a restore", help)
     })?;
+    release_limits::check_running(cluster)?;
     let can_rename = engine.check_rename(&part.database, "copy").is_ok();
     let beside = if can_rename { "add `--as NAME` to restore beside it" } else { help };
     if part.database != *target {

@@ -18,8 +18,8 @@ use crate::model::cluster::ClusterModel;
 use crate::planner::draft::{PlanDraft, create_id};
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::backups;
 use crate::planner::rules::databases::backups::RestoreRequest;
+use crate::planner::rules::databases::{backups, release_limits};
 use crate::planner::steps::waits;
 
 /// Plans the restore of a whole cluster after the steps in `after`. Returns the step that admits
@@ -32,6 +32,7 @@ pub fn cluster(
 ) -> Option<(StepId, StepId)> {
     plan.findings.merge(backups::check_abandoned_restore(input, cluster));
     let ClusterRestore::Due(source, target) = cluster_restore(input, cluster) else { return None };
+    plan.findings.merge(release_limits::check_cluster_restore(input, cluster));
     for pool in cluster.pools.iter().filter(|pool| pool.role != Role::Control) {
         waits::ensure_pool_wait(input, plan, pool, "a restore needs a running database");
     }

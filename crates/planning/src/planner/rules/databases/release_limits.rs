@@ -1,0 +1,67 @@
+//! Reports what a cluster's release rules out: backups and restores, and an unprepared upgrade.
+
+use db_engine::engine::{Unsupported, UpgradeError};
+use tsinfra_model::plan::rule::Rule;
+
+use crate::model::cluster::ClusterModel;
+use crate::planner::facts::databases::versions;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+
+fn check_backups(cluster: &ClusterModel<'_>, version: &str) -> Result<(), Unsupported> {
+    cluster.engine.info().backups.map_or(Ok(()), |backups| backups.check_release(version))
+}
+
+/// Checks that the running release has backups and restores. Passes if that release is unknown.
+pub fn check_running(cluster: &ClusterModel<'_>) -> Result<(), Unsupported> {
+    cluster.topology.map_or(Ok(()), |topology| check_backups(cluster, &topology.version))
+}
+
+/// Refuses the restore of a whole cluster into a release that has no restores.
+pub fn check_cluster_restore(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    if let Err(unsupported) = check_backups(cluster, versions::release(input, cluster.declared)) {
+        found.refuse(&cluster.address, Rule::Backup, unsupported.into());
+    }
+    found
+}
+
+/// Warns before an upgrade to a release without backups, and while the stack declares backups of
+/// such a release.
+pub fn warn_no_backups(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let Err(Unsupported { reason, help }) =
+        check_backups(cluster, versions::release(input, cluster.declared))
+    else {
+        return found;
+    };
+    let address = &cluster.address;
+    let running = cluster.topology.map(|topology| &topology.version);
+    let current = running.or(cluster.state.map(|state| &state.version));
+    if current.is_some_and(|from| !from.is_empty() && check_backups(cluster, from).is_ok()) {
+        found.note(format!(
+            "Warning: this upgrade leaves {address} without backups, which risks data loss: \
+             {reason}. Before you upgrade, set up backups with the database's own tools."
+        ));
+        return found;
+    }
+    for backup in input.stack.backups.values().filter(|backup| backup.cluster == cluster.name) {
+        let backup = backup.address();
+        found.note(format!("Warning: {backup} takes no backups: {reason}. Instead, {help}."));
+    }
+    found
+}
+
+/// Warns if an upgrade that stops all members needs a preparation that cannot be checked, because
+/// the database does not respond. The upgrade itself already requires consent.
+pub fn warn_unchecked_upgrade(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    if cluster.topology.is_none()
+        && let Some((from, to)) = versions::incompatible_versions(input, cluster.name)
+        && let Err(UpgradeError::NeedsPreparation(Unsupported { reason, help })) =
+            cluster.engine.check_upgrade(from, to, None)
+    {
+        found.note(format!("Warning: {}: {reason}. To be safe, {help}.", cluster.address));
+    }
+    found
+}
