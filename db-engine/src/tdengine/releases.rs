@@ -1,4 +1,4 @@
-//! The differences between TDengine releases. Paths and pull requests refer to
+//! The differences between TDengine releases. Paths, issues and pull requests refer to
 //! <https://github.com/taosdata/TDengine>.
 //!
 //! The images' entrypoints differ too, but tsinfra replaces them (see
@@ -67,7 +67,7 @@ pub(super) const RELEASES: [TdengineRelease; 4] = [
 ];
 
 /// The newest TDengine release that tsinfra covers. The vendor documents its image in
-/// `docs/en/12-operations-and-tooling/02-operations/03-deployment/02-docker.md`  at e43d1472. The
+/// `docs/en/12-operations-and-tooling/02-operations/03-deployment/02-docker.md` at e43d1472. The
 /// queries follow the system tables of 3.4 (`docs/en/05-tdengine-sql/09-system-info/01-meta.md` at
 /// 0c78dcd1), but have not run on it.
 pub(super) const NEWEST: &str = "3.3.8.8";
