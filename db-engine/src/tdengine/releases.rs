@@ -1,4 +1,4 @@
-//! The differences between TDengine releases. Paths and pull requests refer to
+//! The differences between TDengine releases. Paths, issues and pull requests refer to
 //! <https://github.com/taosdata/TDengine>.
 //!
 //! The images' entrypoints differ too, but tsinfra replaces them (see
@@ -10,8 +10,8 @@
 //!   taosX.
 
 use crate::cluster::version_numbers;
-use crate::engine::{DowngradeSupport, Releases};
-use crate::tdengine::Tdengine;
+use crate::engine::{DowngradeSupport, Releases, Topology, UpgradeError};
+use crate::tdengine::{Tdengine, streams};
 
 /// The behaviour of a range of TDengine releases, from version `since` up to the next entry in the
 /// release table.
@@ -67,23 +67,40 @@ pub(super) const RELEASES: [TdengineRelease; 4] = [
 ];
 
 /// The newest TDengine release that tsinfra covers. The vendor documents its image in
-/// `docs/en/12-operations-and-tooling/02-operations/03-deployment/02-docker.md` at e43d1472. For
-/// 3.4, the system tables, the password rules and the handling of changed settings have not been
-/// checked.
+/// `docs/en/12-operations-and-tooling/02-operations/03-deployment/02-docker.md` at e43d1472. The
+/// queries follow the system tables of 3.4 (`docs/en/05-tdengine-sql/09-system-info/01-meta.md` at
+/// 0c78dcd1), but have not run on it.
 pub(super) const NEWEST: &str = "3.3.8.8";
+
+/// The last community image of the only series that has run in pods under tsinfra (issue 35351).
+pub(super) const DEFAULT: &str = "3.3.6.13";
 
 /// Returns the behaviour of a TDengine version. A version older than all known releases is treated
 /// as the oldest one.
 pub fn for_version(version: &str) -> &'static TdengineRelease {
+    let row = RELEASES.iter().rfind(|row| is_at_least(version, row.since));
+    row.unwrap_or(&RELEASES[0])
+}
+
+/// True if a version is `since` or later. Missing numbers count as 0.
+pub(super) fn is_at_least(version: &str, since: &str) -> bool {
     let mut numbers = version_numbers(version);
     numbers.resize(numbers.len().max(4), 0);
-    let row = RELEASES.iter().rfind(|row| version_numbers(row.since) <= numbers);
-    row.unwrap_or(&RELEASES[0])
+    version_numbers(since) <= numbers
 }
 
 impl Releases for Tdengine {
     fn downgrade_support(&self, newer: &str, older: &str) -> DowngradeSupport {
         super::downgrade::support(newer, older)
+    }
+
+    fn check_upgrade(
+        &self,
+        from: &str,
+        to: &str,
+        topology: Option<&Topology>,
+    ) -> Result<(), UpgradeError> {
+        streams::check_upgrade(from, to, topology)
     }
 
     /// A dnode rejects messages from a dnode whose version differs in the first three numbers

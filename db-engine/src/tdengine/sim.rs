@@ -37,6 +37,7 @@ use statements::TdengineChange;
 
 use crate::engine::{self, StopDelay};
 use crate::statement::{Answer, Statement};
+use crate::tdengine::globals;
 use crate::topology::strip_port;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,8 +188,8 @@ impl TdengineSim {
         dnode.is_some_and(|dnode| dnode.status(cluster.elected_ms, now_ms).0 == "ready")
     }
 
-    /// Returns whether the vendor's `taos-check` passes at `address`. It also passes on a dropped
-    /// dnode.
+    /// Returns whether `taos --check` reports a running server at `address`. It also does on a
+    /// dropped dnode.
     pub fn passes_check(&self, address: &str, now_ms: u64) -> bool {
         self.as_of(now_ms).hosts.get(address).is_some_and(|host| host.passes_check(now_ms))
     }
@@ -373,7 +374,12 @@ impl TdengineSim {
             _ => None,
         };
         let wakes = matches!(change, TdengineChange::Password(..) | TdengineChange::DropDnode(..));
+        let never_ends = matches!(change, TdengineChange::Setting(..))
+            && globals::has_endless_transaction(&self.bootstrap.version);
         self.clusters[index].change(change, now_ms)?;
+        if never_ends {
+            self.clusters[index].begin_endless_transaction(now_ms);
+        }
         if wakes {
             self.wake(now_ms);
         }

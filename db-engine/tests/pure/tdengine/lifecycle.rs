@@ -101,7 +101,9 @@ impl Drop for Container {
 #[test]
 fn kubernetes_expands_nothing_in_the_scripts() {
     let names = ["POD_NAME", "TZ", "TAOS_FQDN"].map(|name| (name.to_owned(), "x".to_owned()));
-    for command in [lifecycle::start_command(), lifecycle::readiness_command()] {
+    for command in
+        [lifecycle::start_command(), lifecycle::readiness_command(), lifecycle::liveness_command()]
+    {
         let script = ("script".to_owned(), command[2].clone());
         assert_eq!(environment(names.iter().cloned().chain([script]))["script"], command[2]);
     }
@@ -125,7 +127,7 @@ fn an_empty_seed_node_bootstraps_only_a_new_cluster() {
 fn an_emptied_member_joins_only_after_its_predecessor_is_dropped() {
     let scenario = r#"TSINFRA_CLUSTER_ID=7 peers=td-1
     answer() {
-      if [ "$(count pause)" -lt 5 ]; then case $1 in *offline*|*qnodes*) table;; *) table 1;; esac
+      if [ "$(count pause)" -lt 5 ]; then case $1 in *offline*|*qnodes*|*snodes*) table;; *) table 1;; esac
       elif [ "$(count 'CREATE DNODE')" -lt 2 ]; then table
       else case $1 in *ins_dnodes*) table 5;; *) table;; esac; fi
     }"#;
@@ -138,9 +140,12 @@ fn an_emptied_member_joins_only_after_its_predecessor_is_dropped() {
 }
 
 #[test]
-fn a_member_without_vnodes_does_not_take_over_an_mnode() {
-    let scenario = "peers=td-0; answer() { case $1 in *qnodes*) table;; *) table 2;; esac; }";
-    assert_eq!(Container::new("mnode", "td-1").start(scenario).count("taosd td"), 0);
+fn a_member_without_vnodes_does_not_take_over_an_mnode_or_an_snode() {
+    for kind in ["mnode", "snode"] {
+        let rows = format!("*ins_dnodes*|*ins_{kind}s*) table 2;; *) table;;");
+        let scenario = format!("peers=td-0; answer() {{ case $1 in {rows} esac; }}");
+        assert_eq!(Container::new(kind, "td-1").start(&scenario).count("taosd td"), 0);
+    }
 }
 
 #[test]
@@ -241,12 +246,32 @@ fn restart_stops_taosd_before_pid_1() {
 fn a_member_is_ready_only_with_taosd_and_its_adapter() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    let is_ready = |check: &str| {
+    let is_ready = |output: &str| {
         let script = lifecycle::readiness_command()[2].replace("/6041", &format!("/{port}"));
-        let script = format!("taos-check() {{ {check}; }}; {script}");
-        Command::new("bash").args(["-c", &script]).output().unwrap().status.success()
+        probe_passes(&script, output)
     };
-    assert!(is_ready("true") && !is_ready("false"));
+    assert_eq!(CHECK_OUTPUTS.map(is_ready), [false, false, true, true, false, false]);
     drop(listener);
-    assert!(!is_ready("true"));
+    assert!(!is_ready("2: service ok"));
+}
+
+#[test]
+fn a_member_is_alive_while_taosd_starts_or_runs() {
+    let is_alive = |output: &str| probe_passes(&lifecycle::liveness_command()[2], output);
+    assert_eq!(CHECK_OUTPUTS.map(is_alive), [false, true, true, true, false, false]);
+}
+
+const CHECK_OUTPUTS: [&str; 6] = [
+    "0: unavailable",
+    "1: network ok",
+    "2: service ok",
+    "3: service degraded",
+    "4: exiting",
+    "12/30 04:01:12: failed to load the configuration",
+];
+
+/// Runs a probe against a `taos --check` that prints `output` and exits with code 0.
+fn probe_passes(script: &str, output: &str) -> bool {
+    let script = format!("taos() {{ [ $1 = --check ] && printf '{output}\\r\\n'; }}; {script}");
+    Command::new("bash").args(["-c", &script]).output().unwrap().status.success()
 }
