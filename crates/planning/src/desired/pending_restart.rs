@@ -165,14 +165,10 @@ impl Desired {
     /// tsinfra upgrade, which need no restart now. False if the pod's image cannot be pulled: that
     /// pod has never run, so its restart is not deferred.
     pub fn is_pending_restart(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
-        let mut reasons = pod.as_pod().all_statuses().filter_map(|status| status.waiting_reason());
-        self.is_pending(set, pod.label(CONTROLLER_REVISION))
-            && !reasons.any(|reason| {
-                matches!(reason, "ErrImagePull" | "ImagePullBackOff" | "ImageInspectError")
-            })
+        self.is_pending(set, pod.label(CONTROLLER_REVISION)) && !pod.as_pod().lacks_image()
     }
 
-    /// True if a pod differs from its template only in online settings, so that a restart would
+/// True if a pod differs from its template only in online settings, so that a restart would
     /// change nothing else.
     pub fn differs_only_online(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
         let revision = pod.label(CONTROLLER_REVISION);

@@ -53,7 +53,7 @@ pub fn towards(
         cluster.members().find(|member| !member.is_serving())?;
         &record.from
     };
-    let mut started = pods().filter_map(|(_, pod)| started_version(pod));
+    let mut started = pods().filter_map(|(_, pod)| possibly_started_version(pod));
     let (from, to) = (from.to_owned(), to.to_owned());
     Some(UpgradeProgress {
         cluster: cluster.name.to_owned(),
@@ -118,6 +118,12 @@ pub fn started_version(pod: &LiveObject) -> Option<&str> {
     let status = pod.as_pod().main_status()?;
     status.running().or(status.termination()).or(status.last_termination())?;
     pod_version(pod.as_pod())
+}
+
+/// Returns the version in a pod's image, unless the image cannot be pulled. A pod that has not
+/// started may replace one that has.
+pub fn possibly_started_version(pod: &LiveObject) -> Option<&str> {
+    started_version(pod).or_else(|| pod_version(pod.as_pod()).filter(|_| !pod.as_pod().lacks_image()))
 }
 
 /// Returns the version in an image's tag, if there is one.

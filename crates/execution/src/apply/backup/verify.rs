@@ -69,7 +69,7 @@ pub(super) async fn compare_again(
     run: TaskRun<'_>,
     restore: RestoreProgress,
 ) -> Result<BackupResult, StepOutcome> {
-    let live = databases::watch_definitions(run).await?;
+    let live = restore.live_definitions(run).await?;
     let Comparison { mismatches, compared_values, .. } = compare(run, &restore, &live).await?;
     let backup = restore.manifest.backup;
     if mismatches.is_empty() {

@@ -77,6 +77,14 @@ impl<'a> PodView<'a> {
         self.main_status()?.started_at()
     }
 
+    /// True if a container is waiting because its image cannot be pulled.
+    pub fn lacks_image(self) -> bool {
+        let mut reasons = self.all_statuses().filter_map(|status| status.waiting_reason());
+        reasons.any(|reason| {
+            matches!(reason, "ErrImagePull" | "ImagePullBackOff" | "ImageInspectError" | "InvalidImageName")
+        })
+    }
+
     /// Returns the statuses of the init containers, followed by those of the other containers.
     pub fn all_statuses(self) -> impl Iterator<Item = ContainerStatusView<'a>> {
         self.init_statuses().chain(self.statuses())

@@ -136,7 +136,7 @@ pub fn newer_started<'a>(input: &PlanInput<'a>, cluster: &Cluster) -> Option<&'a
     let wanted = model.pools.first().and_then(|pool| upgrade::pod_version(pool.template()));
     let release = version_numbers(release(input, cluster));
     let pods = ownership::pods_of_cluster(input, &cluster.name);
-    pods.filter_map(|(_, pod)| upgrade::started_version(pod))
+    pods.filter_map(|(_, pod)| upgrade::possibly_started_version(pod))
         .filter(|version| Some(*version) != wanted && version_numbers(version) > release)
         .max_by_key(|version| version_numbers(version))
 }
