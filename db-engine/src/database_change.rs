@@ -117,6 +117,10 @@ pub enum DatabaseCondition {
     HasSnode {
         address: String,
     },
+    /// The member has no snode.
+    NoSnode {
+        address: String,
+    },
     /// The member is read-only, so it receives no data.
     #[serde(rename = "computes")]
     ReadOnly {
@@ -224,6 +228,7 @@ impl DatabaseCondition {
             | Self::NotLeader { address }
             | Self::HasQnode { address }
             | Self::HasSnode { address }
+            | Self::NoSnode { address }
             | Self::EmptyComputeNode { address }
             | Self::ReadOnly { address } => vec![address],
             Self::ReplicasOn { members, .. } | Self::Balanced { addresses: members } => {
@@ -252,6 +257,7 @@ impl DatabaseCondition {
             Self::Voter { .. } => "the database lists the member's mnode as ready".to_owned(),
             Self::HasQnode { .. } => "the database lists the member's qnode".to_owned(),
             Self::HasSnode { .. } => "the database lists the member's snode".to_owned(),
+            Self::NoSnode { .. } => "the database no longer lists the member's snode".to_owned(),
             Self::ReadOnly { .. } => "the database lists the member as ReadOnly".to_owned(),
             Self::EmptyComputeNode { .. } => "the compute nodes hold no replicas".to_owned(),
             Self::NoPlacementConstraint => {
@@ -338,6 +344,14 @@ impl DatabaseCondition {
                 if !streams.is_some_and(|streams| streams.snodes.contains(address)) {
                     return pending(format!("{} has no snode yet", host(address)));
                 }
+            }
+            Self::NoSnode { address } => {
+                let streams = topology.streams.as_ref();
+                if streams.is_none_or(|streams| streams.snodes.contains(address)) {
+                    return pending(format!("the snode of {} is not dropped yet", host(address)));
+                }
+                // An upgrade may start while a different member is down.
+                return Ok(());
             }
             Self::ReadOnly { address } => {
                 if !topology.compute_members.contains(address) {

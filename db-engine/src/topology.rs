@@ -142,7 +142,7 @@ pub enum TopologyPart {
 pub struct StreamObjects {
     /// The addresses of the members that have an snode.
     pub snodes: BTreeSet<String>,
-    /// The statements that drop these snodes, and all objects that an upgrade cannot keep.
+    /// The statements that drop the streams and TSMAs that an upgrade cannot keep.
     pub drops: Vec<String>,
 }
 

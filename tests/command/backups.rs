@@ -254,7 +254,7 @@ fn tdengine_3_4_has_no_backups() {
     site.edit("\"3.3.6.13\"", "\"3.4.2.8\"");
     site.expect("plan", 4, "this upgrade leaves cluster.power without backups");
 
-    // An upgrade would need `DROP SNODE` first, so the cluster is created again.
+    // Only a new cluster uses the `restore` key.
     site.run("destroy --consent cluster.power --auto-approve", 0);
     let (refusal, key) =
         ("cannot back up TDengine 3.4.2.8", "\nrestore = { from = \"backup.nightly\" }");

@@ -1,5 +1,6 @@
 //! An engine's releases and their images.
 
+use crate::database_change::DatabaseChange;
 use crate::engine::Unsupported;
 use crate::topology::Topology;
 
@@ -41,6 +42,11 @@ pub trait Releases {
     /// once.
     fn versions_interoperate(&self, _one: &str, _other: &str) -> bool {
         true
+    }
+
+    /// Returns the changes that must be complete before any member stops for an upgrade.
+    fn upgrade_preparation(&self, _to: &str, _: &Topology) -> Vec<DatabaseChange> {
+        Vec::new()
     }
 
     /// Checks an upgrade to a later release. The topology is `None` if the database does not

@@ -10,6 +10,7 @@
 //!   taosX.
 
 use crate::cluster::version_numbers;
+use crate::database_change::DatabaseChange;
 use crate::engine::{Releases, Topology, UpgradeError};
 use crate::tdengine::{Tdengine, streams};
 
@@ -97,6 +98,10 @@ impl Releases for Tdengine {
         topology: Option<&Topology>,
     ) -> Result<(), UpgradeError> {
         streams::check_upgrade(from, to, topology)
+    }
+
+    fn upgrade_preparation(&self, to: &str, topology: &Topology) -> Vec<DatabaseChange> {
+        streams::upgrade_preparation(to, topology)
     }
 
     /// A dnode rejects messages from a dnode whose version differs in the first three numbers

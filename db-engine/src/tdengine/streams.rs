@@ -2,7 +2,8 @@
 //!
 //! From 3.3.7.0, every stream needs an snode. Earlier releases need one for a stream on a database
 //! with several replicas (`mndCheckForSnode` in `mndStreamUtil.c` at 80e229ce). `DROP DNODE` also
-//! drops the dnode's snode (recorded).
+//! drops the dnode's snode (recorded). `DROP SNODE` deletes the snode's directory before it
+//! responds (`dmProcessDropNodeReq` in `dmEnv.c` at 80e229ce).
 
 use std::collections::BTreeSet;
 
@@ -27,7 +28,7 @@ const PRINTED_MAX: usize = 10;
 
 /// The part of the preparation that no query can check.
 const CLEAN_UP: &str = "drop the result tables of all former streams, and delete \
-                        /var/lib/taos/snode and /var/lib/taos/backup/checkpoint in every pod";
+                        /var/lib/taos/backup/checkpoint in every pod";
 
 /// Returns the queries for the snodes, and in the old engine for the streams and TSMAs.
 pub(super) fn queries(version: &str) -> &'static [QuerySpec] {
@@ -60,7 +61,6 @@ pub(super) fn read(version: &str, responses: &[Answer]) -> Result<StreamObjects,
         drops.extend(own.map(|name| format!("DROP STREAM {}", sql::identifier(name))));
     }
     let snodes = Rows::new(SNODES, responses.first())?;
-    drops.extend(snodes.ids("id")?.iter().map(|id| format!("DROP SNODE ON DNODE {id}")));
     let endpoints = snodes.strings("endpoint")?.into_iter();
     let snodes = endpoints.map(|endpoint| strip_port(endpoint).to_owned()).collect();
     Ok(StreamObjects { snodes, drops })
@@ -94,7 +94,21 @@ fn replaces_engine(from: &str, to: &str) -> bool {
     !from.is_empty() && !is_at_least(from, NEW_ENGINE) && is_at_least(to, NEW_ENGINE)
 }
 
-/// Checks that an upgrade to the new stream engine finds none of the old engine's objects.
+/// Returns the changes that drop the old engine's snodes before an upgrade to the new engine.
+pub(super) fn upgrade_preparation(to: &str, topology: &Topology) -> Vec<DatabaseChange> {
+    let streams = topology.streams.iter().filter(|_| replaces_engine(&topology.version, to));
+    let drop_snode = |address: &String| DatabaseChange {
+        name: format!("snode/{}/drop", host(address)),
+        title: format!("drop the snode on dnode {}: `DROP SNODE ON DNODE`", host(address)),
+        reason: format!("TDengine {to} fails to start with an snode of {}", topology.version),
+        member: Some(address.clone()),
+        statement: Some(Statement::long_running("DROP SNODE ON DNODE ").member_id(address)),
+        condition: DatabaseCondition::NoSnode { address: address.clone() },
+    };
+    streams.flat_map(|streams| &streams.snodes).map(drop_snode).collect()
+}
+
+/// Checks that an upgrade to the new stream engine finds no streams or TSMAs of the old engine.
 pub(super) fn check_upgrade(
     from: &str,
     to: &str,
@@ -108,7 +122,7 @@ pub(super) fn check_upgrade(
     let Some(topology) = topology else {
         return Err(UpgradeError::NeedsPreparation(Unsupported::new(
             format!("{hazard}, and tsinfra cannot query the database for them"),
-            format!("start the cluster with version {from}, and drop them. Also {CLEAN_UP}"),
+            format!("start the cluster with version {from} first, and upgrade while it responds"),
         )));
     };
     let Some(StreamObjects { drops, .. }) = &topology.streams else {
@@ -124,7 +138,7 @@ pub(super) fn check_upgrade(
     let printed = drops[..drops.len().min(PRINTED_MAX)].join("; ");
     let rest = if drops.len() > PRINTED_MAX { " The next plan lists more." } else { "" };
     Err(UpgradeError::Impossible(Unsupported::new(
-        format!("{hazard}, and the cluster still has some"),
+        format!("{hazard}, and the cluster still has streams or TSMAs"),
         format!(
             "save the definitions of any streams and TSMAs, which you must create again after the \
              upgrade. Run these statements: {printed};{rest} Then {CLEAN_UP}, and plan again"
@@ -137,9 +151,9 @@ pub(super) fn upgrade_warning(to: &str, topology: &Topology) -> Option<String> {
     let is_clear = topology.streams.as_ref()?.drops.is_empty();
     (is_clear && replaces_engine(&topology.version, to)).then(|| {
         format!(
-            "TDengine {NEW_ENGINE} replaces the stream engine. The cluster has no streams, TSMAs \
-             or snodes, and must get none before the upgrade. If it ever had any, first \
-             {CLEAN_UP}. Otherwise taosd fails to start."
+            "TDengine {NEW_ENGINE} replaces the stream engine. The cluster has no streams or \
+             TSMAs, and must get none before the upgrade. If it ever had any, first {CLEAN_UP}. \
+             Otherwise taosd fails to start."
         )
     })
 }

@@ -13,7 +13,7 @@ use serde_json::json;
 use tsinfra::desired::members;
 use tsinfra::observed::DatabaseView;
 use tsinfra::plan::rule::Rule;
-use tsinfra::plan::step::{Action, Risk, StepId};
+use tsinfra::plan::step::{Action, Expect, Risk, StepId};
 
 use super::injected_faults::{edit, within};
 use super::interrupted::pass;
@@ -260,35 +260,61 @@ fn vgroups_move_directly_to_remaining_dnodes() {
     assert_safe(&world);
 }
 
-#[test]
-fn upgrade_across_3_3_7_0_needs_the_snode_dropped_and_creates_it_after_the_restart() {
-    let (world, wanted) = (world(&changed(STACK, "3.3.7.5", "3.3.6.13")), stack(STACK));
-    let refused = plan(&world, &wanted);
-    let fix = "DROP SNODE ON DNODE 1";
-    assert!(refused.refusals.iter().any(|refusal| refusal.help.contains(fix)), "{refused:#?}");
-    let execute = Action::Execute {
-        member: within(Kind::Pod, "power-data-0"),
-        database: members::databases(&wanted).remove(0),
-        statement: Statement::long_running(fix),
-    };
-    block_on(world.sandbox.perform(&execute)).unwrap();
+/// Plans the upgrade to the version of [`STACK`], with its consent.
+fn upgrade_plan(world: &MonitoredWorld) -> Plan {
     let request = tsinfra::survey::PlanRequest {
-        stack: &wanted,
+        stack: &stack(STACK),
         digest: "",
         operation: tsinfra::plan::operation::Operation::Apply,
         consents: &["cluster.power".to_owned()],
     };
-    let plan = block_on(tsinfra::survey::plan(&world.sandbox, &request)).unwrap();
+    block_on(tsinfra::survey::plan(&world.sandbox, &request)).unwrap()
+}
+
+fn titled<'a>(plan: &'a Plan, title: &str) -> Vec<&'a StepId> {
+    plan.steps.iter().filter(|(_, step)| step.title.starts_with(title)).map(|(id, _)| id).collect()
+}
+
+/// True if the step `later` depends on `earlier`, directly or not.
+fn follows(plan: &Plan, later: &StepId, earlier: &StepId) -> bool {
+    plan.steps[later].after.iter().any(|id| id == earlier || follows(plan, id, earlier))
+}
+
+#[test]
+fn upgrade_across_3_3_7_0_drops_the_snode_first_and_creates_it_last() {
+    let world = world(&changed(STACK, "3.3.7.5", "3.3.6.13"));
+    let plan = upgrade_plan(&world);
     assert!(plan.refusals.is_empty(), "{plan:#?}");
-    let ids = |title: &str| -> Vec<&StepId> {
-        let steps = plan.steps.iter().filter(|(_, step)| step.title.starts_with(title));
-        steps.map(|(id, _)| id).collect()
-    };
-    let mut earlier = ids("create an snode");
-    for at in 0..1000 {
-        let Some(id) = earlier.get(at).copied() else { break };
-        earlier.extend(&plan.steps[id].after);
+    let (drop, create) = (titled(&plan, "drop the snode")[0], titled(&plan, "create an snode")[0]);
+    let is_recheck = |expect: &Expect| matches!(expect, Expect::NoStreams { .. });
+    assert!(plan.steps[drop].expects.iter().any(is_recheck));
+    let set = within(Kind::StatefulSet, "power-data");
+    let updates = plan.steps.iter().filter(|(_, step)| step.action.object() == Some(&set));
+    let changes: Vec<_> = updates.map(|(id, _)| id).chain(titled(&plan, "restart dnode")).collect();
+    assert_eq!(changes.len(), 4, "{plan:#?}");
+    for id in changes {
+        assert!(follows(&plan, id, drop) && follows(&plan, create, id), "{id}");
     }
-    let restarts = ids("restart dnode");
-    assert!(restarts.len() == 3 && restarts.iter().all(|id| earlier.contains(id)), "{plan:#?}");
+    assert!(run(&world, &plan).is_complete(&plan));
+    assert_settled(&world, &stack(STACK));
+}
+
+#[test]
+fn interrupted_upgrade_never_creates_an_snode_on_the_old_version() {
+    let mut resumed_after_drop = 0;
+    for events in 1..16 {
+        let world = world(&changed(STACK, "3.3.7.5", "3.3.6.13"));
+        super::interrupted::interrupt(&world, &upgrade_plan(&world), events);
+        pass(&world, 300);
+        let plan = upgrade_plan(&world);
+        let restarts = titled(&plan, "restart dnode");
+        for create in titled(&plan, "create an snode") {
+            assert!(restarts.iter().all(|id| follows(&plan, create, id)), "{events}: {plan:#?}");
+        }
+        let is_dropped = titled(&plan, "drop the snode").is_empty();
+        resumed_after_drop += usize::from(is_dropped && !restarts.is_empty());
+        assert!(run(&world, &plan).is_complete(&plan), "{events}: {plan:#?}");
+        assert!(titled(&upgrade_plan(&world), "drop the snode").is_empty(), "{events}");
+    }
+    assert!(resumed_after_drop > 0);
 }

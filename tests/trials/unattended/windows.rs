@@ -80,8 +80,8 @@ fn apply_is_finished_in_its_own_window() {
 
 #[test]
 fn restart_of_all_members_is_never_cut_in_half() {
-    let mut site = Site::new(stack_text("tdengine", "csi", &[]).replace("3.3.8.8", "3.3.7.5"));
-    site.edit("3.3.7.5", "3.3.8.8");
+    let mut site = Site::new(stack_text("tdengine", "csi", &[]).replace("3.3.8.8", "3.3.6.13"));
+    site.edit("3.3.6.13", "3.3.8.8");
     let request = tsinfra::survey::PlanRequest {
         stack: &site.stack(),
         digest: "",

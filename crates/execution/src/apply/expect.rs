@@ -160,6 +160,7 @@ pub fn is_transient(step: &Step, observed: &Observed) -> bool {
         match expect {
             Expect::Ready { object } => observed.objects.contains_key(object),
             Expect::Idle { .. } | Expect::OnlyMoves { .. } => true,
+            Expect::NoStreams { .. } => topology.is_none_or(|topology| topology.streams.is_none()),
             Expect::OthersRunning { address, id, .. } => topology.is_none_or(|topology| {
                 topology.members.get(address).is_some_and(|member| member.id == *id)
             }),
@@ -202,6 +203,7 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
             | Expect::MemberRemoved { .. }
             | Expect::Idle { .. }
             | Expect::OnlyMoves { .. }
+            | Expect::NoStreams { .. }
             | Expect::DatabaseUnreachable { .. },
             _,
         ) => None,
@@ -317,6 +319,11 @@ fn database_violation(expect: &Expect, cluster: &str, observed: &Observed) -> Op
             .then(|| format!("the database can reach {name} again")),
         Expect::Idle { .. } => topology.busy_reason(),
         Expect::OnlyMoves { .. } => topology.busy_reason_ignoring_moves(),
+        Expect::NoStreams { .. } => match &topology.streams {
+            Some(streams) if streams.drops.is_empty() => None,
+            Some(_) => Some("the database now has a stream or a TSMA".to_owned()),
+            None => Some("cannot query the database for streams and TSMAs".to_owned()),
+        },
         Expect::DatabaseUnreachable { .. } => Some("the database is responding again".to_owned()),
         Expect::MemberLost { address, id, .. } => why_not_lost(topology, name, address, *id),
         _ => None,

@@ -22,7 +22,9 @@ use crate::planner::draft::{
     reconcile_ids,
 };
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
-use crate::planner::facts::databases::versions::{ALL_POOLS, needs_full_restart};
+use crate::planner::facts::databases::versions::{
+    ALL_POOLS, incompatible_versions, needs_full_restart,
+};
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::{members, orphans, quorum, retired_pools, seed};
 use crate::planner::facts::objects::differences::any_restarts_members;
@@ -34,7 +36,7 @@ use crate::planner::steps::backup::safeguard::SafetyBackup;
 use crate::planner::steps::backup::{restore, safeguard};
 use crate::planner::steps::databases::change_database::{login_id, split_id};
 use crate::planner::steps::databases::{
-    change_database, clear_stall, initial_password, set_online,
+    change_database, clear_stall, initial_password, prepare_upgrade, set_online,
 };
 use crate::planner::steps::pool::PoolOperation;
 use crate::planner::steps::provision::{admit_members, bootstrap_cluster, join};
@@ -187,12 +189,16 @@ fn change_cluster(
     admit_members::steps(input, plan, cluster);
     // Statements may need the new members, and the members that are about to be removed.
     let staying = cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
-    let joined = staying.flat_map(join_steps).collect();
+    let joined = staying.clone().flat_map(join_steps).collect();
     let joined = initial_password::set(input, plan, cluster, joined);
     // A declared TTL would hide restored rows, so the statements of a restored cluster wait for the
     // next plan.
     if !matches!(cluster_restore(input, cluster), ClusterRestore::Due(..)) {
-        change_database::steps(input, plan, cluster, joined.clone());
+        // A resumed upgrade has no join steps, and its statements must not reach the old version.
+        let is_upgrade = incompatible_versions(input, cluster.name).is_some();
+        let upgraded = staying.filter(|_| is_upgrade);
+        let ready = upgraded.map(|pool| ready_id(&pool.stateful_set).if_planned());
+        change_database::steps(input, plan, cluster, joined.iter().cloned().chain(ready).collect());
     }
     plan.findings.merge(versions::check(input, cluster));
     let evacuation = redistribute::forecast_evacuation(input, plan, cluster);
@@ -231,6 +237,7 @@ fn change_cluster(
         }
     }
     plan.steps.reserve(BTreeSet::new());
+    prepare_upgrade::steps(input, plan, cluster);
     // Clients must not reach a database that still accepts the default password.
     let (opening, secured) = initial_password::before_clients(input, plan, cluster);
     plan.steps.order_after(opening, secured);

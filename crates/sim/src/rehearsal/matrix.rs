@@ -6,20 +6,14 @@ use std::time::Duration;
 
 use db_engine::cluster::{Role, ScaleOut, version_numbers};
 use db_engine::drivers::driver;
-use db_engine::engine::host;
-use db_engine::statement::Statement;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
-use tsinfra_model::observed::ReadScope;
 use tsinfra_model::plan::PlanPurpose;
 use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::plan::step::Action;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{
     LocalVolume, Pool, PrepareMode, Reclaim, ResourceMove, Stack, Storage, Tier, TierKind,
 };
-use tsinfra_model::world::World;
-use tsinfra_planning::desired::members;
 
 use super::converge::converge;
 use super::faults::fault::Fault;
@@ -59,7 +53,6 @@ pub async fn operations_in(name: &str, stack: &Stack, empty: SimCluster) -> Vec<
     let consents: Vec<String> =
         stack.clusters.keys().map(|cluster| format!("cluster.{cluster}")).collect();
     let created = with_data(after_apply(&empty, stack).await);
-    let prepared = without_snodes(&created, stack).await;
     let larger = changed(stack, scale_out);
     let scaled_out = with_data(after_apply(&empty, &larger).await);
     let (apply, edited) = (PlanPurpose::Apply, |change: fn(&mut Stack)| changed(stack, change));
@@ -74,7 +67,7 @@ pub async fn operations_in(name: &str, stack: &Stack, empty: SimCluster) -> Vec<
         ("grow", &created, edited(expand_volumes), apply),
         ("exchange", &created, edited(replace_pool), apply),
         ("scale out with migration", &created, changed(&larger, migrate), apply),
-        ("upgrade all at once", &prepared, edited(upgrade_at_once), apply),
+        ("upgrade all at once", &created, edited(upgrade_at_once), apply),
         ("retain", &created, edited(retain), apply),
         ("destroy", &created, stack.clone(), PlanPurpose::Destroy),
     ];
@@ -269,33 +262,6 @@ pub async fn after_operation(
     let context = TrialContext::new(base, stack);
     converge(&context, &Trial::new(stack, operation, &[]), &RealExecutor).await;
     context.sandbox.snapshot()
-}
-
-/// Drops the snodes that block an upgrade, as the plan's refusal instructs the user to.
-async fn without_snodes(base: &SimCluster, stack: &Stack) -> SimCluster {
-    let sandbox = Sandbox::from_snapshot(base.clone());
-    let scope = ReadScope { databases: members::databases(stack), ..ReadScope::default() };
-    let Ok(observed) = sandbox.observe(&scope).await else { return base.clone() };
-    for database in scope.databases {
-        let (Some(topology), Some(cluster)) =
-            (observed.topology(&database.cluster), stack.clusters.get(&database.cluster))
-        else {
-            continue;
-        };
-        let next = next_version(&cluster.version, 1);
-        if driver(cluster.engine).check_upgrade(&cluster.version, &next, Some(topology)).is_ok() {
-            continue;
-        }
-        let Some(address) = topology.members.keys().next() else { continue };
-        let member = ObjectKey::namespaced(Kind::Pod, &stack.namespace, host(address));
-        for text in topology.streams.iter().flat_map(|streams| &streams.drops) {
-            let (member, database) = (member.clone(), database.clone());
-            let statement = Statement::long_running(text);
-            // If this fails, the trial reports the refused upgrade.
-            let _ = sandbox.perform(&Action::Execute { member, database, statement }).await;
-        }
-    }
-    sandbox.snapshot()
 }
 
 /// Writes a little data to every simulated database, so that operations have regions to move and

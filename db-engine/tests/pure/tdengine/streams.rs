@@ -32,10 +32,10 @@ fn upgrade(topology: &Topology, to: &str) -> Result<(), UpgradeError> {
 }
 
 #[test]
-fn old_streams_tsmas_and_snodes_refuse_the_upgrade() {
+fn old_streams_and_tsmas_refuse_the_upgrade() {
     let old = observe("3.3.6.13", true, "none");
     let Err(UpgradeError::Impossible(refusal)) = upgrade(&old, "3.3.7.0") else { panic!() };
-    let drops = "DROP TSMA `shop`.`daily`; DROP STREAM `hourly`; DROP SNODE ON DNODE 1;";
+    let drops = "DROP TSMA `shop`.`daily`; DROP STREAM `hourly`; Then";
     assert!(refusal.help.contains(drops), "{}", refusal.help);
     assert_eq!(upgrade(&old, "3.3.6.14"), Ok(()));
     assert_eq!(upgrade(&observe("3.3.7.5", true, "none"), "3.3.8.8"), Ok(()));
@@ -47,7 +47,7 @@ fn a_prepared_upgrade_passes_with_a_warning() {
     assert_eq!(upgrade(&prepared, "3.3.8.8"), Ok(()));
     let cluster = ClusterSpec { version: "3.3.8.8".to_owned(), ..spec() };
     let warnings = driver(EngineKind::Tdengine).warnings(&cluster, &prepared).concat();
-    assert!(warnings.contains("/var/lib/taos/snode"), "{warnings}");
+    assert!(warnings.contains("/var/lib/taos/backup/checkpoint"), "{warnings}");
 }
 
 #[test]
@@ -77,4 +77,18 @@ fn a_healthy_cluster_without_an_snode_gets_one_on_the_seed_node() {
         degraded.members.get_mut(&td(2)).unwrap().state = MemberState::Unknown;
         assert!(names(&degraded).is_empty());
     }
+}
+
+#[test]
+fn only_an_upgrade_across_3_3_7_0_drops_the_snode() {
+    let drops = |from: &str, has_objects: bool, to: &str| {
+        driver(EngineKind::Tdengine).upgrade_preparation(to, &observe(from, has_objects, "none"))
+    };
+    let [drop] = &drops("3.3.6.13", true, "3.3.7.0")[..] else { panic!() };
+    assert!(drop.condition.check(&observe("3.3.6.13", true, "none")).is_err());
+    assert!(drop.condition.check(&observe("3.3.6.13", false, "ins_snodes")).is_err());
+    assert_eq!(drop.condition.check(&observe("3.3.6.13", false, "none")), Ok(()));
+    assert!(drops("3.3.6.13", false, "3.3.7.0").is_empty());
+    assert!(drops("3.3.6.6", true, "3.3.6.13").is_empty());
+    assert!(drops("3.3.7.5", true, "3.3.8.8").is_empty());
 }

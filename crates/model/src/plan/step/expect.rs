@@ -97,6 +97,12 @@ pub enum Expect {
         object: ObjectKey,
         cluster: String,
     },
+    /// The database responds, and has no streams or TSMAs that an upgrade cannot keep.
+    NoStreams {
+        /// The pod whose snode the step drops.
+        object: ObjectKey,
+        cluster: String,
+    },
     /// Moving a replica to its target pod does not put its region group on fewer nodes or in fewer
     /// zones. The check runs just before the step, because Kubernetes may schedule pods after
     /// planning.
@@ -156,6 +162,7 @@ impl Expect {
             | Self::MemberRemoved { object, .. }
             | Self::Idle { object, .. }
             | Self::OnlyMoves { object, .. }
+            | Self::NoStreams { object, .. }
             | Self::ReplicasSeparated { object, .. }
             | Self::DatabaseUnreachable { object, .. }
             | Self::NotReady { object, .. } => object,
@@ -178,6 +185,7 @@ impl Expect {
                 | Self::MemberRemoved { .. }
                 | Self::Idle { .. }
                 | Self::OnlyMoves { .. }
+                | Self::NoStreams { .. }
         )
     }
 
@@ -190,6 +198,7 @@ impl Expect {
             | Self::MemberRemoved { cluster, .. }
             | Self::Idle { cluster, .. }
             | Self::OnlyMoves { cluster, .. }
+            | Self::NoStreams { cluster, .. }
             | Self::DatabaseUnreachable { cluster, .. } => Some(cluster),
             _ => None,
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use db_engine::cluster::version_numbers;
+use db_engine::database_change::DatabaseChange;
 use db_engine::drivers::driver;
 use db_engine::engine::Topology;
 use tsinfra_model::k8s::object::ObjectKey;
@@ -13,6 +14,7 @@ use tsinfra_model::plan::Change;
 use tsinfra_model::plan::impact::is_newer_image;
 use tsinfra_model::stack::Cluster;
 
+use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::objects::nodes::{self, PodNodeState};
 use crate::planner::facts::objects::ownership;
@@ -75,6 +77,16 @@ pub fn incompatible_versions<'a>(
             .filter(|_| !all_running)
     };
     running_version.or_else(outdated_version).map(|from| (from, to))
+}
+
+/// Returns the database changes that must precede a cluster's upgrade.
+pub fn upgrade_preparation(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+) -> Vec<DatabaseChange> {
+    let to = release(input, cluster.declared);
+    let changes = cluster.topology.map(|topology| cluster.engine.upgrade_preparation(to, topology));
+    changes.unwrap_or_default()
 }
 
 /// Returns whether all members of a cluster must restart at once.

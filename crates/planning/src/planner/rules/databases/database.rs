@@ -8,7 +8,6 @@ use db_engine::database_change::{DatabaseChange, DatabaseCondition};
 use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
 use db_engine::statement::Statement;
-use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::stack::nearest::nearest;
@@ -23,6 +22,7 @@ use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Changes, Checked, Findings};
 use crate::planner::input::PlanInput;
+use crate::planner::rules::membership::quorum;
 
 /// Returns the database changes that are safe to make now. These changes are left to the next plan:
 ///
@@ -46,8 +46,10 @@ pub fn defer_unsafe_changes(
     changes.retain(
         |change| !matches!(&change.condition, DatabaseCondition::ReadOnly { address } if restarts(address)),
     );
-    // A drill's copy gets no streams, and an snode would block the upgrade that it may rehearse.
-    if matches!(input.operation, Operation::Drill { .. }) {
+    // While an upgrade cannot restart its members, the old version would get the snode again.
+    if facts::databases::versions::incompatible_versions(input, cluster.name).is_some()
+        && cluster.pools.iter().any(|pool| quorum::restart_blocker(input, pool).is_some())
+    {
         changes.retain(|change| !matches!(change.condition, DatabaseCondition::HasSnode { .. }));
     }
     let is_quorum_change = |change: &DatabaseChange| {
@@ -124,6 +126,12 @@ pub fn expected_topology(
             with_future_members(input, &cluster.desired.pools, &new)
         }
     };
+    // The snodes that an upgrade drops are created again after the restart.
+    if !facts::databases::versions::upgrade_preparation(input, cluster).is_empty()
+        && let Some(streams) = &mut topology.streams
+    {
+        streams.snodes.clear();
+    }
     for pool in cluster.storage_pools() {
         let (max_regions, restarts) = (
             facts::membership::members::max_regions(cluster.declared, &pool.name),

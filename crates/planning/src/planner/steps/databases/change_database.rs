@@ -109,6 +109,7 @@ pub fn step(
         DatabaseCondition::Idle
             | DatabaseCondition::PasswordSet
             | DatabaseCondition::HasSnode { .. }
+            | DatabaseCondition::NoSnode { .. }
             | DatabaseCondition::SettingApplied { .. }
             | DatabaseCondition::OptionsSet { .. }
             | DatabaseCondition::DurabilitySet { .. }
