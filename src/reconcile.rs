@@ -25,14 +25,15 @@ pub use saved::SavedApplyError;
 use crate::apply::event::{ReplanEvent, StepEvent};
 use crate::apply::lock_guard::{LockEvent, LockRequest};
 use crate::apply::{self, ApplyOutcome};
+use crate::backup::task::BackupResult;
 use crate::permissions::missing;
 use crate::plan::operation::Operation;
 use crate::plan::policy::window::Postponement;
 use crate::plan::step::StepId;
 use crate::plan::{Plan, PlanPurpose};
 use crate::survey::PlanError;
-use crate::world::World;
 use crate::world::records::RecordError;
+use crate::world::{StepOutput, World};
 
 /// The most follow-up plans of a maintenance task. `vacate` needs one for each member on local
 /// volumes, and a node runs 110 pods.
@@ -74,8 +75,8 @@ pub enum ReconcileEvent<'a> {
 }
 
 impl ReconcileEvent<'_> {
-    /// Returns the refusals, the failed steps or the definitions missing after a restore that the
-    /// event reports.
+    /// Returns the refusals, the failed steps, the definitions missing after a restore and the
+    /// incomplete backups that the event reports.
     pub fn problems(&self) -> Vec<String> {
         match self {
             Self::Planned(plan) => plan
@@ -88,10 +89,32 @@ impl ReconcileEvent<'_> {
                     drill::restored_backups(outcome).flat_map(|backup| backup.not_restored);
                 let missing = missing
                     .map(|why| format!("not restored: {}", crate::wording::escape_untrusted(why)));
-                outcome.reasons(plan).into_iter().chain(missing).collect()
+                outcome
+                    .reasons(plan)
+                    .into_iter()
+                    .chain(missing)
+                    .chain(self.incomplete_backups())
+                    .collect()
             }
             _ => Vec::new(),
         }
+    }
+
+    /// Describes each backup that the apply has stored without the rows of some tables.
+    pub fn incomplete_backups(&self) -> Vec<String> {
+        let Self::Applied { outcome, .. } = self else { return Vec::new() };
+        let describe = |output: &StepOutput| {
+            let StepOutput::Backup(result) = output else { return None };
+            let BackupResult::Created { backup, omitted_rows, .. } = &**result else { return None };
+            let tables = crate::wording::escape_untrusted(&omitted_rows.join("; "));
+            (!omitted_rows.is_empty()).then(|| {
+                format!(
+                    "backup {} is incomplete, which risks data loss: it has no rows of {tables}",
+                    backup.id
+                )
+            })
+        };
+        outcome.outputs.values().filter_map(describe).collect()
     }
 }
 

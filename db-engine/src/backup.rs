@@ -11,8 +11,8 @@ pub mod ranges;
 
 pub use answers::{AnswerTable, Answers, QueryResult, Unanswered};
 pub use definitions::{
-    ColumnShape, DatabaseDefinition, Definition, DefinitionPart, Definitions, RestoreStage,
-    TableShape, ValueKind,
+    ColumnShape, DatabaseDefinition, Definition, DefinitionPart, Definitions, OmittedRows,
+    RestoreStage, TableShape, ValueKind,
 };
 pub use fingerprint::{Fingerprint, SeriesDigest};
 pub use ranges::TimeRange;

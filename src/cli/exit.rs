@@ -17,7 +17,7 @@ pub(super) enum Exit {
     /// Something needs a person: `--detailed-exitcode` found changes or problems, or `--allow` does
     /// not cover the plan.
     Changes = 2,
-    /// The plan is stale, or the apply stopped partway.
+    /// The plan is stale, the apply stopped partway, or a new backup lacks rows.
     Halted = 3,
     /// A safety rule refused the plan.
     Refused = 4,

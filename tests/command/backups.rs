@@ -268,3 +268,31 @@ fn tdengine_3_4_has_no_backups() {
     site.edit("[backup.nightly]", "[backup.nightly]\nbefore_risky_steps = true");
     site.expect("destroy --consent cluster.power --auto-approve", 4, refusal);
 }
+
+#[test]
+fn backup_that_lacks_rows_is_incomplete() {
+    let site = Site::new("tdengine", "power", &format!("{S3}\nbefore_risky_steps = true"));
+    let table = "table `load1`.`images`";
+    let rows = db_engine::backup::OmittedRows {
+        database: "load1".to_owned(),
+        description: table.to_owned(),
+    };
+    Sandbox::open(&site.0.path().join(".tsinfra"))
+        .expect("the sandbox")
+        .modify_cluster(|cluster| cluster.backups.omitted_rows.push(rows));
+    let text = site.run("backup --auto-approve", 3);
+    for words in ["Backup incomplete", "data loss", table] {
+        assert!(text.contains(words), "{text}");
+    }
+    assert!(!text.contains("Backup complete!"), "{text}");
+    assert_eq!(site.backups().len(), 1);
+
+    site.expect("restore power --database load1 --as copy --auto-approve", 0, table);
+    let other = site.run("restore power --database load2 --as other --auto-approve", 0);
+    assert!(!other.contains(table), "{other}");
+
+    let destroy = "destroy --consent cluster.power --auto-approve";
+    site.expect(destroy, 3, "confirm with --consent backup.nightly");
+    site.expect("plan", 0, "No changes.");
+    site.run(&format!("{destroy} --consent backup.nightly"), 0);
+}

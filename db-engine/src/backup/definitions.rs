@@ -15,6 +15,16 @@ pub struct Definitions {
     pub global: Vec<Definition>,
     /// The objects of this cluster that a backup cannot contain, as noun phrases.
     pub omitted: Vec<String>,
+    /// The tables whose rows a backup cannot contain. Any entry makes the backup incomplete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted_rows: Vec<OmittedRows>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OmittedRows {
+    pub database: String,
+    /// The table and the reason, as a noun phrase.
+    pub description: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -58,10 +58,9 @@ impl Backups for TdengineBackups {
     }
 
     fn definitions(&self, answers: &Answers) -> QueryResult<Definitions> {
-        let mut omitted = Vec::new();
-        let databases = databases::read(answers, &mut omitted)?;
-        let global = global::read(answers, &mut omitted)?;
-        Ok(Definitions { databases, global, omitted })
+        let mut all = databases::read(answers)?;
+        all.global = global::read(answers, &mut all.omitted)?;
+        Ok(all)
     }
 
     fn time_bounds(

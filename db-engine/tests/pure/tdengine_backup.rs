@@ -246,8 +246,10 @@ fn a_blob_table_is_named_as_omitted_and_the_other_tables_are_exported() {
     let create = &mut result(&mut answers, "SHOW CREATE TABLE `shop`.`m`").rows[0][1];
     *create = json!(create.as_str().unwrap().replacen(") TAGS (", ", `image` BLOB) TAGS (", 1));
     let all = backups().definitions(&answers).unwrap();
-    let named = "table `shop`.`m` and all its rows, because it has a BLOB column".to_owned();
-    assert!(all.omitted.contains(&named), "{:?}", all.omitted);
+    let [rows] = &all.omitted_rows[..] else { panic!("{:?}", all.omitted_rows) };
+    assert_eq!(rows.database, "shop");
+    assert_eq!(rows.description, "table `shop`.`m`, which has a BLOB column");
+    assert!(definitions().omitted_rows.is_empty());
     let shop = &all.databases[0];
     assert_eq!(text(&shop.definitions, "table/m"), None);
     assert_eq!(text(&shop.definitions, "child/brief"), None);

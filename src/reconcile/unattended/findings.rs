@@ -159,6 +159,7 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
         .filter(|cluster| survey.observed.shutdown(&survey.stack.name, cluster.name).is_none());
     causes.extend(running.filter_map(|cluster| outage(cluster, &known)));
     causes.extend(failed_schedules(situation));
+    causes.extend(incomplete_backups(situation));
     causes.extend(full_volumes(situation));
     causes
 }
@@ -238,6 +239,23 @@ fn failed_schedules(
             last.detail
         );
         Some(Cause::lasting(&format!("{key} failed"), message))
+    })
+}
+
+/// The key of the cause that the last scheduled backup of `[backup.NAME]` lacks rows.
+pub(super) fn incomplete_key(name: &str) -> String {
+    format!("{} incomplete", Control::schedule_key(Repair::Backup, name))
+}
+
+/// Keeps reporting each incomplete scheduled backup, until a later one is complete.
+fn incomplete_backups(
+    Situation { survey, control, .. }: &Situation,
+) -> impl Iterator<Item = Cause> {
+    let mut settings = survey.stack.unattended.iter();
+    let is_allowed = settings.any(|settings| settings.allow.contains(&Repair::Backup));
+    survey.stack.backups.keys().filter(move |_| is_allowed).filter_map(|name| {
+        let key = incomplete_key(name);
+        Some(Cause::lasting(&key, control.attention.get(&key)?.message.clone()))
     })
 }
 

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use super::findings::{Cause, steps_key};
+use super::findings::{Cause, incomplete_key, steps_key};
 use super::situation::{Installation, Situation, Skip};
 use super::tasks::{REPLACEMENT, Task, Work};
 use super::{RunNotes, UnattendedRun};
@@ -111,7 +111,14 @@ impl UnattendedRun<'_> {
         let title = Control::schedule_key(repair, name).trim_end().to_owned();
         let cause =
             end.as_ref().err().cloned().or(problems.take().into_iter().next()).unwrap_or_default();
-        let (is_counted, sentence) = describe(end.as_ref().ok(), &title, &cause);
+        let (is_counted, mut sentence) = describe(end.as_ref().ok(), &title, &cause);
+        // The only problem of a finished backup is that it lacks rows. Another attempt would too.
+        let is_stored = repair == Repair::Backup && end == Ok(ReconcileEnd::Complete);
+        let incomplete = (is_stored && !cause.is_empty()).then(|| {
+            sentence = format!("`{title}` stored an incomplete backup.");
+            let message = format!("In backup.{name}, {cause}. Export those tables yourself.");
+            Cause::lasting(&incomplete_key(name), message)
+        });
         let is_over = !name.is_empty()
             && (end == Ok(ReconcileEnd::Complete) || is_counted && attempt == ATTEMPTS_MAX);
         let ended = world.now();
@@ -121,6 +128,11 @@ impl UnattendedRun<'_> {
             });
             if is_over {
                 finish_occurrence(control, &key, started);
+            }
+            if let Some(cause) = &incomplete {
+                cause.store(control, ended, true);
+            } else if is_stored {
+                control.attention.remove(&incomplete_key(name));
             }
         })
         .await?;

@@ -258,6 +258,24 @@ fn backups_and_drills_follow_their_schedules() {
 }
 
 #[test]
+fn incomplete_backup_needs_attention_until_one_is_complete() {
+    let mut site = Site::allowing("tdengine", &[Backup]);
+    site.wait_until(86_400, 0);
+    site.runs(1);
+    site.cluster.backups.omitted_rows.push(db_engine::backup::OmittedRows {
+        database: "shop".to_owned(),
+        description: "table `shop`.`images`".to_owned(),
+    });
+    site.runs(2 * 48);
+    let is_reported = |text: &String| text.contains("data loss") && text.contains("`images`");
+    assert!(matches!(&site.messages()[..], [only] if is_reported(only)), "{:?}", site.messages());
+    assert!(site.run_with(None).end.unwrap().attention.iter().any(is_reported));
+    site.cluster.backups.omitted_rows.clear();
+    site.runs(48);
+    assert_eq!(site.run_with(None).end.unwrap().attention, [""; 0]);
+}
+
+#[test]
 fn failing_backup_is_tried_twice_for_each_scheduled_time() {
     let mut site = Site::allowing("iotdb", &[Backup]);
     site.wait_until(86_400, 0);

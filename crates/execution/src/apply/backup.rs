@@ -137,8 +137,9 @@ impl Handover<'_> {
             (BackupTask::Open { create, .. }, _) => {
                 *catalog = repository::open(run, *create).await?
             }
-            (BackupTask::Survey { name }, _) => {
-                *output = TaskOutput::Surveyed(create::survey(run, catalog, name).await?);
+            (BackupTask::Survey { name, requires_all_rows }, _) => {
+                let backup = create::survey(run, catalog, name, *requires_all_rows).await?;
+                *output = TaskOutput::Surveyed(backup);
                 *backup_name = Some(name.clone());
             }
             (BackupTask::Cut { every_replica }, TaskOutput::Surveyed(backup)) => {

@@ -18,7 +18,7 @@ use crate::sealed::Format;
 
 /// A manifest with a different major version is rejected. Unknown fields of a later minor version
 /// are ignored.
-pub const MANIFEST_FORMAT: Format = Format { major: 1, minor: 0 };
+pub const MANIFEST_FORMAT: Format = Format { major: 1, minor: 1 };
 
 /// The limit for an uncompressed manifest. A series takes about 700 bytes, including its
 /// fingerprints.
@@ -33,7 +33,8 @@ pub struct BackupManifest {
     /// The database's version.
     pub version: String,
     pub tsinfra: String,
-    /// What the backup does not contain is listed in `definitions.omitted`.
+    /// What the backup does not contain is listed in `definitions.omitted` and
+    /// `definitions.omitted_rows`.
     pub definitions: Definitions,
     /// The files of each member, by the member's address.
     pub members: BTreeMap<String, MemberFiles>,

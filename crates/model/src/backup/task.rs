@@ -25,7 +25,12 @@ pub enum BackupTask {
     /// missing repository.
     Open { jobs: JobPlacement, create: bool },
     /// Reads the definitions, and fingerprints the databases. `name` is that of `[backup.NAME]`.
-    Survey { name: String },
+    Survey {
+        name: String,
+        /// True if the task must fail when the backup would lack rows.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        requires_all_rows: bool,
+    },
     /// Takes the stack lock, waits for replicas to catch up, and exports the data to the members'
     /// staging directories.
     Cut { every_replica: bool },
@@ -106,6 +111,8 @@ pub enum BackupResult {
         /// cannot compare them.
         changed_values: u64,
         omitted: Vec<String>,
+        /// The tables whose rows the backup lacks.
+        omitted_rows: Vec<String>,
     },
     Deleted {
         ids: BTreeSet<String>,
@@ -117,6 +124,8 @@ pub enum BackupResult {
         skipped_values: u64,
         /// The values in the requested time range, if there is one.
         kept_values: Option<u64>,
+        /// The tables of the restored databases whose rows the backup lacks.
+        omitted_rows: Vec<String>,
         /// The users, privileges and other global objects that the database rejected.
         not_restored: Vec<String>,
     },

@@ -17,6 +17,8 @@ use super::text::{escape_untrusted, paragraph};
 /// The most omissions that a result lists. The manifest has them all.
 const OMISSIONS_SHOWN: usize = 20;
 
+const OMITTED_ROWS: &str = "Warning: data loss in a restore. The backup has no rows of:";
+
 /// Returns the results of the backup steps that have completed.
 pub fn results(outcome: &ApplyOutcome) -> impl Iterator<Item = &BackupResult> {
     outcome.outputs.values().filter_map(|output| match output {
@@ -47,7 +49,7 @@ fn list(title: &str, items: &[String]) -> String {
 
 pub fn result(result: &BackupResult, paint: Paint) -> String {
     let (head, text, more) = match result {
-        BackupResult::Created { backup, added_bytes, changed_values, omitted } => {
+        BackupResult::Created { backup, added_bytes, changed_values, omitted, omitted_rows } => {
             let BackupSummary { id, series, .. } = backup;
             let text = format!(
                 "Backup {id} of backup.{} has {} in {} of files, and added {} to the repository.",
@@ -64,9 +66,11 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             let changed =
                 if *changed_values > 0 { escaped(&changed, "Note: ") } else { String::new() };
             (
-                "Backup complete!",
+                if omitted_rows.is_empty() { "Backup complete!" } else { "Backup incomplete" },
                 text,
-                list("Warning: the backup does not contain:", omitted) + &changed,
+                list(OMITTED_ROWS, omitted_rows)
+                    + &list("Warning: the backup does not contain:", omitted)
+                    + &changed,
             )
         }
         BackupResult::Deleted { ids } => {
@@ -77,6 +81,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             compared_values,
             skipped_values,
             kept_values,
+            omitted_rows,
             not_restored,
         } => {
             let kept =
@@ -95,6 +100,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             );
             let skipped =
                 if *skipped_values > 0 { escaped(&skipped, "Note: ") } else { String::new() };
+            let skipped = list(OMITTED_ROWS, omitted_rows) + &skipped;
             (
                 "Restore complete!",
                 text,

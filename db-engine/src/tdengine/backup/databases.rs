@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::{sql, tables};
 use crate::backup::{
-    AnswerTable, Answers, DatabaseDefinition, Definition, DefinitionPart, QueryResult, RestoreStage,
+    AnswerTable, Answers, DatabaseDefinition, Definition, DefinitionPart, Definitions, QueryResult,
+    RestoreStage,
 };
 use crate::engine::database_option::DAY_MS;
 use crate::statement::Statement;
@@ -25,10 +26,8 @@ const OTHER_OPTIONS: [&str; 3] = ["vgroups", "wal_level", "wal_fsync_period"];
 /// The values of a row of `ins_databases` that are not NULL, by column.
 type Row<'a> = BTreeMap<&'a str, String>;
 
-pub(super) fn read(
-    answers: &Answers,
-    omitted: &mut Vec<String>,
-) -> QueryResult<Vec<DatabaseDefinition>> {
+/// Reads the databases, and what a backup omits of them.
+pub(super) fn read(answers: &Answers) -> QueryResult<Definitions> {
     let response = answers.table(&Statement::read(DATABASES))?;
     // The system databases have no replica count.
     let user_rows = response.values(["replica"])?.into_iter().zip(&response.table.rows);
@@ -37,14 +36,19 @@ pub(super) fn read(
         let text = |cell: &Value| cell.as_str().map_or_else(|| cell.to_string(), str::to_owned);
         let row: Row<'_> = named.map(|(name, cell)| (name.as_str(), text(cell))).collect();
         let mut database = define(&row, response)?;
-        let mut omitted = omitted_options(&database.name, &row);
-        omitted.extend(tables::read(&mut database, answers)?);
-        Ok((database, omitted))
+        let mut omissions = tables::read(&mut database, answers)?;
+        omissions.objects.splice(..0, omitted_options(&database.name, &row));
+        Ok((database, omissions))
     };
     let mut all = sql::gather(user_rows.filter(|([replica], _)| !replica.is_null()).map(read_one))?;
     all.sort_by(|one, other| one.0.name.cmp(&other.0.name));
-    omitted.extend(all.iter_mut().flat_map(|entry| std::mem::take(&mut entry.1)));
-    Ok(all.into_iter().map(|(database, _)| database).collect())
+    let mut definitions = Definitions::default();
+    for (database, omissions) in all {
+        definitions.databases.push(database);
+        definitions.omitted.extend(omissions.objects);
+        definitions.omitted_rows.extend(omissions.rows);
+    }
+    Ok(definitions)
 }
 
 /// Defines a database without its tables. The database gets one replica, because the target cluster

@@ -6,7 +6,8 @@ use super::children::{self, ChildOptions};
 use super::schema::{TaosTable, TaosType};
 use super::sql::{self, NAME_BYTES, PagedList};
 use crate::backup::{
-    Answers, DatabaseDefinition, Definition, DefinitionPart, QueryResult, RestoreStage, TableShape,
+    Answers, DatabaseDefinition, Definition, DefinitionPart, OmittedRows, QueryResult,
+    RestoreStage, TableShape,
 };
 use crate::statement::Statement;
 
@@ -23,14 +24,17 @@ struct TableListing {
     virtual_tables: Vec<String>,
 }
 
+/// What a backup omits of one database.
+pub(super) struct Omissions {
+    pub(super) objects: Vec<String>,
+    pub(super) rows: Vec<OmittedRows>,
+}
+
 /// Adds the tables to `database`, and returns what a backup omits of them.
 ///
 /// The shapes have no columns, because the definitions contain them. The shape of an omitted table
 /// has no time column.
-pub(super) fn read(
-    database: &mut DatabaseDefinition,
-    answers: &Answers,
-) -> QueryResult<Vec<String>> {
+pub(super) fn read(database: &mut DatabaseDefinition, answers: &Answers) -> QueryResult<Omissions> {
     let name = &database.name;
     let listing = list(name, answers)?;
     let describe = |(table, comment): (&String, &String)| {
@@ -45,10 +49,12 @@ pub(super) fn read(
         Ok((table, Some([definition].into_iter().chain(children).collect::<Vec<_>>())))
     };
     let (mut omitted, mut tables, mut blob_tables) = (Vec::new(), Vec::new(), Vec::new());
+    let mut rows = Vec::new();
     for (table, definitions) in sql::gather(listing.comments.iter().map(describe))? {
         let Some(definitions) = definitions else {
             let path = sql::path(name, &table.name);
-            omitted.push(format!("table {path} and all its rows, because it has a BLOB column"));
+            let description = format!("table {path}, which has a BLOB column");
+            rows.push(OmittedRows { database: name.to_owned(), description });
             blob_tables.push(table.name);
             continue;
         };
@@ -64,7 +70,7 @@ pub(super) fn read(
     let skipped = listing.virtual_tables.into_iter().chain(blob_tables);
     let all = stored.chain(skipped.map(|name| (name, None)));
     database.tables = all.map(shape).collect();
-    Ok(omitted)
+    Ok(Omissions { objects: omitted, rows })
 }
 
 fn list(database: &str, answers: &Answers) -> QueryResult<TableListing> {

@@ -28,6 +28,7 @@ pub(super) async fn survey(
     run: TaskRun<'_>,
     catalog: &Catalog,
     name: &str,
+    requires_all_rows: bool,
 ) -> Result<PendingBackup, StepOutcome> {
     let (plan, scope) = (run.context.plan, &run.action.database);
     let (topology, _) = databases::observe(run).await?;
@@ -38,6 +39,14 @@ pub(super) async fn survey(
         return Err(failed(format!("backup {id} already exists. Check this computer's clock")));
     }
     let mut definitions = databases::watch_definitions(run).await?;
+    if requires_all_rows && !definitions.omitted_rows.is_empty() {
+        return Err(failed(format!(
+            "`before_risky_steps` requires a complete backup, but the backup would lack the rows \
+             of {}. Continuing risks data loss. Export those tables yourself, run `tsinfra backup \
+             STACK {name}` for the other tables, and then confirm with --consent backup.{name}",
+            omitted_rows(&definitions, None).join("; ")
+        )));
+    }
     definitions
         .omitted
         .extend(run.engine()?.omissions().iter().map(|omission| (*omission).to_owned()));
@@ -72,6 +81,13 @@ pub(super) async fn survey(
         has_every_replica: false,
     };
     Ok(PendingBackup { manifest, before })
+}
+
+/// Describes the tables whose rows a backup lacks, in one database or in all.
+pub(super) fn omitted_rows(definitions: &Definitions, database: Option<&str>) -> Vec<String> {
+    let all = definitions.omitted_rows.iter();
+    let selected = all.filter(|rows| database.is_none_or(|name| rows.database == name));
+    selected.map(|rows| rows.description.clone()).collect()
 }
 
 /// Uploads the exported files, and returns the complete manifest.
@@ -159,6 +175,7 @@ pub(super) async fn commit(
         added_bytes: manifest.members.values().map(|files| files.added_bytes).sum(),
         changed_values: manifest.counts().1,
         backup: manifest.backup,
+        omitted_rows: omitted_rows(&manifest.definitions, None),
         omitted: manifest.definitions.omitted,
     })
 }

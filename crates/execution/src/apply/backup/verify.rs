@@ -47,6 +47,8 @@ pub(super) async fn run(
             restore.manifest.backup.id
         )));
     }
+    let database = restore.part.as_ref().map(|part| part.database.as_str());
+    let omitted_rows = super::create::omitted_rows(&restore.manifest.definitions, database);
     let mut kept_values = None;
     if let Some(part) = restore.part.as_ref().filter(|part| part.from.or(part.to).is_some()) {
         for (_, database) in restore.databases() {
@@ -60,6 +62,7 @@ pub(super) async fn run(
         compared_values,
         skipped_values,
         kept_values,
+        omitted_rows,
         not_restored,
     })
 }

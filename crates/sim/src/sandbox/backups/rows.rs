@@ -83,7 +83,8 @@ pub(super) fn serve(
             let names = &listed(topology)
                 | &stored.into_iter().flat_map(|databases| databases.keys()).collect();
             let databases = names.into_iter().map(|name| definition(name, topology)).collect();
-            DataResponse::Definitions(Definitions { databases, ..Definitions::default() })
+            let omitted_rows = cluster.backups.omitted_rows.clone();
+            DataResponse::Definitions(Definitions { databases, omitted_rows, ..Default::default() })
         }
     })
 }

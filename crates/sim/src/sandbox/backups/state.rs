@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::backup::OmittedRows;
 use serde::{Deserialize, Serialize};
 use tsinfra_model::k8s::object::ObjectKey;
 
@@ -27,6 +28,9 @@ pub struct SimBackups {
     pub is_unreachable: bool,
     /// An injected fault: the files in every repository fail their checksums.
     pub is_corrupt: bool,
+    /// The tables that every database reports as not exportable. Tables are not simulated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted_rows: Vec<OmittedRows>,
 }
 
 /// A series with one value per second.

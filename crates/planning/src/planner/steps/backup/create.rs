@@ -28,7 +28,9 @@ pub fn steps(
     let (address, suspect) = (&cluster.address, unrepaired(input.observed, &cluster.database));
     let mut chain = TaskChain::new(input, backup.address(), cluster, &backup.repository, after);
     chain.open(plan, members, true);
-    let survey = BackupTask::Survey { name: backup.name.clone() };
+    let is_requested =
+        matches!(input.operation, Operation::Backup { request: BackupRequest::Create(_), .. });
+    let survey = BackupTask::Survey { name: backup.name.clone(), requires_all_rows: !is_requested };
     chain.then(
         plan,
         survey,
@@ -56,7 +58,7 @@ pub fn steps(
     );
     // Only `tsinfra backup` deletes backups. Before a risky step, the older ones are the most
     // valuable.
-    if matches!(input.operation, Operation::Backup { request: BackupRequest::Create(_), .. }) {
+    if is_requested {
         expire(input, plan, backup, &mut chain);
     }
     if !suspect.is_empty() {
