@@ -168,7 +168,7 @@ impl Desired {
         self.is_pending(set, pod.label(CONTROLLER_REVISION)) && !pod.as_pod().lacks_image()
     }
 
-/// True if a pod differs from its template only in online settings, so that a restart would
+    /// True if a pod differs from its template only in online settings, so that a restart would
     /// change nothing else.
     pub fn differs_only_online(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
         let revision = pod.label(CONTROLLER_REVISION);

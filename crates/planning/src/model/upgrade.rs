@@ -123,7 +123,8 @@ pub fn started_version(pod: &LiveObject) -> Option<&str> {
 /// Returns the version in a pod's image, unless the image cannot be pulled. A pod that has not
 /// started may replace one that has.
 pub fn possibly_started_version(pod: &LiveObject) -> Option<&str> {
-    started_version(pod).or_else(|| pod_version(pod.as_pod()).filter(|_| !pod.as_pod().lacks_image()))
+    started_version(pod)
+        .or_else(|| pod_version(pod.as_pod()).filter(|_| !pod.as_pod().lacks_image()))
 }
 
 /// Returns the version in an image's tag, if there is one.

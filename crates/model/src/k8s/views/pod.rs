@@ -81,7 +81,10 @@ impl<'a> PodView<'a> {
     pub fn lacks_image(self) -> bool {
         let mut reasons = self.all_statuses().filter_map(|status| status.waiting_reason());
         reasons.any(|reason| {
-            matches!(reason, "ErrImagePull" | "ImagePullBackOff" | "ImageInspectError" | "InvalidImageName")
+            matches!(
+                reason,
+                "ErrImagePull" | "ImagePullBackOff" | "ImageInspectError" | "InvalidImageName"
+            )
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::backup::OmittedRows;
 use serde::{Deserialize, Serialize};
 use tsinfra_model::k8s::object::ObjectKey;
 
@@ -31,6 +32,9 @@ pub struct SimBackups {
     /// database.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lossy_tag: Option<String>,
+    /// The tables that every database reports as not exportable. Tables are not simulated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted_rows: Vec<OmittedRows>,
 }
 
 /// A series with one value per second.
