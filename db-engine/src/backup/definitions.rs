@@ -61,6 +61,9 @@ pub enum ValueKind {
     Number,
     Boolean,
     Text,
+    /// Timestamps that KaiwuDB's `IMPORT` would corrupt.
+    Microseconds,
+    Nanoseconds,
     /// The values can only be counted.
     Other,
 }

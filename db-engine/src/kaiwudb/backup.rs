@@ -1,14 +1,15 @@
 //! Backups of KWDB 3: definitions from the catalog, and rows as CSV files.
 //!
-//! These modules are based on the source and the manual, and have not run on a real server. Go
-//! files are under `kwbase/pkg`, and SQL tests are under `qa/Integration/basic_v3`, of KWDB/KWDB at
-//! a5c90efc. Manual pages are from KWDB/docs at d0f4f362.
+//! The formats were observed on 3.2.1. Go files are under `kwbase/pkg`, and SQL tests are under
+//! `qa/Integration/basic_v3`, of KWDB/KWDB at a5c90efc. Manual pages are from KWDB/docs at d0f4f362.
 
 mod sql;
 mod catalog;
 mod statements;
+mod routines;
 mod schema;
 mod access;
+mod automation;
 mod digests;
 mod transfer;
 
@@ -24,6 +25,18 @@ const MAX_NAME_LENGTH: usize = 63;
 
 pub(super) struct KwdbBackups;
 
+/// The definitions of the databases. The privileges on them are the global definitions.
+fn define(databases: &[catalog::Database]) -> QueryResult<Definitions> {
+    let mut definitions = Definitions::default();
+    for database in databases.iter().filter(|database| !database.is_unused_built_in()) {
+        let schema = schema::define(database)?;
+        definitions.global.extend(access::grants(database, &schema.objects)?);
+        definitions.omitted.extend(schema.omitted);
+        definitions.databases.push(schema.database);
+    }
+    Ok(definitions)
+}
+
 impl Backups for KwdbBackups {
     fn staging_directory(&self) -> &'static str {
         transfer::STAGING
@@ -32,25 +45,26 @@ impl Backups for KwdbBackups {
     fn omissions(&self) -> &'static [&'static str] {
         &[
             "passwords",
-            "cluster settings, zone configurations, audit policies, schedules and database \
-             comments",
-            "streams, triggers, stored procedures and user-defined functions",
-            "table partitions, interleaving and the hash ring size of time-series tables",
+            "cluster settings, zone configurations and table statistics",
+            "the hash ring size and the partitions of time-series tables",
+            "the owners of sequences",
             "the tags of devices that have no rows",
         ]
     }
 
     fn definitions(&self, answers: &Answers) -> QueryResult<Definitions> {
-        answers.require(access::queries().into_iter().chain(catalog::cluster_queries()))?;
-        let databases = catalog::read(answers)?;
-        let mut definitions = Definitions { global: access::users(answers)?, ..Default::default() };
-        for database in databases.iter().filter(|database| !database.is_unused_built_in()) {
-            let schema = schema::define(database)?;
-            definitions.global.extend(access::grants(database, &schema.objects)?);
-            definitions.omitted.extend(schema.omitted);
-            definitions.databases.push(schema.database);
-        }
-        Ok(definitions)
+        answers.require(access::queries().into_iter().chain(automation::queries()))?;
+        let databases = catalog::read(answers, None)?;
+        let mut own = define(&databases)?;
+        let grants = std::mem::take(&mut own.global);
+        let mut all = Definitions { global: access::users(answers)?, ..own };
+        all.global.extend(grants);
+        automation::add(&mut all, &databases, answers)?;
+        Ok(all)
+    }
+
+    fn definitions_of(&self, database: &str, answers: &Answers) -> QueryResult<Definitions> {
+        define(&catalog::read(answers, Some(database))?)
     }
 
     fn time_bounds(
@@ -104,7 +118,7 @@ impl Backups for KwdbBackups {
     /// (`ts-delete.md`).
     fn delete_rows(&self, database: &DatabaseDefinition, range: TimeRange) -> Vec<Statement> {
         let statements = database.tables.iter().filter_map(|table| {
-            let filter = sql::time_filter(table.time_column.as_ref()?, range)?;
+            let filter = sql::time_filter(table, range)?;
             let table = sql::qualify(&database.name, &table.name);
             Some(Statement::long_running(format!("DELETE FROM {table}{filter}")))
         });

@@ -82,7 +82,7 @@ fn expressions(database: &DatabaseDefinition, column: &ColumnShape) -> Vec<Strin
         ValueKind::Number => vec![format!("avg({name})"), format!("stddev_pop({name})")],
         ValueKind::Boolean => vec![format!("sum(cast({name} AS INT32))")],
         ValueKind::Text => vec![format!("sum(length({name}))")],
-        ValueKind::Other => Vec::new(),
+        ValueKind::Microseconds | ValueKind::Nanoseconds | ValueKind::Other => Vec::new(),
     };
     [format!("count({name})")].into_iter().chain(values).collect()
 }

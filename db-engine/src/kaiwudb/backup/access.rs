@@ -23,16 +23,16 @@ pub(super) fn queries() -> [Statement; 3] {
     .map(Statement::read)
 }
 
-fn is_true(text: &str) -> bool {
+pub(super) fn is_true(text: &str) -> bool {
     text == "t" || text == "true"
 }
 
 /// Accepts a keyword from the catalog, which cannot be quoted.
-fn keyword(text: &str) -> QueryResult<&str> {
+pub(super) fn keyword(text: &str) -> QueryResult<&str> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b' ') {
         Ok(text)
     } else {
-        Err(Unanswered::Failed(format!("`{text}` is not a valid privilege or user option")))
+        Err(Unanswered::Failed(format!("`{text}` is not a valid keyword")))
     }
 }
 
@@ -103,8 +103,9 @@ pub(super) fn grants(database: &Database, objects: &[&Object]) -> QueryResult<Ve
     }
     for object in objects {
         for [grantee, privilege] in &object.grants {
+            let kind = if object.kind == "procedure" { "PROCEDURE" } else { "TABLE" };
             grant(
-                format!("TABLE {}", qualify(&database.name, &object.path())),
+                format!("{kind} {}", qualify(&database.name, &object.path())),
                 grantee,
                 privilege,
             )?;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::sql::{literal, qualify, quote};
 use crate::backup::{Answers, QueryResult, Unanswered};
 use crate::kaiwudb::databases::BUILT_IN;
-use crate::statement::Statement;
+use crate::statement::{Answer, Statement, sqlstate};
 
 /// The table into which a restore loads relational rows. No backup contains it.
 pub(super) const SCRATCH_TABLE: &str = "tsinfra_restore_rows";
@@ -16,6 +16,7 @@ pub(super) const SCRATCH_TABLE: &str = "tsinfra_restore_rows";
 pub(super) const PUBLIC: &str = "public";
 const VIRTUAL_SCHEMAS: &str = "('information_schema', 'pg_catalog', 'kwdb_internal')";
 const TEMPORARY_SCHEMA_PREFIX: &str = "pg_temp_";
+const UNDEFINED_TABLE: &str = "42P01";
 
 #[derive(Debug, Default)]
 pub(super) struct Database {
@@ -26,14 +27,15 @@ pub(super) struct Database {
     /// In seconds.
     pub(super) partition_interval: u64,
     pub(super) schemas: Vec<String>,
-    /// In the order of their creation.
+    pub(super) comment: Option<String>,
+    /// In the order of their creation, with the procedures last.
     pub(super) objects: Vec<Object>,
     /// The schema, the grantee and the privilege. The privileges of `public` are those of the
     /// database.
     pub(super) grants: Vec<[String; 3]>,
 }
 
-/// A table, a view or a sequence.
+/// A table, a view, a sequence or a procedure.
 #[derive(Debug, Default)]
 pub(super) struct Object {
     pub(super) id: String,
@@ -49,6 +51,14 @@ pub(super) struct Object {
     pub(super) dependencies: Vec<[String; 2]>,
     /// The columns of each secondary index.
     pub(super) indexes: BTreeMap<String, Vec<String>>,
+    /// The statements that create the secondary indexes, by name. Only a view needs them.
+    pub(super) index_statements: BTreeMap<String, String>,
+    /// The names of the `CHECK` constraints that older rows may violate.
+    pub(super) unvalidated_checks: Vec<String>,
+    /// The statements that create the triggers, in the order in which the triggers run.
+    pub(super) triggers: Vec<String>,
+    /// Of a procedure.
+    pub(super) comment: Option<String>,
     /// The grantee and the privilege.
     pub(super) grants: Vec<[String; 2]>,
     /// Of a time-series table, in seconds; 0 means forever.
@@ -79,16 +89,31 @@ impl Object {
     }
 }
 
-/// The queries for the schemas and for the retention of each table. The database `""` stands for
-/// all databases.
-pub(super) fn cluster_queries() -> [Statement; 2] {
+/// Returns the rows of a catalog table that older releases lack.
+pub(super) fn optional_rows<const N: usize>(
+    answers: &Answers,
+    query: &Statement,
+    columns: [&str; N],
+) -> QueryResult<Vec<[String; N]>> {
+    match answers.answer(query)? {
+        Answer::Refused { code, .. } if *code == sqlstate(UNDEFINED_TABLE) => Ok(Vec::new()),
+        _ => answers.table(query)?.texts(columns),
+    }
+}
+
+/// The queries for the schemas, for the retention of each table, and for the comments on databases
+/// and procedures. The database `""` stands for all databases.
+fn cluster_queries() -> [Statement; 3] {
     let schemas = format!(
         "SELECT catalog_name, schema_name, engine_type, \"retentions\", partition_interval FROM \
          \"\".information_schema.schemata WHERE catalog_name != 'system' AND schema_name NOT IN \
          {VIRTUAL_SCHEMAS} ORDER BY 1, 2"
     );
     let retentions = "SELECT table_id, \"lifetime\" FROM kwdb_internal.kwdb_retention";
-    [Statement::read(schemas), Statement::read(retentions)]
+    let comments = "SELECT object_id, object_name, \"comment\" FROM system.comments LEFT JOIN \
+                    kwdb_internal.kwdb_object_create_statement USING (object_id) WHERE \"type\" IN \
+                    (0, 4)";
+    [Statement::read(schemas), Statement::read(retentions), Statement::read(comments)]
 }
 
 fn database_queries(name: &str) -> [Statement; 7] {
@@ -131,8 +156,36 @@ fn database_queries(name: &str) -> [Statement; 7] {
     .map(Statement::read)
 }
 
-pub(super) fn read(answers: &Answers) -> QueryResult<Vec<Database>> {
-    let [schemas, retentions] = cluster_queries();
+/// The queries for what the `CREATE` statements of tables and views lack.
+fn detail_queries(name: &str) -> [Statement; 5] {
+    let (internal, postgres) = (qualify(name, "kwdb_internal"), qualify(name, "pg_catalog"));
+    [
+        format!(
+            "SELECT conrelid, conname FROM {postgres}.pg_constraint WHERE contype = 'c' AND NOT \
+             convalidated"
+        ),
+        format!(
+            "SELECT schemaname, tablename, indexname, indexdef FROM {postgres}.pg_indexes WHERE \
+             indexname != 'primary'"
+        ),
+        format!("SELECT table_id, create_statement FROM {internal}.kwdb_triggers"),
+        format!(
+            "SELECT procedure_id, schema_name, procedure_name, procedure_body FROM \
+             {internal}.kwdb_procedures ORDER BY 1"
+        ),
+        format!(
+            "SELECT procedure_schema, procedure_name, grantee, privilege_type FROM {}.\
+             procedure_privileges ORDER BY 3, 4",
+            qualify(name, "information_schema")
+        ),
+    ]
+    .map(Statement::read)
+}
+
+/// Reads all databases, or the database `only` if it exists.
+pub(super) fn read(answers: &Answers, only: Option<&str>) -> QueryResult<Vec<Database>> {
+    answers.require(cluster_queries())?;
+    let [schemas, retentions, comments] = cluster_queries();
     let (schemas, retentions) = (answers.table(&schemas)?, answers.table(&retentions)?);
     let mut databases = BTreeMap::<String, Database>::new();
     let columns =
@@ -146,13 +199,24 @@ pub(super) fn read(answers: &Answers) -> QueryResult<Vec<Database>> {
             interval.parse().map_err(|_| schemas.invalid("partition_interval"))?;
         database.schemas.extend((!schema.starts_with(TEMPORARY_SCHEMA_PREFIX)).then_some(schema));
     }
-    answers.require(databases.keys().flat_map(|name| database_queries(name)))?;
+    databases.retain(|name, _| only.is_none_or(|only| only == name));
+    let queries = |name: &String| database_queries(name).into_iter().chain(detail_queries(name));
+    answers.require(databases.keys().flat_map(queries))?;
+    let mut procedure_comments = BTreeMap::new();
+    let columns = ["object_id", "object_name", "comment"];
+    for [id, name, comment] in answers.table(&comments)?.texts(columns)? {
+        match databases.get_mut(&name) {
+            Some(database) => database.comment = Some(comment),
+            None => procedure_comments.extend([(id, comment)]),
+        }
+    }
     let lifetimes = retentions.texts(["table_id", "lifetime"])?.into_iter();
     let lifetimes: BTreeMap<String, String> = lifetimes.map(Into::into).collect();
     let mut sequences = Vec::new();
     for database in databases.values_mut() {
         read_objects(database, answers)?;
         for object in &mut database.objects {
+            object.comment = procedure_comments.remove(&object.id);
             if database.is_time_series && object.kind == "table" {
                 let seconds = lifetimes.get(&object.id).and_then(|lifetime| lifetime.parse().ok());
                 object.retention = seconds.ok_or_else(|| retentions.invalid("lifetime"))?;
@@ -215,6 +279,34 @@ fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
         if let Some(&at) = by_id.get(&id) {
             all[at].indexes.entry(index).or_default().push(column);
         }
+    }
+    let [checks, index_statements, triggers, procedures, procedure_grants] =
+        detail_queries(&database.name);
+    for [id, name] in answers.table(&checks)?.texts(["conrelid", "conname"])? {
+        if let Some(&at) = by_id.get(&id) {
+            all[at].unvalidated_checks.push(name);
+        }
+    }
+    let names = ["schemaname", "tablename", "indexname", "indexdef"];
+    for [schema, table, index, text] in answers.table(&index_statements)?.texts(names)? {
+        if let Some(&at) = by_name.get(&[schema, table]) {
+            all[at].index_statements.insert(index, text);
+        }
+    }
+    for [id, text] in optional_rows(answers, &triggers, ["table_id", "create_statement"])? {
+        if let Some(&at) = by_id.get(&id) {
+            all[at].triggers.push(text);
+        }
+    }
+    let names = ["procedure_schema", "procedure_name", "grantee", "privilege_type"];
+    let procedure_grants = optional_rows(answers, &procedure_grants, names)?;
+    let names = ["procedure_id", "schema_name", "procedure_name", "procedure_body"];
+    for [id, schema, name, create] in optional_rows(answers, &procedures, names)? {
+        let own = procedure_grants.iter().filter(|grant| grant[0] == schema && grant[1] == name);
+        let grants =
+            own.map(|[.., grantee, privilege]| [grantee.clone(), privilege.clone()]).collect();
+        let kind = "procedure".to_owned();
+        all.push(Object { id, schema, name, kind, create, grants, ..Object::default() });
     }
     let names = ["table_schema", "table_name", "grantee", "privilege_type"];
     for [schema, table, grantee, privilege] in table_grants?.texts(names)? {

@@ -46,11 +46,11 @@ pub(super) fn time_bounds(
     Ok(bounds.map(|(oldest, newest)| TimeRange { start: *oldest, end: newest + 1 }))
 }
 
-/// Parses a timestamp such as `2023-05-31 10:00:00.5+00:00`. A timestamp without an offset is in
-/// UTC.
+/// Parses a timestamp such as `2023-05-31 10:00:00.5+00:00`, and rounds it down. A timestamp
+/// without an offset is in UTC.
 fn milliseconds(text: &str) -> Option<i64> {
     let time = text.parse::<Timestamp>().or_else(|_| format!("{text}Z").parse());
-    time.ok().map(Timestamp::as_millisecond)
+    i64::try_from(time.ok()?.as_nanosecond().div_euclid(1_000_000)).ok()
 }
 
 pub(super) fn fingerprint(
@@ -61,7 +61,7 @@ pub(super) fn fingerprint(
     let mut reads = Vec::new();
     for table in &database.tables {
         let filter = match &table.time_column {
-            Some(column) => time_filter(column, range),
+            Some(_) => time_filter(table, range),
             None => (range == RELATIONAL).then(String::new),
         };
         let Some(filter) = filter else { continue };
@@ -107,6 +107,9 @@ fn aggregates(table: &TableShape, column: &ColumnShape) -> Vec<String> {
         ValueKind::Text => {
             let cast = if table.time_column.is_some() { "" } else { "::STRING" };
             vec![format!("sum(length({name}{cast}))"), format!("sum(crc32c({name}{cast}))")]
+        }
+        ValueKind::Microseconds | ValueKind::Nanoseconds => {
+            vec![format!("sum(crc32c({name}::STRING))")]
         }
         ValueKind::Other => Vec::new(),
     };

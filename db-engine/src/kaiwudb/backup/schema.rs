@@ -2,8 +2,8 @@
 //! them.
 
 use super::catalog::{Column, Database, Object, PUBLIC};
-use super::sql::{qualify, quote};
-use super::statements;
+use super::sql::{literal, qualify, quote};
+use super::{routines, statements};
 use crate::backup::{
     ColumnShape, DatabaseDefinition, Definition, DefinitionPart, QueryResult, RestoreStage,
     TableShape, Unanswered, ValueKind,
@@ -36,6 +36,7 @@ pub(super) fn define(source: &Database) -> QueryResult<Schema<'_>> {
             })?;
         }
     }
+    schema.add_routines(source);
     Ok(schema)
 }
 
@@ -59,7 +60,15 @@ fn containers(source: &Database) -> Vec<Definition> {
         Definition::new(format!("schema {name}"), RestoreStage::BeforeRows, "USE ")
             .then(DefinitionPart::Database, format!("; CREATE SCHEMA {name}; USE defaultdb"))
     });
-    [database.then(DefinitionPart::Database, options)].into_iter().chain(schemas).collect()
+    let comment = source.comment.iter().map(|comment| {
+        Definition::new("comment", RestoreStage::AfterRows, "COMMENT ON DATABASE ")
+            .then(DefinitionPart::Database, format!(" IS {}", literal(comment)))
+    });
+    [database.then(DefinitionPart::Database, options)]
+        .into_iter()
+        .chain(schemas)
+        .chain(comment)
+        .collect()
 }
 
 impl<'a> Schema<'a> {
@@ -70,25 +79,42 @@ impl<'a> Schema<'a> {
             .collect();
         match object.kind.as_str() {
             "sequence" => self.database.definitions.push(statements::sequence(object)?),
-            "table" => self.add_table(source, object, known)?,
+            "table" => self.add_table(source, object, &known)?,
             _ if known.len() < object.dependencies.len() => {
                 let name = qualify(&source.name, &object.path());
                 self.omitted
                     .push(format!("the view {name}, which depends on a different database"));
                 return Some(());
             }
-            _ => self.database.definitions.push(statements::view(source, object)?),
+            _ => self.database.definitions.extend(statements::view(source, object)?),
         }
         self.objects.push(object);
         Some(())
     }
 
-    fn add_table(
-        &mut self,
-        source: &Database,
-        table: &Object,
-        mut used: Vec<&Object>,
-    ) -> Option<()> {
+    /// Adds the procedures and the triggers, which can use every other object.
+    fn add_routines(&mut self, source: &'a Database) {
+        for object in &source.objects {
+            let name = qualify(&source.name, &object.path());
+            if object.kind == "procedure" {
+                match routines::procedure(source, object) {
+                    Some(definitions) => {
+                        self.database.definitions.extend(definitions);
+                        self.objects.push(object);
+                    }
+                    None => self.omitted.push(format!("the procedure {name}")),
+                }
+            }
+            for text in &object.triggers {
+                match routines::trigger(source, object, text) {
+                    Some(definition) => self.database.definitions.push(definition),
+                    None => self.omitted.push(format!("a trigger of table {name}")),
+                }
+            }
+        }
+    }
+
+    fn add_table(&mut self, source: &Database, table: &Object, used: &[&Object]) -> Option<()> {
         let (path, definitions) = (table.path(), &mut self.database.definitions);
         let name = qualify(&source.name, &path);
         // The statement of a time-series table lacks its tag indexes. They precede the comments,
@@ -102,8 +128,7 @@ impl<'a> Schema<'a> {
             definitions
                 .push(definition.then(DefinitionPart::Database, format!(".{path} ({columns})")));
         }
-        used.retain(|object| object.kind == "sequence");
-        definitions.extend(statements::table(source, table, &used)?);
+        definitions.extend(statements::table(source, table, used)?);
         let keys = table
             .alterations
             .iter()
@@ -116,26 +141,12 @@ impl<'a> Schema<'a> {
             ));
         }
         definitions.extend(keys);
-        if source.is_time_series && table.columns.iter().any(is_finer_than_milliseconds) {
-            self.omitted.push(format!(
-                "all rows of table {name}, because KWDB cannot import microsecond or nanosecond \
-                 timestamps"
-            ));
-            return Some(());
-        }
         let retentions = [self.database.retention_seconds, Some(table.retention)];
         self.database.retention_seconds =
             retentions.into_iter().flatten().filter(|seconds| *seconds > 0).min();
         self.database.tables.push(shape(source, table));
         Some(())
     }
-}
-
-/// `IMPORT` converts every time-series timestamp to milliseconds, whatever the column's precision
-/// (`TSParseAndRequireString` in `sql/sem/tree/parse_string.go`).
-fn is_finer_than_milliseconds(column: &Column) -> bool {
-    let sql_type = &column.sql_type;
-    sql_type.starts_with("TIMESTAMP") && (sql_type.ends_with("(6)") || sql_type.ends_with("(9)"))
 }
 
 /// The shape's name is the table's quoted path. Its columns are the ones that are exported.
@@ -166,8 +177,13 @@ fn shape(source: &Database, table: &Object) -> TableShape {
 fn value_kind(sql_type: &str, is_time_series: bool) -> ValueKind {
     match sql_type.split('(').next().unwrap_or_default() {
         _ if sql_type.ends_with("[]") => ValueKind::Text,
-        "INT" | "INT2" | "INT4" | "INT8" | "FLOAT" | "FLOAT4" | "FLOAT8" | "DECIMAL" => {
-            ValueKind::Number
+        // A `DECIMAL` can exceed the range of the aggregates, so it counts as text.
+        "INT" | "INT2" | "INT4" | "INT8" | "FLOAT" | "FLOAT4" | "FLOAT8" => ValueKind::Number,
+        "TIMESTAMP" | "TIMESTAMPTZ" if is_time_series && sql_type.ends_with("(6)") => {
+            ValueKind::Microseconds
+        }
+        "TIMESTAMP" | "TIMESTAMPTZ" if is_time_series && sql_type.ends_with("(9)") => {
+            ValueKind::Nanoseconds
         }
         "BOOL" => ValueKind::Boolean,
         "CHAR" | "NCHAR" | "VARCHAR" | "NVARCHAR" | "VARBYTES" => ValueKind::Text,

@@ -2,12 +2,16 @@
 
 use jiff::Timestamp;
 
-use crate::backup::TimeRange;
+use crate::backup::{TableShape, TimeRange, ValueKind};
 
 /// The oldest and the newest timestamp of a time-series table, in milliseconds
 /// (`sql/sem/tree/type_check.go`).
 const OLDEST: i64 = -62_167_219_200_000;
 const NEWEST: i64 = 31_556_995_200_000;
+
+/// The newest time of a table with nanoseconds, in milliseconds. A later time overflows in a
+/// comparison, which then matches the wrong rows.
+const NEWEST_NANOSECOND: i64 = i64::MAX / 1_000_000;
 
 pub(super) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
@@ -23,15 +27,18 @@ pub(super) fn qualify(database: &str, path: &str) -> String {
 }
 
 /// Returns the `WHERE` clause for a range in milliseconds, or `None` if the range cannot contain a
-/// row.
-pub(super) fn time_filter(column: &str, range: TimeRange) -> Option<String> {
-    if range.start >= range.end || range.start > NEWEST || range.end <= OLDEST {
+/// row of the table. A relational table has no such rows.
+pub(super) fn time_filter(table: &TableShape, range: TimeRange) -> Option<String> {
+    let column = table.time_column.as_ref()?;
+    let has_nanoseconds = table.columns.first()?.kind == ValueKind::Nanoseconds;
+    let (oldest, newest) = if has_nanoseconds { (0, NEWEST_NANOSECOND) } else { (OLDEST, NEWEST) };
+    if range.start >= range.end || range.start > newest || range.end <= oldest {
         return None;
     }
     let compare = |operator: &str, milliseconds: i64| {
         let time = Timestamp::from_millisecond(milliseconds).ok()?;
         let time = time.strftime("%Y-%m-%d %H:%M:%S%.3f+00:00");
-        (OLDEST < milliseconds && milliseconds <= NEWEST)
+        (oldest < milliseconds && milliseconds <= newest)
             .then(|| format!("{} {operator} '{time}'", quote(column)))
     };
     let limits: Vec<String> =
@@ -104,4 +111,14 @@ pub(super) fn join(tokens: &[Token<'_>]) -> String {
 /// The index of the first token that is `word`.
 pub(super) fn find(tokens: &[Token<'_>], word: &str) -> Option<usize> {
     tokens.iter().position(|token| token.text == word)
+}
+
+/// The index of the `)` that closes the `(` at `open`.
+pub(super) fn closing(tokens: &[Token<'_>], open: usize) -> Option<usize> {
+    let mut depth = 0;
+    let length = tokens.get(open..)?.iter().position(|token| {
+        depth += i32::from(token.text == "(") - i32::from(token.text == ")");
+        depth == 0
+    })?;
+    (length > 0).then_some(open + length)
 }

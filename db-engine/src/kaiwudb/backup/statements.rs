@@ -5,8 +5,10 @@
 //! not have the expected format.
 
 use super::catalog::{Database, Object};
-use super::sql::{Token, find, join, quote, tokens};
+use super::sql::{Token, closing, find, join, quote, tokens};
 use crate::backup::{Definition, DefinitionPart, RestoreStage};
+
+const ALLOW_HASH_SHARDING: &str = "SET experimental_enable_hash_sharded_indexes = true; ";
 
 /// Starts a definition with the tokens before `at`, and puts the object's full name in place of the
 /// token at `at`.
@@ -23,7 +25,7 @@ fn begin(
         .then(|| definition.then(DefinitionPart::Database, format!(".{}", object.path())))
 }
 
-fn append(mut definition: Definition, text: &str) -> Definition {
+pub(super) fn append(mut definition: Definition, text: &str) -> Definition {
     match definition.parts.last_mut() {
         Some(DefinitionPart::Text(last)) => last.push_str(text),
         _ => definition.parts.push(DefinitionPart::Text(text.to_owned())),
@@ -31,25 +33,31 @@ fn append(mut definition: Definition, text: &str) -> Definition {
     definition
 }
 
-/// Returns the table's definition, followed by those of its comments. `sequences` are the sequences
-/// that its defaults use.
+/// Returns the table's definition, followed by those of its unvalidated checks and its comments.
+/// `used` are the earlier objects on which it depends.
 pub(super) fn table(
     database: &Database,
     table: &Object,
-    sequences: &[&Object],
+    used: &[&Object],
 ) -> Option<Vec<Definition>> {
     let text = repair_defaults(table);
     let tokens = tokens(&text)?;
     let mut statements = tokens.split(|token| token.text == ";");
-    let create = without_options(statements.next()?);
-    let at = find(create, "TABLE")? + 1;
+    let mut create = statements.next()?.to_vec();
+    let checks = table.unvalidated_checks.iter().map(|name| take_check(&mut create, table, name));
+    let checks: Vec<Option<Definition>> = checks.collect();
+    let (columns, options) = create.split_at(options_start(&create));
+    let at = find(columns, "TABLE")? + 1;
     let key = format!("table {}", table.path());
-    let mut definition = begin(key, RestoreStage::BeforeRows, table, create, at)?;
+    let mut definition = begin(key, RestoreStage::BeforeRows, table, columns, at)?;
+    if find(columns, "BUCKET_COUNT").is_some() {
+        definition.parts.insert(0, DefinitionPart::Text(ALLOW_HASH_SHARDING.to_owned()));
+    }
     for (before, token) in
-        create.windows(3).skip(at - 1).map(|window| ([window[0].text, window[1].text], window[2]))
+        columns.windows(3).skip(at - 1).map(|window| ([window[0].text, window[1].text], window[2]))
     {
         // KWDB resolves the argument of `nextval` in the session's database.
-        let sequence = (before == ["nextval", "("]).then(|| named_sequence(token, sequences));
+        let sequence = (before == ["nextval", "("]).then(|| named_sequence(token, used));
         definition = match sequence.flatten().filter(|_| !database.name.contains('\'')) {
             Some(sequence) => {
                 let path = sequence.path().replace('\'', "''");
@@ -58,27 +66,46 @@ pub(super) fn table(
             None => append(definition, &join(&[token])),
         };
     }
-    if database.is_time_series {
+    definition = if database.is_time_series {
         // Without the clause, the table would inherit the database's retention
         // (`sql/create_table.go`).
-        definition = append(definition, &format!(" RETENTIONS {}s", table.retention));
-    }
+        append(definition, &format!(" RETENTIONS {}s", table.retention))
+    } else {
+        append_options(definition, options, used)?
+    };
     let comments = statements.map(|statement| {
         let subject = join(statement.get(4..find(statement, "IS")?)?);
         let key = format!("comment on {}{subject}", table.path());
         let definition = begin(key, RestoreStage::AfterRows, table, statement, 3)?;
         (statement[0].text == "COMMENT").then(|| append(definition, &join(&statement[4..])))
     });
-    [Some(definition)].into_iter().chain(comments).collect()
+    [Some(definition)].into_iter().chain(checks).chain(comments).collect()
 }
 
 pub(super) fn has_primary_key(table: &Object) -> bool {
     tokens(&repair_defaults(table)).is_some_and(|tokens| find(&tokens, "PRIMARY").is_some())
 }
 
-/// Removes the retention, the interleaving and the partitions, which follow the columns and the
+/// Removes a check from a `CREATE TABLE`, which prints it without `NOT VALID`. Returns the
+/// definition that adds the check after the rows.
+fn take_check(create: &mut Vec<Token<'_>>, table: &Object, name: &str) -> Option<Definition> {
+    let start = create.windows(4).position(|window| {
+        [window[0].text, window[1].text, window[3].text] == [",", "CONSTRAINT", "CHECK"]
+            && window[2].name() == name
+    })?;
+    let end = closing(create, start + 4)?;
+    let check: Vec<Token<'_>> = create.drain(start..=end).skip(2).collect();
+    let key = format!("check {}.{}", table.path(), quote(name));
+    let text = format!(".{} ADD CONSTRAINT{} NOT VALID", table.path(), join(&check));
+    Some(
+        Definition::new(key, RestoreStage::AfterRows, "ALTER TABLE ")
+            .then(DefinitionPart::Database, text),
+    )
+}
+
+/// The index at which the retention, the interleaving or the partitions follow the columns and the
 /// tags.
-fn without_options<'a>(create: &'a [Token<'a>]) -> &'a [Token<'a>] {
+fn options_start(create: &[Token<'_>]) -> usize {
     let mut depth = 0;
     let end = create.windows(2).position(|pair| {
         depth += i32::from(pair[0].text == "(") - i32::from(pair[0].text == ")");
@@ -86,14 +113,35 @@ fn without_options<'a>(create: &'a [Token<'a>]) -> &'a [Token<'a>] {
             && pair[0].text == ")"
             && ["retentions", "INTERLEAVE", "PARTITION"].contains(&pair[1].text)
     });
-    end.map_or(create, |end| &create[..=end])
+    end.map_or(create.len(), |end| end + 1)
 }
 
-fn named_sequence<'a>(argument: Token<'_>, sequences: &[&'a Object]) -> Option<&'a Object> {
+/// Appends the interleaving and the partitions of a relational table. Interleaving affects only
+/// where rows are stored, so it is left out if the parent is not among the `used` tables.
+fn append_options(
+    definition: Definition,
+    options: &[Token<'_>],
+    used: &[&Object],
+) -> Option<Definition> {
+    if find(options, "INTERLEAVE") != Some(0) {
+        return Some(append(definition, &join(options)));
+    }
+    let open = find(options, "(")?;
+    let name = options[open - 1].name();
+    Some(match used.iter().find(|object| object.kind == "table" && object.name == name) {
+        Some(parent) => {
+            let rest = format!(".{}{}", parent.path(), join(&options[open..]));
+            append(definition, " INTERLEAVE IN PARENT ").then(DefinitionPart::Database, rest)
+        }
+        None => append(definition, &join(&options[closing(options, open)? + 1..])),
+    })
+}
+
+fn named_sequence<'a>(argument: Token<'_>, used: &[&'a Object]) -> Option<&'a Object> {
     let path = argument.text.strip_prefix('\'')?.strip_suffix('\'')?.replace("''", "'");
     let last = *tokens(&path)?.last()?;
     let name = if last.text.starts_with('"') { last.name() } else { last.text.to_lowercase() };
-    sequences.iter().find(|sequence| sequence.name == name).copied()
+    used.iter().find(|object| object.kind == "sequence" && object.name == name).copied()
 }
 
 /// Restores the defaults of the form `e'...'`. KWDB prints them in lowercase, without the `e`, and
@@ -145,24 +193,65 @@ pub(super) fn sequence(sequence: &Object) -> Option<Definition> {
     Some(append(definition, &options))
 }
 
-/// A view's query names each table with its database and schema. Views are created last, because
+/// Returns the view's definition, followed by those of its indexes. Views are created last, because
 /// they can read rows.
-pub(super) fn view(database: &Database, view: &Object) -> Option<Definition> {
-    let tokens = tokens(&view.create).filter(|tokens| find(tokens, ";").is_none())?;
-    let start = find(&tokens, "VIEW")? + 1;
-    let key = format!("view {}", view.path());
-    let mut definition = begin(key, RestoreStage::Last, view, &tokens, start)?;
-    for (at, token) in tokens.iter().enumerate().skip(start + 1) {
-        let is_database = matches!(&tokens[at - 1..], [before, name, dot, schema, second_dot, ..]
-            if before.text != "." && dot.text == "." && second_dot.text == "."
-                && name.name() == database.name && database.schemas.contains(&schema.name()));
+pub(super) fn view(database: &Database, view: &Object) -> Option<Vec<Definition>> {
+    let single = |text| tokens(text).filter(|tokens| find(tokens, ";").is_none());
+    let mut create = single(&view.create)?;
+    let start = find(&create, "VIEW")? + 1;
+    // A materialized view lists its hidden key last, but its query has no such column.
+    if view.columns.last().is_some_and(|column| column.is_hidden) {
+        let end = closing(&create, start + 1)?;
+        create.drain(end - 2..end);
+    }
+    let definition =
+        begin(format!("view {}", view.path()), RestoreStage::Last, view, &create, start)?;
+    let definition = append_relocated(definition, database, &create[start + 1..], Names::Qualified);
+    let indexes = view.index_statements.iter().map(|(name, text)| {
+        let key = format!("index {}@{}", view.path(), quote(name));
+        let empty = Definition::new(key, RestoreStage::Last, "");
+        Some(append_relocated(empty, database, &single(text)?, Names::Qualified))
+    });
+    [Some(definition)].into_iter().chain(indexes).collect()
+}
+
+/// How a statement in the catalog names tables.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Names {
+    /// Always with the database and the schema.
+    Qualified,
+    /// As the user wrote them, which includes `DATABASE.TABLE`.
+    AsWritten,
+}
+
+/// Appends tokens, with the restored database in place of each mention of the original one.
+pub(super) fn append_relocated(
+    mut definition: Definition,
+    database: &Database,
+    tokens: &[Token<'_>],
+    names: Names,
+) -> Definition {
+    let is_dot = |at: usize| tokens.get(at).is_some_and(|token| token.text == ".");
+    for (at, token) in tokens.iter().enumerate() {
+        let is_prefix =
+            token.name() == database.name && is_dot(at + 1) && !is_dot(at.wrapping_sub(1));
+        let is_database = is_prefix
+            && tokens.get(at + 2).map(Token::name).is_some_and(|next| {
+                if is_dot(at + 3) {
+                    database.schemas.contains(&next)
+                } else {
+                    names == Names::AsWritten
+                        && !database.schemas.contains(&database.name)
+                        && database.objects.iter().any(|object| object.name == next)
+                }
+            });
         definition = if is_database {
             append(definition, token.space).then(DefinitionPart::Database, "")
         } else {
             append(definition, &join(&[*token]))
         };
     }
-    Some(definition)
+    definition
 }
 
 /// Also returns `None` if the alteration is not a foreign key to a table of the same database.

@@ -10,8 +10,10 @@ use super::catalog::{PUBLIC, SCRATCH_TABLE};
 use super::sql::{qualify, quote};
 use crate::backup::fingerprint::fnv1a;
 use crate::backup::{
-    DatabaseDefinition, Definitions, ExportUnit, Instruction, TableShape, Unexportable,
+    DatabaseDefinition, Definitions, ExportUnit, Instruction, TableShape, Unexportable, ValueKind,
 };
+use crate::kaiwudb::dialect::ServerBinary;
+use crate::kaiwudb::dialect::kwdb::KWDB;
 use crate::statement::Statement;
 use crate::topology::{MemberState, Topology};
 
@@ -20,6 +22,7 @@ pub(super) const STAGING: &str = "/kaiwudb/deploy/kwdb-container/extern/tsinfra-
 const STAGING_IN_URL: &str = "tsinfra-backup";
 
 const FINISH_EXPORT: &str = include_str!("finish_export.sh");
+const INSERT_ROWS: &str = include_str!("insert_rows.sh");
 
 /// Limits the rows that each node buffers. By default, a node buffers two chunks of 100,000 rows
 /// per CPU of its host (`sql/importer/exportcsv.go`).
@@ -52,6 +55,14 @@ pub(super) fn units(
     let databases = definitions.databases.iter().filter(|database| !database.tables.is_empty());
     let unit = |database: &DatabaseDefinition| {
         check_directories(database.tables.iter().map(|table| &table.name))?;
+        // The client that runs the inserts would take the next line for a command of its own.
+        let mut inserted = database.tables.iter().filter(|table| needs_inserts(table));
+        if let Some(table) =
+            inserted.find(|table| insert_target(database, table).contains(['\n', '\r']))
+        {
+            let path = qualify(&database.name, &table.name);
+            return Err(Unexportable::Table { path, problem: "has a line break in a name" });
+        }
         Ok(ExportUnit {
             member: members.next().ok_or(Unexportable::NoExporter("storage node"))?.clone(),
             directory: directory(&database.name),
@@ -72,6 +83,33 @@ fn url(member_id: i64, path: &str) -> String {
 
 fn column_list(table: &TableShape) -> String {
     table.columns.iter().map(|column| quote(&column.name)).collect::<Vec<_>>().join(", ")
+}
+
+/// `IMPORT` converts every time-series timestamp to milliseconds, whatever the column's precision
+/// (`TSParseAndRequireString` in `sql/sem/tree/parse_string.go`).
+fn needs_inserts(table: &TableShape) -> bool {
+    table
+        .columns
+        .iter()
+        .any(|column| matches!(column.kind, ValueKind::Microseconds | ValueKind::Nanoseconds))
+}
+
+fn insert_target(database: &DatabaseDefinition, table: &TableShape) -> String {
+    format!("{} ({})", qualify(&database.name, &table.name), column_list(table))
+}
+
+/// Loads a table with `INSERT`. An `INSERT ... SELECT` from a relational table would need a cluster
+/// setting.
+fn insert_rows(unit: &ExportUnit, target: &DatabaseDefinition, table: &TableShape) -> Instruction {
+    let kinds = table.columns.iter().map(|column| match column.kind {
+        ValueKind::Number | ValueKind::Boolean => 'n',
+        _ => 's',
+    });
+    let ServerBinary { path, certificates, .. } = KWDB.program;
+    let rows = format!("{}/rows", table_directory(unit, table));
+    let arguments =
+        [path.into(), certificates.into(), rows, insert_target(target, table), kinds.collect()];
+    Instruction::Script { text: INSERT_ROWS, arguments: arguments.into() }
 }
 
 fn run(text: String) -> Instruction {
@@ -143,5 +181,12 @@ pub(super) fn import(
             format!("DROP TABLE {scratch}"),
         ]
     };
-    target.tables.iter().flat_map(import_table).map(run).collect()
+    let load = |table: &TableShape| {
+        if needs_inserts(table) {
+            vec![insert_rows(unit, target, table)]
+        } else {
+            import_table(table).into_iter().map(run).collect()
+        }
+    };
+    target.tables.iter().flat_map(load).collect()
 }
