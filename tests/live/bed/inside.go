@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +12,10 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
 func inside(args []string) error {
@@ -35,7 +40,7 @@ func inside(args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := waitForSocket("/run/containerd/containerd.sock"); err != nil {
+	if err := waitForRuntime("/run/containerd/containerd.sock"); err != nil {
 		return err
 	}
 	// The name of the program may be covered by the disk; what this process is made from never is.
@@ -94,12 +99,21 @@ func run(name, program string, args ...string) (int, error) {
 	return command.Process.Pid, nil
 }
 
-func waitForSocket(path string) error {
-	for range 600 {
-		if _, err := os.Stat(path); err == nil {
-			return nil
+// waitForRuntime waits until containerd serves the CRI. The socket exists earlier, and a kubelet that
+// starts in between exits.
+func waitForRuntime(socket string) error {
+	connection, err := grpc.NewClient("unix://"+socket, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		return err
+	}
+	defer connection.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for {
+		_, err := cri.NewRuntimeServiceClient(connection).Version(ctx, &cri.VersionRequest{})
+		if err == nil || ctx.Err() != nil {
+			return err
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	return fmt.Errorf("%s does not come", path)
 }
