@@ -2,6 +2,8 @@
 //!
 //! The sandbox and the mock database server of the live tests run the same simulators.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::EngineKind;
@@ -22,6 +24,27 @@ pub enum Simulated {
     Iotdb(IotdbSim),
     Tdengine(TdengineSim),
     Kaiwudb(KaiwudbSim),
+}
+
+/// The properties of a database that a simulated restore keeps.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RestoredOptions {
+    /// The number of vgroups (TDengine).
+    pub groups: u32,
+    /// Such as `precision` (TDengine).
+    pub options: BTreeMap<String, String>,
+    pub is_relational: bool,
+}
+
+impl RestoredOptions {
+    pub fn of(name: &str, topology: &Topology) -> Self {
+        let database = topology.databases.get(name);
+        Self {
+            groups: database.map_or(0, |database| database.groups),
+            options: topology.database_options.get(name).cloned().unwrap_or_default(),
+            is_relational: database.is_some_and(|database| database.is_relational),
+        }
+    }
 }
 
 impl Simulated {
@@ -166,20 +189,19 @@ impl Simulated {
         self.inner_mut().answer(address, statement, now_ms)
     }
 
-    /// Creates a database with default options unless it exists, as a restore does. `groups` is its
-    /// number of vgroups (TDengine).
+    /// Creates a database unless it exists, as a restore does.
     ///
     /// # Errors
     /// Why the cluster cannot create the database.
     pub fn restore_database(
         &mut self,
         name: &str,
-        groups: u32,
+        options: RestoredOptions,
     ) -> Result<(), SimulatedRestoreError> {
         match self {
             Self::Iotdb(sim) => sim.restore_database(name),
-            Self::Tdengine(sim) => return sim.restore_database(name, groups),
-            Self::Kaiwudb(sim) => sim.restore_database(name),
+            Self::Tdengine(sim) => return sim.restore_database(name, options),
+            Self::Kaiwudb(sim) => sim.restore_database(name, options.is_relational),
         }
         Ok(())
     }

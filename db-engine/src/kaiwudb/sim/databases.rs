@@ -56,9 +56,9 @@ impl KaiwudbSim {
         (self.data_ranges, self.bytes_each)
     }
 
-    pub(crate) fn restore_database(&mut self, name: &str) {
+    pub(crate) fn restore_database(&mut self, name: &str, is_relational: bool) {
         if !BUILT_IN.contains(&name) {
-            let database = KaiwudbDatabase { is_relational: false, keep_days: 0, replicas: None };
+            let database = KaiwudbDatabase { is_relational, keep_days: 0, replicas: None };
             self.databases.entry(name.to_owned()).or_insert(database);
         }
     }

@@ -8,6 +8,7 @@ use super::hosts::Host;
 use super::vgroups::{SimulatedVnode, Vgroup, VnodeStage};
 use crate::placement::replica_map::{Load, LoadError};
 use crate::process::SimulatedRestoreError;
+use crate::simulated::RestoredOptions;
 
 /// A simulated time so far in the future that every running dnode has sent a heartbeat by then.
 const LATER_MS: u64 = u64::MAX / 2;
@@ -26,11 +27,19 @@ impl TdengineSim {
     pub(crate) fn restore_database(
         &mut self,
         name: &str,
-        groups: u32,
+        RestoredOptions { groups, options, .. }: RestoredOptions,
     ) -> Result<(), SimulatedRestoreError> {
         let empty = Load { databases: 1, groups: groups.max(1), bytes: 0, partitions: 0 };
         match self.add_databases(empty, &[1], |_| name.to_owned()) {
-            Ok(()) | Err(LoadError::HasData) => Ok(()),
+            Ok(()) => {
+                let mut clusters = self.clusters.iter_mut();
+                if let Some(cluster) = clusters.find(|cluster| cluster.databases.contains_key(name))
+                {
+                    cluster.options.insert(name.to_owned(), options);
+                }
+                Ok(())
+            }
+            Err(LoadError::HasData) => Ok(()),
             Err(LoadError::Absent | LoadError::NoCapacity) => {
                 Err(SimulatedRestoreError::OutOfDnodes)
             }

@@ -1,7 +1,7 @@
 //! The contents of the simulated databases: definitions, fingerprints, exports and imports.
 //!
 //! Each data region that `tsinfra load` has filled holds one series. A definition only creates its
-//! database, with default options.
+//! database.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +12,8 @@ use db_engine::backup::{
 use db_engine::drivers::driver;
 use db_engine::engine::Topology;
 use db_engine::placement::layout::RegionKind;
+use db_engine::simulated::RestoredOptions;
+use serde_json::json;
 use tsinfra_model::backup::job::StagingVolume;
 use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -132,16 +134,16 @@ fn derive(
     Ok(all)
 }
 
-/// The text of the only definition is the number of region groups.
+/// The text of the only definition is the database's [`RestoredOptions`] as JSON.
 fn definition(name: &str, topology: &Topology) -> DatabaseDefinition {
-    let groups = topology.databases.get(name).map_or(0, |database| database.groups).to_string();
+    let options = json!(RestoredOptions::of(name, topology)).to_string();
     let time_column = Some("time".to_owned());
     DatabaseDefinition {
         name: name.to_owned(),
         ticks_per_second: TICKS_PER_SECOND,
         retention_seconds: None,
         tables: vec![TableShape { name: "sensors".to_owned(), time_column, columns: Vec::new() }],
-        definitions: vec![Definition::new("database", RestoreStage::BeforeRows, groups)],
+        definitions: vec![Definition::new("database", RestoreStage::BeforeRows, options)],
     }
 }
 
@@ -202,8 +204,12 @@ fn operate(
             backups.staging.entry(staging).or_default().files.extend(files);
         }
         DataOperation::Define { database, definitions: [definition] } if !database.is_empty() => {
-            let groups = definition.statement("", "").text.parse().unwrap_or_default();
-            sim.restore_database(database, groups).map_err(SimDataError::database)?;
+            let text = definition.statement("", "").text;
+            // Older releases stored only the number of groups.
+            let older =
+                |_| RestoredOptions { groups: text.parse().unwrap_or(0), ..Default::default() };
+            let options = serde_json::from_str(&text).unwrap_or_else(older);
+            sim.restore_database(database, options).map_err(SimDataError::database)?;
             // Without this entry, the empty regions of the new database would count as loaded.
             let rows = backups.rows.entry(key.to_owned()).or_default();
             rows.entry(database.to_owned()).or_default();
