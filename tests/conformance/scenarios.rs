@@ -204,7 +204,9 @@ impl Run<'_> {
             Scenario::Restart => self.restart_with("restart").await?,
             Scenario::ScaleOut | Scenario::ScaleIn => {
                 let extra = i64::from(scenario == Scenario::ScaleOut);
-                self.deployment.reshape(|shape| shape.extra_members = extra)?;
+                self.deployment.reshape(|shape| {
+                    (shape.extra_members, shape.has_spare_volumes) = (extra, true)
+                })?;
                 self.change("apply --auto-approve").await?;
             }
             Scenario::Zones => {
@@ -303,7 +305,10 @@ impl Run<'_> {
                 self.dump = samples::load(&client, self.deployment.options.bulk_rows).await?;
                 self.ledger.get_mut().write_first_rows(&client).await?;
             }
-            None => drop(self.deployment.tsinfra("load --groups 6").await?),
+            None => {
+                self.deployment.tsinfra("load --databases 1 --groups 6").await?;
+                self.deployment.reshape(|shape| shape.has_simulated_data = true)?;
+            }
         }
         // IoTDB has created its regions without regard to zones.
         self.change("apply --auto-approve").await.map(drop)
@@ -347,7 +352,8 @@ impl Run<'_> {
             return Ok(Outcome::Skipped("IoTDB cannot rename a tree-model database"));
         }
         let source = rows::database(engine);
-        let line = format!("restore {BACKUP} --database {source} --as restored --auto-approve");
+        let cluster = &self.deployment.cluster().name;
+        let line = format!("restore {cluster} --database {source} --as restored --auto-approve");
         check_complete(&self.while_writing(&line).await?)?;
         if let Some(client) = self.deployment.client() {
             self.restored_ledger().compare(&client, &client.any_pod().await?, "restored").await?;
@@ -359,7 +365,7 @@ impl Run<'_> {
         self.deployment.destroy().await?;
         let Deployment { options, engine, place, ref shape, .. } = self.deployment;
         let (name, source) = (format!("{}-copy", shape.name), Some(shape.name.clone()));
-        let shape = Shape { name, source, ..Shape::default() };
+        let shape = Shape { name, source, has_spare_volumes: false, ..shape.clone() };
         self.deployment = Deployment::prepare(options, engine, place, shape).await?;
         self.ledger = self.restored_ledger().into();
         check_complete(&self.deployment.tsinfra("apply --auto-approve").await?)?;

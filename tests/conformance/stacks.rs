@@ -58,6 +58,10 @@ pub(crate) struct Shape {
     pub(crate) name: String,
     /// The number of storage members beyond those of the shipped stack.
     pub(crate) extra_members: i64,
+    /// False if only the first three local nodes have volumes, so that the voters start there.
+    pub(crate) has_spare_volumes: bool,
+    /// True after `tsinfra load`, which creates a database of its own.
+    pub(crate) has_simulated_data: bool,
     /// An earlier release than the one under test.
     pub(crate) version: Option<String>,
     /// The stack whose backup this one restores.
@@ -103,7 +107,7 @@ pub(crate) fn text(options: &Options, engine: &EngineOptions, shape: &Shape) -> 
         }
         for (pool_name, pool) in child(cluster, "pool").iter_mut() {
             // One tier for each pool, so that no PVC takes the local volume of another pool.
-            tiers.insert(pool_name.clone(), tier(options, &format!("{name}/{pool_name}")));
+            tiers.insert(pool_name.clone(), tier(options, shape, &format!("{name}/{pool_name}")));
             override_pool(
                 pool.as_table_mut().expect("a pool"),
                 pool_name,
@@ -124,6 +128,9 @@ fn override_cluster(cluster: &mut Table, engine: &EngineOptions, shape: &Shape) 
         EngineKind::Tdengine => TDENGINE_DATABASES,
         EngineKind::Kaiwudb(_) => "database = { conformance = {}, bulk = {} }",
     }));
+    if shape.has_simulated_data && engine.kind == EngineKind::Tdengine {
+        child(cluster, "database").extend(parse("load0 = { replica = 3 }"));
+    }
     if let Some(version) = shape.version.as_ref().or(engine.version.as_ref()) {
         cluster.insert("version".into(), version.as_str().into());
     }
@@ -154,7 +161,7 @@ fn override_pool(pool: &mut Table, name: &str, options: &Options, extra: i64) {
     }
 }
 
-fn tier(options: &Options, directory: &str) -> Value {
+fn tier(options: &Options, shape: &Shape, directory: &str) -> Value {
     match &options.storage {
         Storage::Class(class) => table([
             ("kind", "csi".into()),
@@ -170,7 +177,8 @@ fn tier(options: &Options, directory: &str) -> Value {
                     ("capacity", options.volume_size.as_str().into()),
                 ])
             };
-            let volumes: Vec<Value> = nodes.iter().map(volume).collect();
+            let count = if shape.has_spare_volumes { nodes.len() } else { 3 };
+            let volumes: Vec<Value> = nodes.iter().take(count).map(volume).collect();
             table([
                 ("kind", "local".into()),
                 ("prepare", "create".into()),
@@ -185,7 +193,12 @@ fn read(pairs: &[(&str, &str)], extra: i64) -> Vec<tsinfra::stack::Stack> {
     let options = Options::from_pairs(&[&[("CONTEXT", "lab")], pairs].concat());
     let options = options.expect("valid options").expect("an opt-in");
     let read = |engine| {
-        let shape = Shape { name: "run".to_owned(), extra_members: extra, ..Shape::default() };
+        let shape = Shape {
+            name: "run".to_owned(),
+            extra_members: extra,
+            has_spare_volumes: true,
+            ..Shape::default()
+        };
         let stack = tsinfra::language::read("stack.toml", &text(&options, engine, &shape));
         stack.unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)))
     };
