@@ -135,9 +135,21 @@ pub fn check_version_changes(input: &PlanInput<'_>, model: &ClusterModel<'_>) ->
     let cluster = model.declared;
     warn_tag_mismatch(input, &mut found, cluster);
     found.merge(check_downgrade(input, model));
-    let Some(topology) = model.topology else { return found };
-    found.merge(check_upgrade(input, cluster, &topology.version));
+    let reported = model.topology.map(|topology| topology.version.as_str());
+    if let Some(from) = reported.or_else(|| deployed_version(input, model)) {
+        found.merge(check_upgrade(input, cluster, from));
+    }
     found
+}
+
+/// The newest version in the StatefulSets of a database that does not respond. `None` if the tag of
+/// the stack's image does not name the release.
+fn deployed_version<'a>(input: &PlanInput<'_>, model: &'a ClusterModel<'_>) -> Option<&'a str> {
+    let wanted = upgrade::pod_version(model.pools.first()?.template())?;
+    let live =
+        model.pools.iter().filter_map(|pool| upgrade::pod_version(pool.live?.as_set().template()));
+    let newest = live.max_by_key(|version| version_numbers(version));
+    newest.filter(|_| wanted == versions::release(input, model.declared))
 }
 
 /// Refuses an upgrade that cannot read the stored data. An upgrade that needs manual preparation
