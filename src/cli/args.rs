@@ -57,6 +57,7 @@ Exit codes:
        fmt --check: a file is not formatted
        images --check: an image is missing
   3    The plan is stale, the apply stopped partway, or the window is closed. Run `apply` again
+       backup: the backup lacks the rows of a table
   4    Refused by a safety rule, or not yet supported by this version
   5    A step timed out (run `apply` again to continue), or members are down (run `status`)
   130  Interrupted";

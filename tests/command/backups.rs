@@ -299,7 +299,12 @@ fn tdengine_3_4_has_no_backups() {
 
 #[test]
 fn backup_that_lacks_rows_is_incomplete() {
-    let site = Site::new("tdengine", "power", &format!("{S3}\nbefore_risky_steps = true"));
+    let site = Site::new(
+        "tdengine",
+        "power",
+        &format!("{S3}\nbefore_risky_steps = true\nkeep = {{ last = 1 }}"),
+    );
+    site.run("backup --auto-approve", 0);
     let table = "table `load1`.`images`";
     let rows = db_engine::backup::OmittedRows {
         database: "load1".to_owned(),
@@ -313,7 +318,7 @@ fn backup_that_lacks_rows_is_incomplete() {
         assert!(text.contains(words), "{text}");
     }
     assert!(!text.contains("Backup complete!"), "{text}");
-    assert_eq!(site.backups().len(), 1);
+    assert_eq!(site.backups().len(), 2, "the complete backup must not expire");
 
     site.expect("restore power --database load1 --as copy --auto-approve", 0, table);
     let other = site.run("restore power --database load2 --as other --auto-approve", 0);

@@ -50,6 +50,8 @@ enum TaskOutput {
     Exported(PendingBackup),
     Uploaded(BackupManifest),
     Committed(BackupSeries),
+    /// The new backup lacks rows, which only older backups may have. None of those expires.
+    Incomplete,
     Selected(RestoreProgress),
     Loaded(RestoreProgress),
 }
@@ -150,12 +152,17 @@ impl Handover<'_> {
                 *output = TaskOutput::Uploaded(create::upload(run, backup).await?);
             }
             (BackupTask::Commit, TaskOutput::Uploaded(manifest)) => {
-                *output = TaskOutput::Committed(manifest.backup.series.clone());
+                *output = if manifest.definitions.omitted_rows.is_empty() {
+                    TaskOutput::Committed(manifest.backup.series.clone())
+                } else {
+                    TaskOutput::Incomplete
+                };
                 return create::commit(run, catalog, manifest).await.map(Some);
             }
             (BackupTask::Expire { ids, keep }, TaskOutput::Committed(series)) => {
                 return repository::expire(run, catalog, &series, ids, *keep).await;
             }
+            (BackupTask::Expire { .. }, TaskOutput::Incomplete) => {}
             (BackupTask::Select { source, part, target }, _) => {
                 let restore = load::select(run, catalog, source, part.as_ref(), *target).await?;
                 *output = TaskOutput::Selected(restore);
