@@ -8,7 +8,6 @@ pub mod operation;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::Role;
-use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::operation::Operation;
@@ -162,11 +161,7 @@ fn limit_moves(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMod
 /// otherwise time out. An apply and a repair clear a stall even if no step waits.
 fn clear_stall(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     let steps = replication::steps_of(input, plan, cluster).into_iter();
-    // A backup's first fingerprints must not come from a stalled replica either.
-    let is_survey = |step: &Step| {
-        step.action.backup().is_some_and(|action| matches!(action.task, BackupTask::Survey { .. }))
-    };
-    let waiting = steps.filter(|(_, step)| step.waits_for_replicas() || is_survey(step));
+    let waiting = steps.filter(|(_, step)| step.waits_for_replicas());
     let waiting: Vec<StepId> = waiting.map(|(id, _)| id.clone()).collect();
     let is_repair =
         matches!(input.operation, Operation::Repair { .. } | Operation::FinishReplacement);

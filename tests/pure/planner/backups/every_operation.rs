@@ -155,10 +155,7 @@ fn every_operation_passes_every_safeguard() {
         backed_up += usize::from(assert_protected(&name, &plan, is_risky, commits));
 
         let clears_stall = |id: &StepId, step: &Step| step.clears_stall(id);
-        let waits = |step: &Step| {
-            let is_survey = matches!(task_of(step), Some(BackupTask::Survey { .. }));
-            (step.waits_for_replicas() || is_survey) && step.repair.is_none()
-        };
+        let waits = |step: &Step| step.waits_for_replicas() && step.repair.is_none();
         unstalled += usize::from(assert_protected(&name, &plan, waits, clears_stall));
 
         // Only an eject removes the cluster from the state.

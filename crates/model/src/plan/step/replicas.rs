@@ -49,11 +49,10 @@ impl Step {
 
     /// Returns whether stalled replication would keep the step from starting or completing.
     pub fn waits_for_replicas(&self) -> bool {
-        let exports = self
-            .action
-            .backup()
-            .is_some_and(|action| matches!(action.task, BackupTask::Cut { .. }));
-        exports || self.catch_up_before().is_some() || self.catch_up_after().is_some()
+        let reads_rows = self.action.backup().is_some_and(|action| {
+            matches!(action.task, BackupTask::Survey { .. } | BackupTask::Cut { .. })
+        });
+        reads_rows || self.catch_up_before().is_some() || self.catch_up_after().is_some()
     }
 
     /// Returns the region groups whose replicas must be in sync before a step runs its action.
