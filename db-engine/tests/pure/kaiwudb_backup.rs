@@ -1,6 +1,8 @@
 //! KWDB backups: definitions, fingerprints, instructions and the export script.
 //!
-//! The catalog rows follow the formats in KWDB's source. They are not recordings.
+//! The catalog rows in this file are made up, so that the tests can damage them. `recorded` has those of a real server.
+
+mod recorded;
 
 use std::fs;
 use std::path::PathBuf;
@@ -28,7 +30,7 @@ fn run<T>(
     mut respond: impl FnMut(&str) -> String,
 ) -> Result<T, String> {
     let mut answers = Answers::default();
-    for _ in 0..4 {
+    for _ in 0..5 {
         let queries = match read(&answers) {
             Ok(result) => return Ok(result),
             Err(Unanswered::Failed(message)) => return Err(message),
@@ -43,7 +45,7 @@ fn run<T>(
             answers.0.insert(query, Answer::ResultTable(ResultTable { columns, rows }));
         }
     }
-    panic!("the read needs more than three rounds of queries");
+    panic!("the read needs more than four rounds of queries");
 }
 
 const CATALOG: [(&str, &str); 16] = [
@@ -140,9 +142,7 @@ BeforeRows: CREATE TABLE "new"."public"."hourly" (ts TIMESTAMPTZ(3) NOT NULL) {t
 BeforeRows: CREATE TABLE "new"."public"."fine" (ts TIMESTAMPTZ(9) NOT NULL) {tags} 60s"#
     );
     assert_eq!(render(&database.definitions).join("\n"), expected);
-    assert_eq!(database.retention_seconds, Some(3600));
-    assert_eq!(database.tables.len(), 2);
-    assert!(definitions.omitted[1].starts_with(r#"all rows of table "tsd"."public"."fine""#));
+    assert_eq!((database.retention_seconds, database.tables.len()), (Some(60), 3));
 }
 
 #[test]
@@ -201,7 +201,9 @@ proptest! {
 fn time_bounds_include_the_newest_row_and_skip_empty_tables() {
     let database = definitions().database("tsd").unwrap().clone();
     let bounds = |row: &str| {
-        let row = |query: &str| if query.contains("hourly") { "|" } else { row };
+        let row = |query: &str| {
+            if query.contains("hourly") || query.contains("fine") { "|" } else { row }
+        };
         run(|it| backups().time_bounds(&database, it), |it| format!("oldest|newest\n{}", row(it)))
     };
     let range = TimeRange { start: -500, end: 2_001 };
@@ -218,7 +220,16 @@ fn fingerprints_read_relational_tables_only_for_the_empty_range() {
         let read = |it: &Answers| backups().fingerprint(database, TimeRange { start, end }, it);
         let result = run(read, |query| {
             queries.push(query.to_owned());
-            format!("header\n{}", if query.contains("hourly") { "0" } else { row })
+            format!(
+                "header\n{}",
+                if query.contains("hourly") {
+                    "0"
+                } else if query.contains("fine") {
+                    "0|"
+                } else {
+                    row
+                }
+            )
         });
         (result, queries)
     };
@@ -248,6 +259,9 @@ fn a_range_outside_the_supported_years_deletes_nothing() {
     assert!(delete("tsd", i64::MAX - 1, i64::MAX).is_empty());
     assert!(delete("tsd", i64::MIN, i64::MIN + 1).is_empty());
     assert!(delete("shop", i64::MIN, i64::MAX).is_empty());
+    // In a table with nanoseconds, a comparison with the year 2500 overflows and matches every row.
+    let far = delete("tsd", 16_756_675_200_000, i64::MAX);
+    assert!(far.len() == 2 && far.iter().all(|it| !it.text.contains("fine")), "{far:?}");
 }
 
 #[test]
