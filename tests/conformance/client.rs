@@ -87,7 +87,12 @@ impl Client<'_> {
         let query = [Statement::read(text)];
         self.run(&pod, &query).await?;
         match self.send(&pod, engine.info().default_login.1, &query).await?.first() {
-            Some(Answer::Refused { code, .. }) if engine.is_login_denied(*code) => Ok(()),
+            // KWDB has no code of its own for this.
+            Some(Answer::Refused { code, message })
+                if engine.is_login_denied(*code) || message.contains("authentication failed") =>
+            {
+                Ok(())
+            }
             other => Err(format!("the default password was not rejected: {other:?}").into()),
         }
     }

@@ -31,6 +31,8 @@ const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
 /// The SQLSTATE class for invalid credentials.
 const INVALID_LOGIN: &str = "28";
+/// KWDB 3.2.1 sends this message with the code for an uncategorized error.
+const WRONG_PASSWORD: &str = "password authentication failed";
 
 pub(super) struct SqlConnection {
     client: Client,
@@ -117,7 +119,10 @@ async fn request_tls(stream: Box<dyn ByteStream>) -> Result<Box<dyn ByteStream>,
 /// another pod is tried.
 fn classify_rejection(refused: Answer) -> Result<Result<SqlConnection, Answer>, ConnectionError> {
     match refused {
-        Answer::Refused { code, message } if !format_code(code).starts_with(INVALID_LOGIN) => {
+        Answer::Refused { code, message }
+            if !format_code(code).starts_with(INVALID_LOGIN)
+                && !message.starts_with(WRONG_PASSWORD) =>
+        {
             Err(ConnectionError::Rejected { code, message })
         }
         refused => Ok(Err(refused)),

@@ -44,7 +44,7 @@ pub(super) fn serve(
         let login = super::basic_auth("root", &password);
         if !shared.is_authorized(ip, EngineKind::Kaiwudb(KaiwudbVariant::Kwdb), &login) {
             let message = "password authentication failed for user root".to_owned();
-            let refused = Answer::Refused { code: sqlstate("28P01"), message };
+            let refused = Answer::Refused { code: sqlstate("XXUUU"), message };
             return stream.write_all(&encode_answer("", &refused));
         }
     }

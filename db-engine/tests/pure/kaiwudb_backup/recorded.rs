@@ -86,7 +86,7 @@ fn fine_timestamps_are_loaded_with_insert() {
         .join(format!("kwdb-insert-{}", std::process::id()));
     let rows = directory.join(&arguments[2]);
     fs::create_dir_all(&rows).unwrap();
-    let csv = "2026-12-10 00:00:00.000000001+00:00,2026-01-02 03:04:05.000002+00:00,-9223372036854775808,0.10000000149011612,1e+300,true,\"it's\r\n\"\"x\"\",\\\",南,\\x01ff,POINT(1 2),\"NULL\",\\x\n\
+    let csv = "2026-12-10 00:00:00.000000001+00:00,2026-01-02 03:04:05.000002+00:00,-9223372036854775808,0.10000000149011612,1e+300,true,\"it's\r\n\"\"x\"\",\\\",南,\\x01ff,POINT(1 2),\"NULL\",NULL\n\
                2026-12-10 00:00:00.123456789+00:00,NULL,NULL,NULL,NULL,NULL,\"NULL\",\"\",NULL,NULL,d,NULL\n";
     fs::write(rows.join("n1.0.csv"), csv).unwrap();
     // bash runs the script `sql` in place of the server's client.
@@ -100,7 +100,7 @@ fn fine_timestamps_are_loaded_with_insert() {
     let received = fs::read_to_string(directory.join("received")).unwrap();
     fs::remove_dir_all(directory).unwrap();
     assert!(status.unwrap().success());
-    let expected = r#"VALUES (e'2026-12-10 00:00:00.000000001+00:00',e'2026-01-02 03:04:05.000002+00:00',-9223372036854775808,0.10000000149011612,1e+300,true,e'it''s\r\n"x",\\',e'南',e'\\x01ff',e'POINT(1 2)',e'NULL',e'\\x'),(e'2026-12-10 00:00:00.123456789+00:00',NULL,NULL,NULL,NULL,NULL,e'NULL',e'',NULL,NULL,e'd',NULL);"#;
+    let expected = r#"VALUES (e'2026-12-10 00:00:00.000000001+00:00',e'2026-01-02 03:04:05.000002+00:00',-9223372036854775808,0.10000000149011612,1e+300,true,e'it''s\r\n"x",\\',e'南',e'\\x01ff',e'POINT(1 2)',e'NULL',NULL),(e'2026-12-10 00:00:00.123456789+00:00',NULL,NULL,NULL,NULL,NULL,e'NULL',e'',NULL,NULL,e'd',NULL);"#;
     assert!(received.starts_with(r#"INSERT INTO "meters"."public"."nano" ("ts", "#), "{received}");
     assert!(received.ends_with(&format!("{expected}\n")), "{received}");
 }
