@@ -79,7 +79,8 @@ pub(crate) fn insert(
 pub(crate) fn count(engine: EngineKind, database: &str) -> Statement {
     Statement::read(match engine {
         EngineKind::Iotdb => format!("SELECT count(n) FROM root.{database}*.*"),
-        _ => format!("SELECT count(n) FROM {database}.readings"),
+        // The expression makes KWDB read the rows. Its `count(n)` is too low while they are in memory.
+        _ => format!("SELECT count(n + 0) FROM {database}.readings"),
     })
 }
 

@@ -140,7 +140,7 @@ SELECT * FROM objects.hashed
 SELECT * FROM objects.sharded
 SELECT * FROM objects.rare
 SELECT * FROM objects.log
-SELECT count(n), sum(n) FROM bulk.readings
+SELECT count(n + 0), sum(n + 0) FROM bulk.readings
 SELECT twice(i) FROM meters.plain
 CALL objects.total(1)
 -- A restore qualifies the name in `nextval`, and continues each sequence after its last value.
