@@ -18,9 +18,9 @@ pub use fingerprint::{Fingerprint, SeriesDigest};
 pub use ranges::TimeRange;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::Unsupported;
 use crate::statement::Statement;
 use crate::topology::Topology;
+use crate::unsupported::Unsupported;
 
 /// The backup procedure of an engine. A method that takes [`Answers`] is called again until it has
 /// all the responses it needs.

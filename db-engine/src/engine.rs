@@ -40,6 +40,7 @@ pub use workloads::{StopDelay, Workloads};
 pub use crate::topology::{
     Login, MemberState, ObservedDatabase, Topology, TopologyMember, TopologyPart, Voter, host,
 };
+pub use crate::unsupported::Unsupported;
 
 /// A database driver without I/O: it builds requests and parses responses.
 pub trait Engine:
@@ -56,18 +57,4 @@ pub trait Engine:
     + ClientAccess
     + Import
 {
-}
-
-/// Why a database cannot do what was requested, and the fix.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unsupported {
-    /// Why the request is unsupported, as a clause for an error message.
-    pub reason: String,
-    pub help: String,
-}
-
-impl Unsupported {
-    pub fn new(reason: impl Into<String>, help: impl Into<String>) -> Self {
-        Self { reason: reason.into(), help: help.into() }
-    }
 }

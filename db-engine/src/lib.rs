@@ -6,6 +6,7 @@
 //! Each module may import only the modules that are listed before it.
 
 pub mod wording;
+pub mod unsupported;
 pub mod cluster;
 pub mod secret;
 pub mod statement;

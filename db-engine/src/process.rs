@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::cluster::{EngineKind, KaiwudbVariant};
 use crate::engine::StopDelay;
 use crate::placement::replica_map::{Load, LoadError, ReplicaMap};
@@ -237,6 +239,27 @@ pub enum RemovalReaction {
     /// The process keeps running but stops responding.
     StopsResponding,
     Exits,
+}
+
+/// The properties of a database that a simulated restore keeps.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RestoredOptions {
+    /// The number of vgroups (TDengine).
+    pub groups: u32,
+    /// Such as `precision` (TDengine).
+    pub options: BTreeMap<String, String>,
+    pub is_relational: bool,
+}
+
+impl RestoredOptions {
+    pub fn of(name: &str, topology: &Topology) -> Self {
+        let database = topology.databases.get(name);
+        Self {
+            groups: database.map_or(0, |database| database.groups),
+            options: topology.database_options.get(name).cloned().unwrap_or_default(),
+            is_relational: database.is_some_and(|database| database.is_relational),
+        }
+    }
 }
 
 /// The reason why a simulated cluster cannot take restored data.

@@ -12,7 +12,9 @@ use crate::iotdb::sim::IotdbSim;
 use crate::kaiwudb::sim::KaiwudbSim;
 use crate::placement::replica_map::ReplicaMap;
 pub use crate::placement::replica_map::{Load, LoadError};
-pub use crate::process::{DatabaseProcess, ProcessKind, RemovalReaction, environment, variable};
+pub use crate::process::{
+    DatabaseProcess, ProcessKind, RemovalReaction, RestoredOptions, environment, variable,
+};
 use crate::process::{SimulatedRestoreError, Simulation};
 use crate::statement::{Answer, Statement};
 use crate::tdengine::sim::TdengineSim;
@@ -24,27 +26,6 @@ pub enum Simulated {
     Iotdb(IotdbSim),
     Tdengine(TdengineSim),
     Kaiwudb(KaiwudbSim),
-}
-
-/// The properties of a database that a simulated restore keeps.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct RestoredOptions {
-    /// The number of vgroups (TDengine).
-    pub groups: u32,
-    /// Such as `precision` (TDengine).
-    pub options: BTreeMap<String, String>,
-    pub is_relational: bool,
-}
-
-impl RestoredOptions {
-    pub fn of(name: &str, topology: &Topology) -> Self {
-        let database = topology.databases.get(name);
-        Self {
-            groups: database.map_or(0, |database| database.groups),
-            options: topology.database_options.get(name).cloned().unwrap_or_default(),
-            is_relational: database.is_some_and(|database| database.is_relational),
-        }
-    }
 }
 
 impl Simulated {

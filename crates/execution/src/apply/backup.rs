@@ -10,6 +10,7 @@ mod repository;
 mod databases;
 mod cut;
 mod create;
+mod restore_progress;
 mod define;
 mod load;
 mod verify;
@@ -17,7 +18,7 @@ mod verify;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 
-use load::RestoreProgress;
+use restore_progress::RestoreProgress;
 use task_run::{PendingBackup, TaskRun, Worker, out_of_order};
 use tsinfra_model::backup::catalog::{BackupSeries, Catalog};
 use tsinfra_model::backup::manifest::BackupManifest;

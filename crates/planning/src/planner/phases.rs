@@ -232,7 +232,14 @@ fn change_cluster(
         }
     }
     plan.steps.reserve(BTreeSet::new());
-    prepare_upgrade::steps(input, plan, cluster);
+    // Once a StatefulSet has the new image, any re-created pod starts the new version.
+    for prepared in prepare_upgrade::steps(input, plan, cluster) {
+        for set in cluster.sets() {
+            let pods = input.observed.pods_of(set).map(|(pod, _)| delete_id(pod));
+            let later = pods.chain(reconcile_ids(set)).chain([delete_id(set)]);
+            plan.steps.order_after(later, [prepared.clone()]);
+        }
+    }
     // Clients must not reach a database that still accepts the default password.
     let (opening, secured) = initial_password::before_clients(input, plan, cluster);
     plan.steps.order_after(opening, secured);

@@ -26,7 +26,7 @@ const MAX_IMBALANCE: u64 = 3;
 const RANGES_MAX: u64 = 4096;
 
 /// A replica that a node receives. A new replica has no source.
-struct ReplicaMove {
+struct RangeMove {
     source: Option<i64>,
     target: i64,
 }
@@ -163,11 +163,11 @@ impl KaiwudbSim {
         let held: u64 = self.nodes.values().map(|node| node.replicas).sum();
         let is_missing = held < self.ranges * self.effective_replicas();
         let next = if is_missing {
-            self.target_for(None).map(|target| ReplicaMove { source: None, target })
+            self.target_for(None).map(|target| RangeMove { source: None, target })
         } else {
             self.next_move()
         };
-        let Some(ReplicaMove { source, target }) = next else { return false };
+        let Some(RangeMove { source, target }) = next else { return false };
         source.into_iter().for_each(|source| self.adjust_replicas(source, -1));
         self.adjust_replicas(target, 1);
         true
@@ -189,9 +189,9 @@ impl KaiwudbSim {
     }
 
     /// The next move off a draining node, out of a crowded zone, or off the fullest node.
-    fn next_move(&self) -> Option<ReplicaMove> {
+    fn next_move(&self) -> Option<RangeMove> {
         let from = |id: &i64, node: &SimulatedNode| {
-            Some(ReplicaMove { source: Some(*id), target: self.target_for(Some(node))? })
+            Some(RangeMove { source: Some(*id), target: self.target_for(Some(node))? })
         };
         let is_draining = |node: &SimulatedNode| {
             (node.is_decommissioning || self.is_compute_only(node)) && node.replicas > 0
@@ -215,7 +215,7 @@ impl KaiwudbSim {
         });
         fullest.into_iter().find_map(|(id, node)| {
             if room[self.zone_of(node)] < 0 {
-                return Some(ReplicaMove { source: Some(*id), target: self.target_for(None)? });
+                return Some(RangeMove { source: Some(*id), target: self.target_for(None)? });
             }
             from(id, node)
                 .filter(|next| node.replicas > self.nodes[&next.target].replicas + MAX_IMBALANCE)

@@ -7,8 +7,7 @@ use super::cluster::{KEEP_DAYS, TdengineDatabase, WalOptions};
 use super::hosts::Host;
 use super::vgroups::{SimulatedVnode, Vgroup, VnodeStage};
 use crate::placement::replica_map::{Load, LoadError};
-use crate::process::SimulatedRestoreError;
-use crate::simulated::RestoredOptions;
+use crate::process::{RestoredOptions, SimulatedRestoreError};
 
 /// A simulated time so far in the future that every running dnode has sent a heartbeat by then.
 const LATER_MS: u64 = u64::MAX / 2;

@@ -110,7 +110,7 @@ fn drain_is_never_sent_through_the_service() {
     }
     for branch in KaiwudbVariant::ALL {
         let workload = driver(EngineKind::Kaiwudb(branch)).workload(&spec(), &pool());
-        assert!(workload.pre_stop.is_none(), "{branch:?}");
+        assert!(!workload.pre_stop.unwrap_or_default().concat().contains("drain"), "{branch:?}");
         assert_eq!((workload.command[1].as_str(), workload.grace_seconds), ("start", 300));
     }
 }

@@ -65,8 +65,10 @@ fn unknown_streams_do_not_count_as_none() {
 #[test]
 fn a_healthy_cluster_without_an_snode_gets_one_on_the_seed_node() {
     let names = |topology: &Topology| -> Vec<String> {
+        // The recorded cluster has two mnodes.
+        let spec = db_engine::cluster::ClusterSpec { voters: 2, ..spec() };
         let changes =
-            driver(EngineKind::Tdengine).pending_changes(&spec(), &[0, 1, 2].map(td), topology);
+            driver(EngineKind::Tdengine).pending_changes(&spec, &[0, 1, 2].map(td), topology);
         changes.unwrap().into_iter().map(|change| change.name).collect()
     };
     for version in ["3.3.6.13", "3.3.8.8"] {

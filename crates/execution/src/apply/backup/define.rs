@@ -8,7 +8,7 @@ use tsinfra_model::backup::request::{DataOperation, DataResponse, MemberHandle};
 use tsinfra_model::backup::task::RestoreTarget;
 
 use super::databases;
-use super::load::RestoreProgress;
+use super::restore_progress::RestoreProgress;
 use super::task_run::{TaskRun, failed};
 use crate::apply::outcome::StepOutcome;
 

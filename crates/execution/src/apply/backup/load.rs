@@ -19,19 +19,10 @@ use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
 use tsinfra_model::wording::summarize_names;
 
 use super::define::define;
+use super::restore_progress::RestoreProgress;
 use super::task_run::{TaskRun, failed, out_of_order};
 use super::{databases, repository};
 use crate::apply::outcome::StepOutcome;
-
-/// A restore whose backup is selected.
-pub(super) struct RestoreProgress {
-    pub(super) manifest: BackupManifest,
-    pub(super) part: Option<DatabaseRestore>,
-    pub(super) target: RestoreTarget,
-    /// The start of the names of this restore's marks.
-    pub(super) mark: String,
-    pub(super) not_restored: Vec<String>,
-}
 
 async fn marks(run: TaskRun<'_>) -> Result<BTreeSet<String>, StepOutcome> {
     let output = repository::command(run, "reading the progress", WorkerCommand::Marks).await?;
@@ -126,30 +117,6 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
         )))
     } else {
         Ok(())
-    }
-}
-
-impl RestoreProgress {
-    /// Reads the definitions that exist in the target.
-    pub(super) async fn live_definitions(
-        &self,
-        run: TaskRun<'_>,
-    ) -> Result<Definitions, StepOutcome> {
-        databases::watch_definitions(run, self.part.as_ref().map(|part| part.target.as_str())).await
-    }
-
-    /// Returns the databases to restore: each one's name in the backup, and its definition under
-    /// the target's name.
-    pub(super) fn databases(&self) -> Vec<(&str, DatabaseDefinition)> {
-        let restored = self.manifest.definitions.databases.iter().filter_map(|source| {
-            let name = match &self.part {
-                Some(part) if part.database != source.name => return None,
-                Some(part) => part.target.clone(),
-                None => source.name.clone(),
-            };
-            Some((source.name.as_str(), DatabaseDefinition { name, ..source.clone() }))
-        });
-        restored.collect()
     }
 }
 

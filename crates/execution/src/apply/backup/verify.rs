@@ -13,7 +13,7 @@ use tsinfra_model::observed::ReadScope;
 use tsinfra_model::stack::DatabaseRestore;
 
 use super::define::define;
-use super::load::RestoreProgress;
+use super::restore_progress::RestoreProgress;
 use super::task_run::{TaskRun, failed};
 use super::{databases, load, repository};
 use crate::apply::lock_guard::pause;

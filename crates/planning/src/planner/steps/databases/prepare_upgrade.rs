@@ -5,20 +5,23 @@ use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
 use db_engine::engine::host;
-use tsinfra_model::plan::step::{Expect, Step, Until};
+use tsinfra_model::plan::step::{Expect, Step, StepId, Until};
 
 use super::change_database::{self, login_id};
 use crate::model::cluster::ClusterModel;
-use crate::planner::draft::{PlanDraft, delete_id, reconcile_ids};
+use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::versions;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::waits;
 
-/// Adds the statements, and orders them before the cluster's restarts and StatefulSet changes. Once
-/// a StatefulSet has the new image, any re-created pod starts the new version. Call this function
-/// after the cluster's pools are planned.
-pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
-    let Some((pool, topology)) = cluster.seed_pool().zip(cluster.topology) else { return };
+/// Adds the statements, and returns their IDs.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+) -> Vec<StepId> {
+    let mut prepared = Vec::new();
+    let Some((pool, topology)) = cluster.seed_pool().zip(cluster.topology) else { return prepared };
     for change in versions::upgrade_preparation(input, cluster) {
         let (name, mut after) = (change.name.clone(), BTreeSet::from([login_id(cluster.name)]));
         if let Some(address) = change.member.clone()
@@ -38,11 +41,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
             Expect::Ready { object: object.clone() },
             Expect::NoStreams { object, cluster: cluster.name.to_owned() },
         ];
-        let prepared = plan.add_statement(cluster.name, &name, Step { expects, ..step });
-        for set in cluster.sets() {
-            let pods = input.observed.pods_of(set).map(|(pod, _)| delete_id(pod));
-            let later = pods.chain(reconcile_ids(set)).chain([delete_id(set)]);
-            plan.steps.order_after(later, [prepared.clone()]);
-        }
+        prepared.push(plan.add_statement(cluster.name, &name, Step { expects, ..step }));
     }
+    prepared
 }
