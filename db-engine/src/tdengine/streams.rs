@@ -13,7 +13,7 @@ use super::shows::{SNODES, STREAMS, TSMAS};
 use crate::database_change::{DatabaseChange, DatabaseCondition};
 use crate::engine::{ResponseError, Topology, Unsupported, UpgradeError, host};
 use crate::rows::Rows;
-use crate::statement::{Answer, QuerySpec, Statement};
+use crate::statement::{Answer, QuerySpec, Recipient, Statement};
 use crate::topology::{StreamObjects, TopologyPart, strip_port};
 
 /// The first release of the new stream engine. It fails to start on the old engine's objects
@@ -85,9 +85,14 @@ pub(super) fn pending_change(
         title: format!("create an snode on dnode {name}: `CREATE SNODE ON DNODE`"),
         reason: "the cluster has no snode, and `CREATE STREAM` needs one".to_owned(),
         member: Some(seed.to_owned()),
-        statement: Some(Statement::long_running("CREATE SNODE ON DNODE ").member_id(seed)),
+        statement: Some(on_own_dnode("CREATE SNODE ON DNODE ", seed)),
         condition: DatabaseCondition::HasSnode { address: seed.to_owned() },
     })
+}
+
+/// Builds a statement that the dnode itself receives, because a cluster may have no other.
+fn on_own_dnode(text: &str, address: &str) -> Statement {
+    Statement { recipient: Recipient::Subject, ..Statement::long_running(text).member_id(address) }
 }
 
 fn replaces_engine(from: &str, to: &str) -> bool {
@@ -102,7 +107,7 @@ pub(super) fn upgrade_preparation(to: &str, topology: &Topology) -> Vec<Database
         title: format!("drop the snode on dnode {}: `DROP SNODE ON DNODE`", host(address)),
         reason: format!("TDengine {to} fails to start with an snode of {}", topology.version),
         member: Some(address.clone()),
-        statement: Some(Statement::long_running("DROP SNODE ON DNODE ").member_id(address)),
+        statement: Some(on_own_dnode("DROP SNODE ON DNODE ", address)),
         condition: DatabaseCondition::NoSnode { address: address.clone() },
     };
     streams.flat_map(|streams| &streams.snodes).map(drop_snode).collect()
