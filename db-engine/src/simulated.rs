@@ -2,8 +2,6 @@
 //!
 //! The sandbox and the mock database server of the live tests run the same simulators.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::EngineKind;

@@ -290,6 +290,8 @@ fn tdengine_3_4_has_no_backups() {
     site.expect("apply --auto-approve", 4, refusal);
     site.edit(key, "");
     site.expect("apply --auto-approve", 0, "backup.nightly takes no backups");
+    site.edit("[backup.nightly]", "[backup.nightly]\nmax_age = \"1h\"");
+    site.expect("status --detailed-exitcode", 2, "No backup can be taken");
     site.expect("backup --auto-approve", 4, refusal);
     site.expect("drill --auto-approve", 4, refusal);
     site.expect("restore power --database load1 --auto-approve", 4, refusal);

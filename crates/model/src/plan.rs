@@ -111,6 +111,9 @@ pub struct Plan {
     /// The upgrades that the plan starts or continues.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upgrades: Vec<UpgradeProgress>,
+    /// The StatefulSets that return to a release that may be unable to read their data.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub forced_downgrades: BTreeSet<ObjectKey>,
     /// The fixes for members that will not recover automatically, by pod name. Plan files keep only
     /// the text of these fixes.
     #[serde(skip)]

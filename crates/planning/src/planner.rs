@@ -12,7 +12,7 @@ pub mod state;
 pub mod steps;
 pub mod phases;
 
-use facts::databases::versions::planned_upgrade;
+use facts::databases::versions::{planned_upgrade, unsupported_downgrade};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::selection::{ObjectOwners, Selection};
@@ -108,6 +108,12 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, selection: &Selection) ->
     if covers_stack && plan.purpose == PlanPurpose::Apply {
         let clusters = input.model.clusters.iter();
         plan.upgrades = clusters.filter_map(|cluster| planned_upgrade(input, cluster)).collect();
+        let downgraded = input
+            .model
+            .clusters
+            .iter()
+            .filter(|cluster| unsupported_downgrade(input, cluster).is_some());
+        plan.forced_downgrades = downgraded.flat_map(|cluster| cluster.sets().cloned()).collect();
     }
     plan.refusals.extend(restarts::refuse_rollout(input, &plan));
     if covers_stack && plan.selection.is_none() {

@@ -250,7 +250,11 @@ fn diagnostic_command(
         // An apply would only time out. The sandbox has no logs, and its members crash because of
         // injected failures.
         Some(pod) if survey.observed.objects.get(pod).is_some_and(pods::is_crashing) => {
-            format!("tsinfra sandbox recover {}", pod.name)
+            let node = survey.observed.objects.get(pod).and_then(|live| live.as_pod().node_name());
+            let is_down = |node: &&str| {
+                survey.observed.node(node).flatten().is_some_and(|live| !live.is_ready())
+            };
+            format!("tsinfra sandbox recover {}", node.filter(is_down).unwrap_or(&pod.name))
         }
         // An apply waits for the missing member and reports the cause.
         _ => invocation.command("apply STACK"),

@@ -107,8 +107,17 @@ fn half_upgraded_iotdb_needs_attention_and_consent_to_go_back() {
 
     project.edit(&text("iotdb", "2.0.7")).run("plan --consent cluster.db", 4);
     project.edit(&text("iotdb", "2.0.10")).assert_prints("plan", 4, "(downgrade)");
+    project.assert_prints("plan --consent cluster.db", 0, "because the older release may damage");
     project.assert_prints("apply --auto-approve --consent cluster.db", 0, "risk of data loss");
     project.assert_healthy();
+}
+
+#[test]
+fn new_members_make_an_upgrade_irreversible() {
+    let project = Project::applied(&text("kaiwudb", "3.2.0"));
+    project.edit(&text("kaiwudb", "3.2.1")).assert_prints("plan", 0, "Irreversible: from step 2,");
+    let grown = text("kaiwudb", "3.2.1").replace("nodes = 3", "nodes = 4");
+    project.edit(&grown).assert_prints("plan", 0, "Irreversible: from step 1,");
 }
 
 #[test]

@@ -80,8 +80,8 @@ const KEYS: [Key; 11] = [
     Key::new(
         "before_risky_steps",
         ValueType::Bool,
-        "If `true`, a plan takes a backup before its first step that deletes data of the cluster \
-         or cannot be undone.",
+        "If `true`, a plan takes a backup before its first step that deletes data of the cluster, \
+         upgrades it or cannot be undone.",
     )
     .default("`false`")
     .example("true"),

@@ -118,8 +118,18 @@ impl Plan {
             Some(upgrade) => {
                 (upgrade.downgrade == DowngradeSupport::Unsupported).then_some(CONVERTS_DATA)
             }
+            None if step.has_effect(StepEffect::RestartsMember)
+                && self.is_forced_downgrade(step) =>
+            {
+                Some("the older release may damage the data that the newer one wrote")
+            }
             None => why_irreversible(step),
         }
+    }
+
+    fn is_forced_downgrade(&self, step: &Step) -> bool {
+        let set = step.action.object().and_then(|pod| self.inventory.pools.set_of(pod));
+        set.is_some_and(|set| self.forced_downgrades.contains(&set))
     }
 
     /// Returns the name of the cluster that a pod or a StatefulSet belongs to.

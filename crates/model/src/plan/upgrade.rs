@@ -1,13 +1,14 @@
 //! An upgrade that is planned or unfinished, and the way back from it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::version_numbers;
 use db_engine::engine::DowngradeSupport;
 use serde::{Deserialize, Serialize};
 
 use super::effect::StepEffect;
-use super::step::Step;
+use super::step::{Action, Step};
+use crate::k8s::object::ObjectKey;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeProgress {
@@ -18,6 +19,9 @@ pub struct UpgradeProgress {
     pub to: String,
     /// The version in each pod's image, by pod name.
     pub members: BTreeMap<String, String>,
+    /// The StatefulSets that lack pods. Their new pods start with the new release.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub growing: BTreeSet<ObjectKey>,
     /// True if a container has started with a version after `from`, and so may have converted its
     /// data.
     pub has_started: bool,
@@ -45,10 +49,17 @@ impl UpgradeProgress {
         self.members.values().any(|version| version_numbers(version) > version_numbers(&self.from))
     }
 
-    /// True if the step restarts a member that does not have the new release yet.
+    /// True if the step starts a member with the new release for the first time.
     pub fn is_advanced_by(&self, step: &Step) -> bool {
-        step.action.object().is_some_and(|pod| self.is_behind(&pod.name))
-            && step.has_effect(StepEffect::RestartsMember)
+        match &step.action {
+            Action::Create { object, .. } | Action::Update { object, .. } => {
+                self.growing.contains(object)
+            }
+            action => {
+                action.object().is_some_and(|pod| self.is_behind(&pod.name))
+                    && step.has_effect(StepEffect::RestartsMember)
+            }
+        }
     }
 
     /// Reports the upgrade as unfinished, in one sentence.

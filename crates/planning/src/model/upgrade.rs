@@ -55,7 +55,10 @@ pub fn towards(
     };
     let mut started = pods().filter_map(|(_, pod)| possibly_started_version(pod));
     let (from, to) = (from.to_owned(), to.to_owned());
+    let growing =
+        cluster.pools.iter().filter(|pool| pool.members.iter().any(|member| member.pod.is_none()));
     Some(UpgradeProgress {
+        growing: growing.map(|pool| pool.stateful_set.clone()).collect(),
         cluster: cluster.name.to_owned(),
         address: cluster.address.to_string(),
         has_started: started.any(|version| version_numbers(version) > version_numbers(&from)),

@@ -142,6 +142,7 @@ impl PlanDraft {
             missing: self.missing,
             conclusions: self.conclusions,
             upgrades: Vec::new(),
+            forced_downgrades: BTreeSet::new(),
             inventory,
             is_state_outdated: self.is_state_outdated,
             databases: self

@@ -1,5 +1,7 @@
 //! The findings of `status` about backups that are too old and restores that are incomplete.
 
+use db_engine::drivers::driver;
+use db_engine::engine::Unsupported;
 use tsinfra_model::backup::cache;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::wording::{approximate_duration, seconds};
@@ -39,6 +41,12 @@ pub(super) fn next(
             ),
             Some(_) => return None,
         };
+        let engine = driver(stack.clusters.get(&backup.cluster)?.engine);
+        let version = &observed.topology(&backup.cluster)?.version;
+        if let Some(Err(Unsupported { reason, help })) = engine.info().backups.map(|backups| backups.check_release(version)) {
+            let why = format!("{why} No backup can be taken: {reason}. Instead, {help}. Remove `max_age`, and run:");
+            return Some(Advice { why, command: invocation.command("apply STACK") });
+        }
         Some(Advice { why, command: invocation.command(&format!("backup STACK {}", backup.name)) })
     })
 }

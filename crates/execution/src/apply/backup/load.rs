@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::backup::{DatabaseDefinition, Definitions, RestoreStage};
+use db_engine::backup::{DatabaseDefinition, RestoreStage};
 use db_engine::cluster::version_numbers;
 use sha2::{Digest as _, Sha256};
 use tsinfra_model::backup::catalog::Catalog;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use db_engine::cluster::version_numbers;
 use db_engine::database_change::DatabaseChange;
 use db_engine::drivers::driver;
-use db_engine::engine::Topology;
+use db_engine::engine::{DowngradeSupport, Topology};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::names;
@@ -138,7 +138,7 @@ pub fn upgrades(
 
 /// Returns the newest version that a member has started, and so may have written its data with, if
 /// that version is newer than the cluster's [`release`].
-pub fn newer_started<'a>(input: &PlanInput<'a>, cluster: &Cluster) -> Option<&'a str> {
+fn newer_started<'a>(input: &PlanInput<'a>, cluster: &Cluster) -> Option<&'a str> {
     let model = input.model.cluster(&cluster.name)?;
     if upgrade::has_own_numbers(input.observed, model) {
         return None;
@@ -150,6 +150,22 @@ pub fn newer_started<'a>(input: &PlanInput<'a>, cluster: &Cluster) -> Option<&'a
     pods.filter_map(|(_, pod)| upgrade::possibly_started_version(pod))
         .filter(|version| Some(*version) != wanted && version_numbers(version) > release)
         .max_by_key(|version| version_numbers(version))
+}
+
+/// Returns the newest version that has run, if the engine has no downgrade from it to the cluster's
+/// [`release`].
+pub fn unsupported_downgrade<'a>(
+    input: &PlanInput<'a>,
+    cluster: &ClusterModel<'a>,
+) -> Option<&'a str> {
+    let release = release(input, cluster.declared);
+    // The member that responds may be one that the upgrade has not reached.
+    let reported = cluster.topology.map(|topology| topology.version.as_str());
+    let versions = reported.into_iter().chain(newer_started(input, cluster.declared));
+    versions.max_by_key(|version| version_numbers(version)).filter(|ran| {
+        version_numbers(release) < version_numbers(ran)
+            && cluster.engine.downgrade_support(ran, release) == DowngradeSupport::Unsupported
+    })
 }
 
 /// Returns the upgrade that an apply starts or continues. A rollback is not an upgrade.

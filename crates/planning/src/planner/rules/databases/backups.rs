@@ -87,7 +87,10 @@ pub fn check_safety_backup(
     deletes: bool,
 ) -> Checked<Vec<String>> {
     let (mut found, address) = (Findings::default(), backup.address());
-    found.note_for(at_risk, describe_age(input, backup));
+    // A release without backups has its own warning, and the suggested commands would be refused.
+    if release_limits::check_running(cluster).is_ok() {
+        found.note_for(at_risk, describe_age(input, backup));
+    }
     if !backup.before_risky_steps || found.use_consent(input, &address) {
         return Checked { value: None, findings: found };
     }

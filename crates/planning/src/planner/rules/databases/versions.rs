@@ -88,15 +88,8 @@ fn check_downgrade(input: &PlanInput<'_>, model: &ClusterModel<'_>) -> Findings 
     let mut found = Findings::default();
     let (cluster, address) = (model.declared, &model.address);
     let release = versions::release(input, cluster);
-    // The member that responds may be one that the upgrade has not reached.
+    let Some(ran) = versions::unsupported_downgrade(input, model) else { return found };
     let reported = model.topology.map(|topology| topology.version.as_str());
-    let ran = reported.into_iter().chain(versions::newer_started(input, cluster));
-    let Some(ran) = ran.max_by_key(|version| version_numbers(version)) else { return found };
-    if version_numbers(release) >= version_numbers(ran)
-        || model.engine.downgrade_support(ran, release) != DowngradeSupport::Unsupported
-    {
-        return found;
-    }
     let backup = upgrade::backup_for(input.stack, input.observed, model, release);
     let help = format!(
         "set version = \"{ran}\" or later. {}",
