@@ -323,7 +323,7 @@ fn backup_that_lacks_rows_is_incomplete() {
     assert_eq!(site.backups().len(), 2, "the complete backup must not expire");
 
     site.expect("restore power --database load1 --as copy --auto-approve", 0, table);
-    let other = site.run("restore power --database load2 --as other --auto-approve", 0);
+    let other = site.run("restore power --database load0 --as other --auto-approve", 0);
     assert!(!other.contains(table), "{other}");
 
     let destroy = "destroy --consent cluster.power --auto-approve";

@@ -48,7 +48,9 @@ fn fourth_member_shares_only_its_own_zone() {
 
 #[test]
 fn unattended_run_knows_the_failure_tolerance() {
-    let site = Site::applied(&format!("{STACK}[unattended]\nimage = \"tsinfra:1\"\n"));
+    let site = Site::applied(&format!(
+        "{STACK}[unattended]\nallow = [\"restore-objects\"]\nimage = \"tsinfra:1\"\n"
+    ));
     site.run("unattended", 0);
 }
 

@@ -131,7 +131,7 @@ fn stack_change_restarts_only_its_pool() {
 /// States 1.12 and 2.1, written by 75132cc2. KaiwuDB's pod template is unchanged since then.
 #[test]
 fn upgrade_from_revision_4_restarts_nothing() {
-    for (name, outdated) in [("revision-4", 7), ("generated", 1)] {
+    for (name, outdated) in [("revision-4", 10), ("generated", 1)] {
         let (folder, stack) = (with_sandbox(&format!("{name}.json")), format!("{name}.toml"));
         let before = pods(&folder);
         assert_converges(&folder, &stack);

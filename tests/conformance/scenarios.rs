@@ -32,8 +32,9 @@ const NO_CLIENTS: Outcome = Outcome::Skipped("the sandbox serves no clients");
 pub(crate) enum Scenario {
     Create,
     Login,
-    Metrics,
     Load,
+    /// Follows the load, because IoTDB exports some metrics only once it has regions.
+    Metrics,
     Upgrade,
     Restart,
     ScaleOut,
@@ -51,8 +52,8 @@ pub(crate) enum Scenario {
 pub(crate) const SCENARIOS: [Scenario; 16] = [
     Scenario::Create,
     Scenario::Login,
-    Scenario::Metrics,
     Scenario::Load,
+    Scenario::Metrics,
     Scenario::Upgrade,
     Scenario::Restart,
     Scenario::ScaleOut,
