@@ -134,6 +134,14 @@ fn upgrade_whose_last_member_fails_is_unfinished() {
 }
 
 #[test]
+fn status_names_the_failed_node_of_an_unfinished_upgrade() {
+    let project = Project::applied(&text("tdengine", "3.3.7.5"));
+    project.run("sandbox fail worker-2", 0);
+    project.edit(&text("tdengine", "3.3.8.8")).run("apply --auto-approve --consent cluster.db", 5);
+    project.assert_prints("status", 0, "tsinfra sandbox recover worker-2");
+}
+
+#[test]
 fn version_that_never_started_is_reverted_without_consent() {
     let project = Project::applied(&text("iotdb", "2.0.10"));
     project.edit(&(text("iotdb", "2.0.12") + "image.tag = \"2.0.12-does-not-exist\"\n"));
