@@ -342,6 +342,12 @@ fn pool_migration_recovers_from_a_lost_zone() {
     );
 }
 
+#[test]
+fn initial_password_waits_for_the_result_of_labeling_the_claims() {
+    let labeling = first("label the claims of StatefulSet/power/power-data");
+    assert_survives(all(), "kaiwudb: create", &[(labeling, Fault::Late)]);
+}
+
 /// Before the first DataNode exists, no query can confirm that a ConfigNode's PVC belongs to a member.
 #[test]
 fn creation_resumes_after_a_config_node_was_scaled_away() {

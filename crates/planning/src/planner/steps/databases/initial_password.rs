@@ -63,7 +63,12 @@ fn step(
         statement: Some(statement),
         condition: DatabaseCondition::PasswordSet,
     };
-    let step = change_database::step(input, cluster, cluster.seed_pool()?, change, after.clone())?;
+    let (pool, mut after) = (cluster.seed_pool()?, after.clone());
+    // Both steps act on the seed pool, so each one's result must be known before the other starts.
+    if !members::shrinks(input, pool) {
+        after.insert(StepId::from(StepName::Identify(&pool.stateful_set)).if_planned());
+    }
+    let step = change_database::step(input, cluster, pool, change, after)?;
     Some(Step { expects: Vec::new(), ..step })
 }
 
