@@ -7,6 +7,7 @@
 pub mod drill;
 pub mod journal;
 mod limits;
+mod lookup;
 pub mod replan;
 mod request;
 mod saved;
@@ -32,8 +33,8 @@ use crate::plan::policy::window::Postponement;
 use crate::plan::step::StepId;
 use crate::plan::{Plan, PlanPurpose};
 use crate::survey::PlanError;
+use crate::world::World;
 use crate::world::records::RecordError;
-use crate::world::{StepOutput, World};
 
 /// The most follow-up plans of a maintenance task. `vacate` needs one for each member on local
 /// volumes, and a node runs 110 pods.
@@ -43,6 +44,8 @@ const MAINTENANCE_PLANS_MAX: usize = 110;
 /// variants are declared.
 #[derive(Clone, Copy, Debug)]
 pub enum ReconcileEvent<'a> {
+    /// A Job reads the repository with this title, so that the plan can name its backup.
+    ReadingRepository(&'a str),
     /// A plan is ready for review. It may be refused or empty.
     Planned(&'a Plan),
     /// These steps are outside the allow-list, so the plan is not applied.
@@ -74,7 +77,13 @@ pub enum ReconcileEvent<'a> {
     FollowUp,
 }
 
-impl ReconcileEvent<'_> {
+impl<'a> ReconcileEvent<'a> {
+    /// Returns the results of the backup steps, if the event ends an apply.
+    pub fn backup_results(self) -> impl Iterator<Item = &'a BackupResult> {
+        let outcome = if let Self::Applied { outcome, .. } = self { Some(outcome) } else { None };
+        outcome.into_iter().flat_map(ApplyOutcome::backup_results)
+    }
+
     /// Returns the refusals, the failed steps, the definitions missing after a restore and the
     /// incomplete backups that the event reports.
     pub fn problems(&self) -> Vec<String> {
@@ -85,8 +94,10 @@ impl ReconcileEvent<'_> {
                 .map(|refusal| format!("{}; {}", refusal.reason, refusal.help))
                 .collect(),
             Self::Applied { plan, outcome, .. } => {
-                let missing =
-                    drill::restored_backups(outcome).flat_map(|backup| backup.not_restored);
+                let missing = outcome.backup_results().flat_map(|result| match result {
+                    BackupResult::Restored { not_restored, .. } => not_restored.as_slice(),
+                    _ => &[],
+                });
                 let missing = missing
                     .map(|why| format!("not restored: {}", crate::wording::escape_untrusted(why)));
                 outcome
@@ -102,10 +113,8 @@ impl ReconcileEvent<'_> {
 
     /// Describes each backup that the apply has stored without the rows of some tables.
     pub fn incomplete_backups(&self) -> Vec<String> {
-        let Self::Applied { outcome, .. } = self else { return Vec::new() };
-        let describe = |output: &StepOutput| {
-            let StepOutput::Backup(result) = output else { return None };
-            let BackupResult::Created { backup, omitted_rows, .. } = &**result else { return None };
+        let describe = |result: &BackupResult| {
+            let BackupResult::Created { backup, omitted_rows, .. } = result else { return None };
             let tables = crate::wording::escape_untrusted(&omitted_rows.join("; "));
             (!omitted_rows.is_empty()).then(|| {
                 format!(
@@ -114,7 +123,7 @@ impl ReconcileEvent<'_> {
                 )
             })
         };
-        outcome.outputs.values().filter_map(describe).collect()
+        self.backup_results().filter_map(describe).collect()
     }
 }
 
@@ -172,7 +181,7 @@ impl Reconciler<'_> {
             || matches!(operation, Operation::Apply | Operation::Drill { .. })
                 && self.limits.repair.is_none();
         let mut request = request.clone();
-        let mut plan = request.plan(self.world).await?;
+        let mut plan = self.plan_with_lookups(&mut request).await?;
         let mut end = self.approve_and_execute(&plan, can_replan.then_some(&request)).await;
         for round in 1..=if is_maintenance { MAINTENANCE_PLANS_MAX } else { REPLANS_MAX } {
             if !has_follow_ups || end != ReconcileEnd::Complete || plan.steps.is_empty() {

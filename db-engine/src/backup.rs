@@ -79,7 +79,7 @@ pub trait Backups: Sync {
         every_replica: bool,
     ) -> Result<Vec<ExportUnit>, Unexportable>;
 
-    /// The statements that run once, before any member exports.
+    /// The statements that run on each exporting member, before any member exports.
     fn before_export(&self) -> Vec<Statement> {
         Vec::new()
     }
@@ -126,6 +126,14 @@ pub trait Backups: Sync {
     /// The statements that delete the rows in `range`.
     fn delete_rows(&self, database: &DatabaseDefinition, range: TimeRange) -> Vec<Statement>;
 
+    /// The statements that delete a database with all its rows.
+    fn drop_database(&self, database: &DatabaseDefinition) -> Vec<Statement> {
+        vec![Statement::long_running(format!(
+            "DROP DATABASE {}",
+            self.quote_database(&database.name)
+        ))]
+    }
+
     /// Writes a database's name as an identifier in a statement.
     fn quote_database(&self, name: &str) -> String;
 
@@ -146,6 +154,8 @@ pub enum Unexportable {
     NoExporter(&'static str),
     #[error("{host} is down, and has the only replica of a vgroup of `{database}`")]
     SoleReplicaDown { host: String, database: String },
+    #[error("no running member has a replica of region {region} of `{database}`")]
+    RegionDown { region: i64, database: String },
     #[error("the name {0} has the same hash as a different name")]
     HashCollision(String),
     #[error("table {path} {problem}")]

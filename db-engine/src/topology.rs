@@ -231,6 +231,14 @@ impl Topology {
         }
     }
 
+    /// True if the cluster has a database of this name, ignoring case.
+    pub fn has_database(&self, name: &str) -> bool {
+        self.databases
+            .keys()
+            .chain(self.database_options.keys())
+            .any(|other| other.eq_ignore_ascii_case(name))
+    }
+
     pub fn all_running(&self) -> bool {
         self.members.values().all(|member| member.state == MemberState::Running)
     }

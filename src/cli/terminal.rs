@@ -25,10 +25,10 @@ use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
-use crate::render;
 use crate::stack::Stack;
 use crate::survey::PlanError;
 use crate::world::World;
+use crate::{render, wording};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Terminal<'a> {
@@ -175,7 +175,7 @@ impl<'a> Terminal<'a> {
 
     fn print_outcome(self, plan: &Plan, outcome: &ApplyOutcome, complete: bool) {
         let screen = &self.env.screen;
-        for result in render::backups::results(outcome) {
+        for result in outcome.backup_results() {
             if self.options.json {
                 screen.json_line(&render::json::backup_result(result))
             } else {
@@ -227,6 +227,10 @@ impl EventPrinter<'_> {
             ReconcileEvent::Postponed(_, postponement) => {
                 screen.print(&render::outcome::postponed(postponement, screen.paint))
             }
+            ReconcileEvent::ReadingRepository(title) => screen.note(&format!(
+                "Reading {} to choose the backup.",
+                wording::escape_untrusted(title)
+            )),
             ReconcileEvent::NotRecorded(why) => screen.note(&render::outcome::not_recorded(why)),
             ReconcileEvent::Applying(plan) => {
                 // Register the handlers now: the spawned task does not start until this task first

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use db_engine::cluster::EngineKind;
-use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
 
 use crate::language::is_dns_label;
+use crate::stack::backup::parse_instant;
 use crate::stack::duration::{DurationError, parse_seconds};
 use crate::stack::nearest::canonical_word;
 
@@ -17,8 +15,6 @@ const DATABASE_NAME_MAX: usize = 256;
 /// The kind of value that an option expected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OptionValueError {
-    #[error("use an ID that `tsinfra backups` lists")]
-    BackupId,
     #[error("use the `name` in the stack's `[stack]`")]
     StackName,
     #[error("use 1 to {DATABASE_NAME_MAX} printable characters")]
@@ -35,10 +31,6 @@ pub(super) enum OptionValueError {
     ServiceAccount,
 }
 
-pub(super) fn backup_id(text: &str) -> Result<String, OptionValueError> {
-    is_dns_label(text).then(|| text.to_owned()).ok_or(OptionValueError::BackupId)
-}
-
 pub(super) fn stack_name(text: &str) -> Result<String, OptionValueError> {
     is_dns_label(text).then(|| text.to_owned()).ok_or(OptionValueError::StackName)
 }
@@ -51,10 +43,7 @@ pub(super) fn database_name(text: &str) -> Result<String, OptionValueError> {
 
 /// Parses a date or a time into Unix seconds. A time without an offset is in UTC.
 pub(super) fn time(text: &str) -> Result<i64, OptionValueError> {
-    let in_utc = || text.parse::<DateTime>().and_then(|time| TimeZone::UTC.to_timestamp(time));
-    let time = text.parse::<Timestamp>().or_else(|_| in_utc());
-    let time = time.ok().filter(|time| time.subsec_nanosecond() == 0);
-    time.map(Timestamp::as_second).ok_or(OptionValueError::Time)
+    parse_instant(text).ok_or(OptionValueError::Time)
 }
 
 /// Parses a duration that, unlike those in a stack, may be zero.

@@ -7,30 +7,35 @@
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use db_engine::drivers::driver;
-
 use super::journal::RunJournal;
+use super::lookup::QuietRun;
 use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
-use crate::apply::ApplyOutcome;
+use crate::backup::cache::{BackupCache, BackupProblem};
+use crate::backup::contents::BackupLookup;
+use crate::backup::scratch;
 use crate::backup::task::BackupResult;
-use crate::backup::{cache, scratch};
 use crate::inventory::history::CommandKind;
 use crate::plan::operation::Operation;
+use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
-use crate::stack::{BackupRequest, BackupSpec, Cluster, Stack};
-use crate::survey::{self, PlanError, PlanRequest, StackSurvey};
-use crate::world::StepOutput;
+use crate::stack::{BackupAt, BackupRequest, BackupSpec, RestorePurpose, Stack};
+use crate::survey::drill::DrillStacks;
+use crate::survey::{self, PlanError, PlanRequest};
+use crate::wording::truncate;
 use crate::world::records::StackRecords;
 
 /// The most plans that delete a temporary stack: its members, its PVCs, its volumes, and what
 /// remains.
 const TEARDOWN_PLANS_MAX: usize = 6;
 
+const CAUSE_CHARS_MAX: usize = 600;
+
+const REMOVING_LEFTOVERS: &str = "Removing what an earlier drill has left.";
+
 #[derive(Clone, Debug)]
 pub struct DrillRequest<'a> {
     pub backup: &'a BackupSpec,
-    /// The backup's ID, or `None` for the newest backup.
-    pub id: Option<String>,
+    pub at: BackupAt,
     /// Restores into the cluster as it runs now, applies the stack's changes to the copy, and
     /// compares the rows again.
     pub with_plan: bool,
@@ -39,7 +44,7 @@ pub struct DrillRequest<'a> {
 impl DrillRequest<'_> {
     /// The command line that repeats this drill.
     fn command(&self) -> String {
-        let at = self.id.iter().map(|id| format!(" --at {id}")).collect::<String>();
+        let at = self.at.option();
         let with_plan = if self.with_plan { " --with-plan" } else { "" };
         format!("drill STACK {}{at}{with_plan}", self.backup.name)
     }
@@ -51,9 +56,8 @@ pub enum DrillError {
     Plan(#[from] PlanError),
     #[error(transparent)]
     NoDrillPath(#[from] scratch::NoDrillPath),
-    /// Holds the ID that was requested, if any.
-    #[error("the repository has no backup {}", .0.as_deref().unwrap_or("to restore"))]
-    NoBackup(Option<String>),
+    #[error("{reason}")]
+    NoBackup { reason: String, help: String },
 }
 
 impl Reconciler<'_> {
@@ -85,7 +89,8 @@ impl Reconciler<'_> {
             on_event: &on_event,
             ..*self
         };
-        let result = parts.drill_parts(original, drill, on_part).await;
+        let drill_run = DrillRun { reconciler: parts, original, drill, on_part, causes: &causes };
+        let result = drill_run.run().await;
         let cause =
             result.as_ref().err().map(DrillError::to_string).or(causes.take().into_iter().next());
         let end = result.as_ref().unwrap_or(&ReconcileEnd::Refused);
@@ -95,122 +100,214 @@ impl Reconciler<'_> {
         result
     }
 
-    async fn drill_parts(
+    /// Deletes the temporary stack of a drill that was killed, if there is one.
+    pub async fn remove_drill(
         &self,
         original: &ReconcileRequest<'_>,
-        drill: &DrillRequest<'_>,
+        backup: &BackupSpec,
         on_part: &dyn Fn(&str),
-    ) -> Result<ReconcileEnd, DrillError> {
+    ) -> Result<ReconcileEnd, PlanError> {
+        let stack = original.planning.stack;
+        let survey = survey::observe(self.world, stack, |_| ()).await?;
+        let copies = DrillStacks::new(stack, &survey, backup, BackupAt::Latest).ok().flatten();
+        let Some(copies) = copies
+            .filter(|_| scratch::leftovers(stack, &survey.observed, &backup.name).next().is_some())
+        else {
+            return Ok(ReconcileEnd::Complete);
+        };
+        let reconciler =
+            Reconciler { limits: &RunLimits { is_part: true, ..RunLimits::default() }, ..*self };
+        let command = &format!("drill STACK {} --clean-up", backup.name);
+        DrillParts { reconciler, original, command, on_part }
+            .tear_down(&copies.changed, REMOVING_LEFTOVERS)
+            .await
+    }
+}
+
+#[derive(Clone, Copy)]
+struct DrillRun<'a> {
+    reconciler: Reconciler<'a>,
+    original: &'a ReconcileRequest<'a>,
+    drill: &'a DrillRequest<'a>,
+    on_part: &'a dyn Fn(&str),
+    /// The problems that the parts have reported so far.
+    causes: &'a RefCell<Vec<String>>,
+}
+
+/// How far the parts that concern the copy have come.
+struct CopyOutcome {
+    end: ReconcileEnd,
+    has_started: bool,
+    /// The duration of the restore, if it has brought back every row and definition.
+    restore_seconds: Option<u64>,
+}
+
+impl DrillRun<'_> {
+    async fn run(self) -> Result<ReconcileEnd, DrillError> {
+        let Self { reconciler, original, drill, on_part, .. } = self;
         let (stack, backup) = (original.planning.stack, drill.backup);
-        let Some(declared) = stack.clusters.get(&backup.cluster) else {
+        let survey =
+            survey::observe(reconciler.world, stack, |_| ()).await.map_err(PlanError::from)?;
+        let copies = |at: BackupAt| DrillStacks::new(stack, &survey, backup, at);
+        let Some(original_names) =
+            copies(BackupAt::Latest)?.and(survey.stack.backups.get(&backup.name))
+        else {
             return Ok(ReconcileEnd::Refused);
         };
-        scratch::stack(stack, backup, declared, None)?;
-        match self.refresh_backups(original, backup).await? {
-            ReconcileEnd::Complete => {}
-            end => return Ok(end),
+        let source = Box::new(backup.source(&stack.name, drill.at.clone()));
+        let describe = BackupRequest::Describe {
+            cluster: original_names.cluster.clone(),
+            source,
+            purpose: RestorePurpose::Drill,
+        };
+        let contents = match self.read_repository(describe).await? {
+            QuietRun { lookup: Some(BackupLookup::Found(contents)), .. } => contents,
+            QuietRun { lookup: Some(BackupLookup::Failed { reason, help }), .. } => {
+                return Err(DrillError::NoBackup { reason, help });
+            }
+            QuietRun { end: ReconcileEnd::Refused, .. } => return Ok(ReconcileEnd::Refused),
+            QuietRun { end, .. } => return Ok(self.fail(end, None).await),
+        };
+        let id = contents.chosen.backup.id.clone();
+        let Some(copies) = copies(BackupAt::Id(id.clone()))? else {
+            return Ok(ReconcileEnd::Refused);
+        };
+        let outcome = self.restore(&copies, BackupLookup::Found(contents)).await?;
+        match outcome {
+            CopyOutcome { end: ReconcileEnd::Complete, restore_seconds: Some(seconds), .. } => {
+                on_part("Checking the repository, and recording the result.");
+                let request =
+                    BackupRequest::Record { backup: backup.name.clone(), id: id.clone(), seconds };
+                let request = original
+                    .with_operation(Operation::Backup { command: drill.command(), request });
+                match (Reconciler { approve: &|_| true, ..reconciler }).run(&request).await?.1 {
+                    ReconcileEnd::Complete => Ok(ReconcileEnd::Complete),
+                    end => Ok(self.fail(end, Some(id)).await),
+                }
+            }
+            // A failure before or after the restore is no evidence against the backup.
+            CopyOutcome { end, has_started: false, .. }
+            | CopyOutcome { end, restore_seconds: Some(_), .. } => Ok(end),
+            CopyOutcome { end, .. } => {
+                // The restore may have marked the backup as damaged.
+                if !reconciler.stop.load(Ordering::Relaxed) {
+                    self.read_repository(BackupRequest::List(vec![backup.name.clone()])).await?;
+                }
+                let end = if end == ReconcileEnd::Complete { ReconcileEnd::Refused } else { end };
+                Ok(self.fail(end, Some(id)).await)
+            }
         }
-        let survey = survey::observe(self.world, stack, |_| ()).await.map_err(PlanError::from)?;
-        let mut ids =
-            cache::read(stack, &survey.observed, backup).into_iter().map(|backup| backup.id);
-        let id = ids.rfind(|id| drill.id.as_ref().is_none_or(|wanted| wanted == id));
-        let id = id.ok_or_else(|| DrillError::NoBackup(drill.id.clone()))?;
-        let copy = |cluster: &Cluster| scratch::stack(stack, backup, cluster, Some(id.clone()));
-        let (changed, current) = (copy(declared)?, copy(&as_running(declared, &survey))?);
-        let consents = scratch::consents(original.planning.consents, declared, &changed);
-        let planning = PlanRequest { consents: &consents, ..original.planning.clone() };
-        let original = &ReconcileRequest { planning, ..original.clone() };
+    }
 
-        let (is_approved, restored, started) =
-            (Cell::new(false), RefCell::new(None), Cell::new(None));
+    /// Restores the backup into the copy, tries the stack's changes on it, and deletes it.
+    async fn restore(
+        self,
+        copies: &DrillStacks,
+        lookup: BackupLookup,
+    ) -> Result<CopyOutcome, PlanError> {
+        let Self { reconciler, original, drill, on_part, .. } = self;
+        let DrillStacks { current, changed } = copies;
+        let consents =
+            scratch::consents(original.planning.consents, &drill.backup.cluster, changed);
+        let planning = PlanRequest { consents: &consents, ..original.planning.clone() };
+        let selection = Selection {
+            lookups: Some([(changed.name.clone(), lookup)].into()),
+            ..Selection::default()
+        };
+        let original = &ReconcileRequest { planning, selection, ..original.clone() };
+
+        let (is_approved, restore_seconds, started) =
+            (Cell::new(false), Cell::new(None), Cell::new(None));
         let approve = |plan: &Plan| {
-            is_approved.set(is_approved.get() || (self.approve)(plan));
+            is_approved.set(is_approved.get() || (reconciler.approve)(plan));
             is_approved.get()
         };
         let on_event = |event: ReconcileEvent<'_>| {
-            match event {
-                ReconcileEvent::Applying(plan) if plan.purpose == PlanPurpose::Apply => {
-                    started.set(started.get().or(Some(self.world.elapsed())))
-                }
-                ReconcileEvent::Applied { outcome, .. } => {
-                    let took =
-                        self.world.elapsed().saturating_sub(started.get().unwrap_or_default());
-                    // A backup whose users or privileges did not come back is not verified.
-                    if let Some(backup) =
-                        restored_backups(outcome).find(|backup| backup.not_restored.is_empty())
-                    {
-                        restored.replace(Some((backup.id.to_owned(), took.as_secs())));
-                    }
-                }
-                _ => {}
+            let now = reconciler.world.elapsed();
+            if matches!(event, ReconcileEvent::Applying(plan) if plan.purpose == PlanPurpose::Apply)
+            {
+                started.set(started.get().or(Some(now)));
             }
-            (self.on_event)(event);
+            // A backup whose users or privileges did not come back is not verified.
+            let is_whole = |result: &BackupResult| matches!(result, BackupResult::Restored { not_restored, .. } if not_restored.is_empty());
+            if event.backup_results().any(is_whole) {
+                restore_seconds
+                    .set(Some(now.saturating_sub(started.get().unwrap_or_default()).as_secs()));
+            }
+            (reconciler.on_event)(event);
         };
         let parts = DrillParts {
-            reconciler: Reconciler { approve: &approve, on_event: &on_event, ..*self },
+            reconciler: Reconciler { approve: &approve, on_event: &on_event, ..reconciler },
             original,
             command: &drill.command(),
             on_part,
         };
 
-        let removed = parts.tear_down(&changed, "Removing what an earlier drill has left.").await?;
-        if removed != ReconcileEnd::Complete {
-            return Ok(removed);
+        let end = parts.tear_down(changed, REMOVING_LEFTOVERS).await?;
+        if end != ReconcileEnd::Complete {
+            return Ok(CopyOutcome { end, has_started: false, restore_seconds: None });
         }
         on_part("Restoring the backup into a temporary stack.");
-        let mut end = parts.apply(&current).await;
+        let mut end = parts.apply(current).await;
         if drill.with_plan && matches!(end, Ok(ReconcileEnd::Complete)) {
             on_part("Applying the stack's changes to the restored copy.");
-            end = parts.apply(&changed).await;
+            end = parts.apply(changed).await;
         }
         if drill.with_plan && matches!(end, Ok(ReconcileEnd::Complete)) {
             on_part("Comparing the rows of the changed copy with the backup.");
-            end = parts.compare(&changed).await;
+            end = parts.compare(changed).await;
         }
         // The copy is removed even after a failure or Ctrl-C. A second Ctrl-C ends the process.
         let uninterrupted = Reconciler { stop: &AtomicBool::new(false), ..parts.reconciler };
         let cleanup = DrillParts { reconciler: uninterrupted, ..parts };
         let removed = if is_approved.get() {
-            cleanup.tear_down(&changed, "Removing the temporary stack.").await
+            cleanup.tear_down(changed, "Removing the temporary stack.").await
         } else {
             Ok(ReconcileEnd::Complete)
         };
         let (end, removed) = (end?, removed?);
-        let (Some((id, seconds)), ReconcileEnd::Complete, ReconcileEnd::Complete) =
-            (restored.take(), &end, &removed)
-        else {
-            // A restore that finds damage cancels the backup's verification.
-            if is_approved.get() && !self.stop.load(Ordering::Relaxed) {
-                self.refresh_backups(original, backup).await?;
-            }
-            return Ok([end, removed]
-                .into_iter()
-                .find(|end| *end != ReconcileEnd::Complete)
-                .unwrap_or(ReconcileEnd::Refused));
-        };
-        on_part("Checking the repository, and recording the result.");
-        let request = BackupRequest::Record { backup: backup.name.clone(), id, seconds };
-        let operation = Operation::Backup { command: drill.command(), request };
-        Ok(parts.reconciler.run(&original.with_operation(operation)).await?.1)
+        let end = if end == ReconcileEnd::Complete { removed } else { end };
+        Ok(CopyOutcome {
+            end,
+            has_started: started.get().is_some(),
+            restore_seconds: restore_seconds.get(),
+        })
     }
 
-    /// Updates the cached list of backups. Like `tsinfra backups`, this shows no plan and needs no
-    /// approval.
-    async fn refresh_backups(
-        &self,
-        original: &ReconcileRequest<'_>,
-        backup: &BackupSpec,
-    ) -> Result<ReconcileEnd, PlanError> {
+    /// Reads the repository, and shows its plan only if that is refused or fails.
+    async fn read_repository(self, request: BackupRequest) -> Result<QuietRun, PlanError> {
         let on_event = |event: ReconcileEvent<'_>| match event {
             ReconcileEvent::Planned(plan) if plan.refusals.is_empty() => {}
             ReconcileEvent::Applied { is_complete: true, .. } => {}
-            event => (self.on_event)(event),
+            event => (self.reconciler.on_event)(event),
         };
-        let request = BackupRequest::List(vec![backup.name.clone()]);
-        let operation =
-            Operation::Backup { command: format!("drill STACK {}", backup.name), request };
-        let reconciler = Reconciler { approve: &|_| true, on_event: &on_event, ..*self };
-        Ok(reconciler.run(&original.with_operation(operation)).await?.1)
+        let original =
+            self.original.with_operation(Operation::Drill { command: self.drill.command() });
+        self.reconciler.read_repository(&original, request, &on_event).await
+    }
+
+    /// Records that the drill of the backup `id` has failed, unless the user has interrupted it.
+    async fn fail(self, end: ReconcileEnd, id: Option<String>) -> ReconcileEnd {
+        let (world, backup) = (self.reconciler.world, self.drill.backup);
+        if end == ReconcileEnd::Interrupted {
+            return end;
+        }
+        let cause = self.causes.borrow().first().cloned().unwrap_or_default();
+        let subject = id.as_ref().map(|id| format!(" of backup {id}")).unwrap_or_default();
+        let what = format!("the last drill{subject} failed: {}", truncate(&cause, CAUSE_CHARS_MAX));
+        let problem = BackupProblem { time: world.now(), backup: id, what };
+        let Stack { namespace, name: stack, .. } = self.original.planning.stack;
+        let store = |copy: &mut BackupCache| {
+            // Before the first backup, a drill has nothing to discredit.
+            if !copy.backups.is_empty() {
+                copy.problem = Some(problem.clone());
+            }
+        };
+        let records = StackRecords { world, namespace, stack };
+        if let Err(why) = records.update_backups(&backup.name, &backup.repository, store).await {
+            (self.reconciler.on_event)(ReconcileEvent::NotRecorded(&why));
+        }
+        end
     }
 }
 
@@ -259,58 +356,4 @@ impl DrillParts<'_> {
         }
         Ok(ReconcileEnd::Interrupted)
     }
-}
-
-pub(super) struct RestoredBackup<'a> {
-    id: &'a str,
-    /// The definitions that the restore has not brought back.
-    pub(super) not_restored: &'a [String],
-}
-
-/// Returns the backups that an apply has restored.
-pub(super) fn restored_backups(outcome: &ApplyOutcome) -> impl Iterator<Item = RestoredBackup<'_>> {
-    outcome.outputs.values().filter_map(|output| {
-        let StepOutput::Backup(result) = output else { return None };
-        let BackupResult::Restored { backup, not_restored, .. } = &**result else { return None };
-        Some(RestoredBackup { id: &backup.id, not_restored })
-    })
-}
-
-/// Returns a cluster with the image and the pool sizes that it has now. If it does not exist, the
-/// declared values apply.
-fn as_running(declared: &Cluster, StackSurvey { stack, observed, .. }: &StackSurvey) -> Cluster {
-    let mut cluster = declared.clone();
-    let Some(original) = stack
-        .clusters
-        .values()
-        .find(|cluster| stack.cluster_address(&cluster.name).name() == declared.name)
-    else {
-        return cluster;
-    };
-    let state =
-        observed.inventory.as_ref().and_then(|inventory| inventory.clusters.get(&original.name));
-    if let Some(state) =
-        state.filter(|state| !state.version.is_empty() && state.version != declared.version)
-    {
-        driver(cluster.engine).normalize_version(&state.version).clone_into(&mut cluster.version);
-        // A tag of the stack's own would select the new version.
-        let image = observed
-            .sets_of(&original.name)
-            .find_map(|(_, set)| set.as_set().template().main_container()?.image());
-        cluster.image.tag = cluster.image.tag.and(
-            image.and_then(|image| Some(image.rsplit('/').next()?.split_once(':')?.1.to_owned())),
-        );
-    }
-    for name in original.pools.keys() {
-        let live = observed.objects.get(&stack.stateful_set(&original.name, name));
-        let replicas = live
-            .and_then(|live| u32::try_from(live.as_set().replicas()?).ok())
-            .filter(|replicas| *replicas > 0);
-        if let Some((pool, replicas)) =
-            cluster.pools.get_mut(stack.pool_address(&original.name, name).name()).zip(replicas)
-        {
-            pool.nodes = replicas;
-        }
-    }
-    cluster
 }

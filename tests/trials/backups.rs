@@ -9,8 +9,9 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tsinfra::apply::event::StepEventKind;
-use tsinfra::backup::catalog::{BackupSummary, Catalog, ResticSnapshot};
+use tsinfra::backup::catalog::{Catalog, ResticSnapshot};
 use tsinfra::backup::scratch;
+use tsinfra::backup::summary::BackupSummary;
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::operation::Operation;
 use tsinfra::plan::selection::Selection;
@@ -21,7 +22,7 @@ use tsinfra::rehearsal::faults::faulty::FaultyWorld;
 use tsinfra::rehearsal::matrix;
 use tsinfra::rehearsal::trial_context::TrialContext;
 use tsinfra::sandbox::SimCluster;
-use tsinfra::stack::{BackupRequest, Stack};
+use tsinfra::stack::{BackupAt, BackupRequest, Stack};
 use tsinfra::survey::PlanRequest;
 
 use crate::simulated::block_on;
@@ -99,7 +100,8 @@ fn run(
         invocation: &Default::default(),
         sources: &BTreeMap::new(),
     };
-    let drill = DrillRequest { backup: &stack.backups["nightly"], id: None, with_plan: false };
+    let drill =
+        DrillRequest { backup: &stack.backups["nightly"], at: BackupAt::Latest, with_plan: false };
     let end = block_on(world.run_until_killed(async {
         match command {
             Command::Drill => reconciler.drill(&request, &drill, &|_| ()).await.ok(),
@@ -269,7 +271,8 @@ fn restore_survives_faults() {
 fn drill_survives_faults() {
     let (base, stack) = (backed_up(), read(""));
     let copy =
-        scratch::stack(&stack, &stack.backups["nightly"], &stack.clusters["db"], None).unwrap();
+        scratch::stack(&stack, &stack.backups["nightly"], &stack.clusters["db"], BackupAt::Latest)
+            .unwrap();
     exhaust(
         (&base, &copy),
         (&stack, Command::Drill),

@@ -1,14 +1,17 @@
 //! Backups as data: the catalog of a repository, manifests, retention, and the tasks and Jobs that
 //! move the files.
 //!
-//! A repository holds three kinds of restic snapshots, which their tags link to one backup: the
-//! files of each member, the manifest, and the record of each drill. A backup exists only if its
+//! A repository holds restic snapshots, which their tags link to one backup: the files of each
+//! member, the manifest, and the records of drills, damage and reviews. A backup exists only if its
 //! manifest does.
 
+pub mod summary;
 pub mod catalog;
-pub mod cache;
 pub mod retention;
+pub mod cache;
 pub mod manifest;
+pub mod choice;
+pub mod contents;
 pub mod worker;
 pub mod restic;
 pub mod job;

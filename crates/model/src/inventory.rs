@@ -22,11 +22,12 @@ use crate::k8s::fields;
 use crate::k8s::object::{FIELD_MANAGER, Kind, LABEL_MANAGED_BY, LABEL_STACK, ObjectKey};
 use crate::names::{self, NameIndex};
 use crate::sealed::{self, Format, SealError};
+use crate::stack::DatabaseRestore;
 use crate::stack::addresses::RenameMap;
 
 /// The state format that this program writes. It reads any state with the same major version.
 /// Unknown fields from a later minor version are ignored, and dropped on the next write.
-pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 13 };
+pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 14 };
 
 /// The state of a stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,12 +144,28 @@ pub struct ClusterState {
     /// the whole cluster.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub restoring: BTreeSet<String>,
+    /// The details of each entry of `restoring`. The record of the whole cluster stays after its
+    /// restore has finished.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restores: BTreeMap<String, RestoreRecord>,
     /// True from the first step of an imported cluster's takeover until the first ordinary apply.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_taking_over: bool,
     /// The most recent upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeRecord>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreRecord {
+    /// The ID of the backup, if the plan knew it.
+    pub backup: Option<String>,
+    /// The request of `tsinfra restore`, or `None` for the whole cluster.
+    pub part: Option<DatabaseRestore>,
+    /// When the restore of a database was first planned, in Unix seconds.
+    pub attempt: Option<i64>,
+    /// The command that continues the restore of a database.
+    pub command: Option<String>,
 }
 
 /// What the pods no longer show once they run the new release.

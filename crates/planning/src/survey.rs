@@ -2,6 +2,7 @@
 //!
 //! This is not in `cli`, so that tests plan exactly as the commands do.
 
+pub mod drill;
 pub mod member_name;
 pub mod metrics;
 pub mod names;
@@ -259,6 +260,7 @@ pub async fn plan_selection(
         basis: &basis,
         consents: &consents,
         moved: &selection.moved,
+        lookups: selection.lookups.as_ref(),
     };
     let plan = planner::plan_selection(&input, selection);
     plan.order()?;

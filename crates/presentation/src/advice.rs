@@ -1,6 +1,6 @@
 //! Suggests the next command for a problem that neither Kubernetes nor a running apply will fix.
 
-mod backups;
+pub mod backups;
 mod certificates;
 mod problems;
 mod health;

@@ -24,6 +24,17 @@ pub struct TimeRange {
     pub end: i64,
 }
 
+impl TimeRange {
+    /// Returns the parts of this range before and after `other`.
+    pub fn without(self, other: Self) -> Vec<Self> {
+        let parts = [
+            Self { end: self.end.min(other.start), ..self },
+            Self { start: self.start.max(other.end), ..self },
+        ];
+        parts.into_iter().filter(|part| part.start < part.end).collect()
+    }
+}
+
 /// Returns the timestamp below which rows may have expired at `now`, which is in Unix seconds.
 fn expiry_horizon(database: &DatabaseDefinition, now: i64) -> Option<i64> {
     let retention = i64::try_from(database.retention_seconds?).unwrap_or(i64::MAX);

@@ -102,10 +102,14 @@ impl Backups for Iotdb {
             }
             let holders =
                 map.layout.holders(index).iter().map(|member| &map.members[*member as usize]);
-            let holders: BTreeSet<&String> = holders.collect();
+            let holders: BTreeSet<&String> =
+                holders.filter(|member| topology.running(member).is_ok()).collect();
+            if holders.is_empty() {
+                return Err(Unexportable::RegionDown { region: *id, database: database.clone() });
+            }
             // The region's ID selects the holder, which spreads the uploads and does not change
             // with the leader.
-            let chosen = usize::try_from(*id).unwrap_or_default() % holders.len().max(1);
+            let chosen = usize::try_from(*id).unwrap_or_default() % holders.len();
             let holders = holders.into_iter().enumerate();
             units.extend(holders.filter(|(at, _)| every_replica || *at == chosen).map(
                 |(_, member)| ExportUnit {
@@ -119,7 +123,8 @@ impl Backups for Iotdb {
     }
 
     fn before_export(&self) -> Vec<Statement> {
-        vec![Statement::long_running("FLUSH")]
+        // A flush of the whole cluster fails while a DataNode is down.
+        vec![Statement::long_running("FLUSH ON LOCAL")]
     }
 
     fn export(&self, _: i64, units: &[ExportUnit], _: &Definitions) -> Vec<Instruction> {
@@ -168,6 +173,12 @@ impl Backups for Iotdb {
             sql::in_dialect(database, Statement::change(text))
         };
         database.tables.iter().map(delete).collect()
+    }
+
+    fn drop_database(&self, database: &DatabaseDefinition) -> Vec<Statement> {
+        let verb = if is_tree_model(&database.name) { "DELETE" } else { "DROP" };
+        let text = format!("{verb} DATABASE {}", self.quote_database(&database.name));
+        vec![sql::in_dialect(database, Statement::long_running(text))]
     }
 
     fn quote_database(&self, name: &str) -> String {

@@ -125,6 +125,20 @@ impl Backups for KwdbBackups {
         statements.collect()
     }
 
+    fn drop_database(&self, database: &DatabaseDefinition) -> Vec<Statement> {
+        let drop = |kind: &str, name: String| {
+            Statement::long_running(format!("DROP {kind} IF EXISTS {name} CASCADE"))
+        };
+        // tsinfra's connections need the built-in databases.
+        if super::databases::BUILT_IN.contains(&database.name.as_str()) {
+            let tables = database.tables.iter();
+            return tables
+                .map(|table| drop("TABLE", sql::qualify(&database.name, &table.name)))
+                .collect();
+        }
+        vec![drop("DATABASE", sql::quote(&database.name))]
+    }
+
     fn quote_database(&self, name: &str) -> String {
         sql::quote(name)
     }

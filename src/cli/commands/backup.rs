@@ -1,25 +1,26 @@
 //! `tsinfra backup`, `backups` and `drill`.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use crate::backup::cache;
+use crate::backup::cache::KnownBackups;
+use crate::backup::task::BackupResult;
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, StackArgument};
 use crate::cli::planning;
 use crate::cli::terminal::Terminal;
-use crate::cli::value_parsers::backup_id;
 use crate::cli::worlds::AccessMode;
 use crate::plan::operation::Operation;
 use crate::reconcile::drill::{DrillError, DrillRequest};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, Reconciler};
 use crate::render::json::FORMAT_VERSION;
 use crate::stack::nearest::nearest;
-use crate::stack::{BackupRequest, BackupSpec, Stack};
+use crate::stack::{BackupAt, BackupRequest, BackupSpec, Stack};
 use crate::survey::{self, StackSurvey};
 use crate::wording::escape_untrusted;
 use crate::{render, wording};
@@ -65,6 +66,8 @@ pub(crate) struct BackupOptions {
     pub(crate) name: Option<String>,
     #[command(flatten)]
     pub(crate) run: RunOptions,
+    #[command(flatten)]
+    pub(crate) consent: ConsentOptions,
 }
 
 #[derive(Debug, Args)]
@@ -83,14 +86,15 @@ pub(crate) struct ListOptions {
 pub(crate) struct DrillOptions {
     #[command(flatten)]
     pub(crate) shared: BackupOptions,
-    /// The ID of the backup to restore [default: the newest]
-    #[arg(long, value_name = "ID", value_parser = backup_id)]
-    pub(crate) at: Option<String>,
+    /// The backup's ID, or a date or time up to which to take the newest backup
+    #[arg(long, value_name = "ID|TIME", default_value = "latest")]
+    pub(crate) at: BackupAt,
     /// Restore into the current version and size, and then apply the stack's changes to the copy
     #[arg(long)]
     pub(crate) with_plan: bool,
-    #[command(flatten)]
-    pub(crate) consent: ConsentOptions,
+    /// Only remove the copy that a killed drill has left
+    #[arg(long, conflicts_with_all = ["at", "with_plan"])]
+    pub(crate) clean_up: bool,
 }
 
 /// Returns the backup with this name or address, or all backups.
@@ -131,7 +135,8 @@ pub(crate) fn backup(options: &BackupOptions, env: &CommandEnv) -> Result<Exit, 
         "backup STACK".to_owned()
     };
     let operation = Operation::Backup { command, request: BackupRequest::Create(names) };
-    let (request, is_incomplete) = (planning::request(&source, operation, &[]), Cell::new(false));
+    let (request, is_incomplete) =
+        (planning::request(&source, operation, &options.consent.addresses), Cell::new(false));
     let reconciled = terminal.reconcile_with(&source, async |reconciler| {
         let on_event = |event: ReconcileEvent<'_>| {
             is_incomplete.set(is_incomplete.get() || !event.incomplete_backups().is_empty());
@@ -155,7 +160,15 @@ pub(crate) fn list(options: &ListOptions, env: &CommandEnv) -> Result<Exit, Comm
         Operation::Backup { command: "backups STACK".to_owned(), request },
         &[],
     );
-    let on_event = |event: ReconcileEvent<'_>| causes.borrow_mut().extend(event.problems());
+    let lists = RefCell::new(BTreeMap::new());
+    let on_event = |event: ReconcileEvent<'_>| {
+        causes.borrow_mut().extend(event.problems());
+        for result in event.backup_results() {
+            if let BackupResult::Listed { name, backups } = result {
+                lists.borrow_mut().insert(name.clone(), backups.clone());
+            }
+        }
+    };
     let run = RunOptions {
         auto_approve: true,
         json: options.json,
@@ -174,15 +187,23 @@ pub(crate) fn list(options: &ListOptions, env: &CommandEnv) -> Result<Exit, Comm
             }
         })??;
     let selected = stack.backups.values().filter(|backup| names.contains(&backup.name));
+    // The copy of the list may lack the oldest backups.
+    let known = |backup: &BackupSpec| {
+        let mut known = KnownBackups::read(&stack, &observed, backup);
+        known.all = lists.borrow_mut().remove(&backup.name).unwrap_or_default();
+        known
+    };
     if options.json {
         let entry = |backup: &BackupSpec| {
-            let summaries = cache::read(&stack, &observed, backup);
-            (backup.name.clone(), summaries.iter().map(render::backups::summary_json).collect())
+            (
+                backup.name.clone(),
+                known(backup).all.iter().map(render::backups::summary_json).collect(),
+            )
         };
         let backups: Map<String, Value> = selected.map(entry).collect();
         env.screen.json_pretty(&json!({ "format_version": FORMAT_VERSION, "backups": backups }));
     } else {
-        let tables = selected.map(|backup| render::backups::table(&stack, &observed, backup));
+        let tables = selected.map(|backup| render::backups::table(&stack, backup, &known(backup)));
         env.screen.print(&tables.collect::<Vec<_>>().join("\n"));
     }
     Ok(Exit::Success)
@@ -194,15 +215,14 @@ pub(crate) fn drill(options: &DrillOptions, env: &CommandEnv) -> Result<Exit, Co
     let terminal = Terminal::new(&shared.run, env);
     let source = terminal.read_stack(&shared.stack.stack)?;
     let backups = select(&source.stack, shared.name.as_deref())?;
-    let id = options.at.clone().filter(|id| id != "latest");
-    if id.is_some() && backups.len() > 1 {
+    if matches!(options.at, BackupAt::Id(_)) && backups.len() > 1 {
         return Err(CommandError::new(
             "--at needs the name of a backup",
             "add the NAME of a `[backup.NAME]` after the stack file",
         ));
     }
     let world = env.open(&source.stack, AccessMode::Write)?;
-    let original = planning::request(&source, Operation::Apply, &options.consent.addresses);
+    let original = planning::request(&source, Operation::Apply, &shared.consent.addresses);
     for backup in backups {
         let announce = |part: &str| {
             if json {
@@ -211,28 +231,35 @@ pub(crate) fn drill(options: &DrillOptions, env: &CommandEnv) -> Result<Exit, Co
                 screen.print(&format!("\nDrill of {}: {part}\n\n", backup.address()))
             }
         };
-        let request = DrillRequest { backup, id: id.clone(), with_plan: options.with_plan };
+        let request = DrillRequest { backup, at: options.at.clone(), with_plan: options.with_plan };
         let causes = RefCell::new(Vec::new());
         let end = terminal.drive(&world, async |reconciler| {
             let on_event = |event: ReconcileEvent<'_>| {
                 causes.borrow_mut().extend(event.problems());
                 (reconciler.on_event)(event);
             };
-            Reconciler { on_event: &on_event, ..reconciler }
-                .drill(&original, &request, &announce)
-                .await
+            let reconciler = Reconciler { on_event: &on_event, ..reconciler };
+            if options.clean_up {
+                return reconciler
+                    .remove_drill(&original, backup, &announce)
+                    .await
+                    .map_err(DrillError::from);
+            }
+            reconciler.drill(&original, &request, &announce).await
         })?;
         let end = end.map_err(|error| match error {
             DrillError::Plan(error) => planning::failure(&source, error),
-            DrillError::NoBackup(_) => CommandError::new(
-                error,
-                "`tsinfra backups` lists the backups, and `tsinfra backup` takes one",
-            ),
+            DrillError::NoBackup { reason, help } => {
+                CommandError::new(escape_untrusted(&reason), help)
+            }
             DrillError::NoDrillPath(_) => CommandError::new(
                 error,
                 format!("set `drill_path` in `[{}]` to a directory on the nodes", backup.address()),
             ),
         })?;
+        if end != ReconcileEnd::Complete && options.clean_up {
+            return Ok(end.into());
+        }
         if end != ReconcileEnd::Complete {
             let cause =
                 causes.take().into_iter().take(1).map(|cause| format!(" The cause: {cause}"));

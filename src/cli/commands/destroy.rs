@@ -7,8 +7,10 @@ use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::{
     ConsentOptions, LockOptions, RunOptions, SelectionOptions, StackArgument,
 };
+use crate::cli::planning;
 use crate::cli::terminal::Terminal;
 use crate::plan::operation::Operation;
+use crate::reconcile::{ReconcileEnd, ReconcileRequest, Reconciler};
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -50,12 +52,22 @@ pub(crate) struct DestroyOptions {
 /// Destroys a stack after the user confirms by typing its name.
 pub(crate) fn run(options: &DestroyOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let DestroyOptions { auto_approve, json, lock, .. } = *options;
-    let (file, consents) = (&options.stack.stack, &options.consent.addresses);
 
-    Terminal::new(&RunOptions { auto_approve, json, lock }, env).reconcile_selection(
-        file,
-        Operation::Destroy,
-        consents,
-        options.selection.to_selection(),
-    )
+    let run = RunOptions { auto_approve, json, lock };
+    let terminal = Terminal::new(&run, env);
+    let source = terminal.read_stack(&options.stack.stack)?;
+    let request = planning::request(&source, Operation::Destroy, &options.consent.addresses);
+    let request = ReconcileRequest { selection: options.selection.to_selection(), ..request };
+    let destroy = async |reconciler: Reconciler<'_>| {
+        // The copy that a killed drill has left is a stack of its own.
+        for backup in source.stack.backups.values().filter(|_| request.selection.is_all()) {
+            let end =
+                reconciler.remove_drill(&request, backup, &|part| env.screen.note(part)).await?;
+            if end != ReconcileEnd::Complete {
+                return Ok((request.plan(reconciler.world).await?, end));
+            }
+        }
+        reconciler.run(&request).await
+    };
+    Ok(terminal.reconcile_with(&source, destroy)?.exit)
 }

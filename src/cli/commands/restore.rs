@@ -8,11 +8,11 @@ use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::{ConsentOptions, RunOptions};
 use crate::cli::terminal::Terminal;
-use crate::cli::value_parsers::{backup_id, database_name, time};
+use crate::cli::value_parsers::{database_name, time};
 use crate::cli::{planning, select_cluster};
 use crate::plan::invocation::quoted;
 use crate::plan::operation::Operation;
-use crate::stack::{BackupRequest, BackupSpec, DatabaseRestore, Stack};
+use crate::stack::{BackupAt, BackupRequest, BackupSpec, DatabaseRestore, Stack};
 use crate::wording::summarize_names;
 
 pub(crate) const EXAMPLES: &str = "\
@@ -51,9 +51,9 @@ pub(crate) struct RestoreOptions {
     /// The NAME of the [backup.NAME] to read [default: the one of the cluster]
     #[arg(long, value_name = "NAME")]
     pub(crate) backup: Option<String>,
-    /// The ID of the backup to restore [default: the newest]
-    #[arg(long, value_name = "ID", value_parser = backup_id)]
-    pub(crate) at: Option<String>,
+    /// The backup's ID, or a date or time up to which to take the newest backup
+    #[arg(long, value_name = "ID|TIME", default_value = "latest")]
+    pub(crate) at: BackupAt,
     #[command(flatten)]
     pub(crate) run: RunOptions,
     #[command(flatten)]
@@ -76,19 +76,19 @@ pub(crate) fn run(options: &RestoreOptions, env: &CommandEnv) -> Result<Exit, Co
             .name
             .clone();
     let backup = find_backup(&source.stack, &cluster, options.backup.as_deref())?;
-    let (database, id) = (options.database.clone(), options.at.clone().filter(|id| id != "latest"));
+    let database = options.database.clone();
     let flags = [
         ("database", Some(database.clone())),
         ("as", options.target.clone()),
         ("from", from.map(format_time)),
         ("to", to.map(format_time)),
         ("backup", options.backup.clone()),
-        ("at", id.clone()),
     ];
     let flags = flags
         .into_iter()
         .filter_map(|(flag, value)| Some(format!(" --{flag} {}", quoted(&value?))));
-    let command = format!("restore STACK {cluster}{}", flags.collect::<String>());
+    let command =
+        format!("restore STACK {cluster}{}{}", flags.collect::<String>(), options.at.option());
     let part = DatabaseRestore {
         target: options.target.clone().unwrap_or(database.clone()),
         database,
@@ -97,7 +97,7 @@ pub(crate) fn run(options: &RestoreOptions, env: &CommandEnv) -> Result<Exit, Co
     };
     let request = BackupRequest::Restore {
         cluster,
-        source: Box::new(backup.source(&source.stack.name, id)),
+        source: Box::new(backup.source(&source.stack.name, options.at.clone())),
         part,
     };
     let operation = Operation::Backup { command, request };

@@ -106,7 +106,9 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
     let next = next.or_else(|| runs.as_ref()?.next(stack, &source.invocation));
     let warnings = spread::report::warnings(stack, desired, observed).into_iter();
     let warnings: Vec<String> = warnings
-        .map(|warning| source.invocation.expand_commands(&warning.text))
+        .map(|warning| warning.text)
+        .chain(advice::backups::unfinished_restores(stack, observed))
+        .map(|text| source.invocation.expand_commands(&text))
         .chain(runs_error.clone())
         .collect();
     let outage = AssumedOutage::resolve(observed, &options.without)

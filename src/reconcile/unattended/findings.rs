@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use super::members;
 use super::situation::{Situation, Skip};
 use super::tasks::{FULL_PERCENT, larger_size};
-use crate::advice;
+use crate::advice::{self, Advice};
 use crate::backup::format_time;
 use crate::inventory::control::{Attention, Control};
 use crate::inventory::history::RunResult;
@@ -47,6 +47,15 @@ impl Cause {
 
     pub(super) fn lasting(key: &str, message: String) -> Self {
         Self { is_lasting: true, ..Self::transient(key, message) }
+    }
+
+    fn from_advice(Advice { why, command }: &Advice) -> Self {
+        // A duration in the text changes with every run.
+        let text =
+            why.split(' ').filter(|word| !word.starts_with(|first: char| first.is_ascii_digit()));
+        let key = format!("status {}", digest(text.chain([command.as_str()])));
+        let run = if why.ends_with(':') { "" } else { " Run" };
+        Self::transient(&key, format!("{why}{run} `{command}`."))
     }
 
     pub(super) fn store(&self, control: &mut Control, now: i64, is_confirmed: bool) {
@@ -131,6 +140,8 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     let mut causes = Vec::from_iter(waiting(situation));
     let Situation { survey, plan, now, .. } = situation;
     let advice = advice::next(survey, Some(plan), &Invocation::default(), &format_time(*now));
+    let backups = advice::backups::problems(survey, &Invocation::default());
+    let advice = advice.filter(|advice| !backups.contains(advice));
     let is_covered =
         |command: &str| ["tsinfra apply STACK", "tsinfra plan STACK"].contains(&command);
     let model = survey.model();
@@ -143,15 +154,12 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     if let Some(advice) =
         advice.filter(|advice| !(is_healthy && has_steps && is_covered(&advice.command)))
     {
-        // A duration in the text changes with every run.
-        let text = advice
-            .why
-            .split(' ')
-            .filter(|word| !word.starts_with(|first: char| first.is_ascii_digit()));
-        let key = format!("status {}", digest(text.chain([advice.command.as_str()])));
-        let run = if advice.why.ends_with(':') { "" } else { " Run" };
-        causes.push(Cause::transient(&key, format!("{}{run} `{}`.", advice.why, advice.command)));
+        causes.push(Cause::from_advice(&advice));
     }
+    // A problem with a member must not hide one with the backups.
+    causes.extend(
+        backups.iter().map(|advice| Cause { is_lasting: true, ..Cause::from_advice(advice) }),
+    );
     let known: String = causes.iter().map(|cause| cause.message.as_str()).collect();
     let running = model
         .clusters

@@ -15,7 +15,7 @@ use crate::plan::selection::Selection;
 use crate::plan::step::StepId;
 use crate::reconcile::drill::DrillRequest;
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
-use crate::stack::{BackupRequest, Repair};
+use crate::stack::{BackupAt, BackupRequest, Repair};
 use crate::survey::{PlanRequest, requested};
 
 /// How often the same repair runs before it stops, and how often a scheduled backup or drill is
@@ -99,7 +99,7 @@ impl UnattendedRun<'_> {
             Reconciler { limits, approve: &|_| true, on_event: &on_event, ..self.reconciler };
         let end = match installation.stack.backups.get(name).filter(|_| repair == Repair::Drill) {
             Some(backup) => {
-                let drill = DrillRequest { backup, id: None, with_plan: false };
+                let drill = DrillRequest { backup, at: BackupAt::Latest, with_plan: false };
                 reconciler.drill(&request, &drill, &|_| ()).await.map_err(|error| error.to_string())
             }
             None => reconciler

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::members::{self, ExpandableClaim, MemberFault};
 use super::situation::Situation;
-use crate::backup::cache;
+use crate::backup::cache::KnownBackups;
+use crate::backup::summary::CLOCK_SKEW_SECONDS;
 use crate::inventory::control::Control;
 use crate::k8s::object::ObjectKey;
 use crate::plan::actions::expansion::bytes;
@@ -172,9 +173,10 @@ pub(super) fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) ->
 fn is_scheduled(repair: Repair, backup: &BackupSpec, situation: &Situation) -> bool {
     let Situation { survey, control, settings, now, installed, .. } = situation;
     let (schedule, has_subject) = match repair {
-        Repair::Drill => {
-            (&backup.drill, !cache::read(&survey.stack, &survey.observed, backup).is_empty())
-        }
+        Repair::Drill => (
+            &backup.drill,
+            KnownBackups::read(&survey.stack, &survey.observed, backup).own().next().is_some(),
+        ),
         _ => (
             &backup.schedule,
             survey.observed.shutdown(&survey.stack.name, &backup.cluster).is_none(),
@@ -182,6 +184,10 @@ fn is_scheduled(repair: Repair, backup: &BackupSpec, situation: &Situation) -> b
     };
     let last =
         control.last_done.get(&Control::schedule_key(repair, &backup.name)).unwrap_or(installed);
+    // A run with a wrong clock must not suspend the schedule until that date.
+    if *last > now.saturating_add(CLOCK_SKEW_SECONDS) && last != installed {
+        return has_subject && schedule.is_some();
+    }
     let next =
         schedule.as_ref().and_then(|schedule| schedule.next_after(*last, &settings.timezone));
     has_subject && next.is_some_and(|next| next <= *now)

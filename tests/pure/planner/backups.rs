@@ -5,10 +5,12 @@ mod every_operation;
 mod restores;
 mod safeguards;
 
+use tsinfra::stack::BackupAt;
 use std::cell::{Cell, RefCell};
 
 use tsinfra::apply::event::StepEventKind;
-use tsinfra::backup::catalog::{BackupSummary, Catalog, ResticSnapshot};
+use tsinfra::backup::catalog::{Catalog, ResticSnapshot};
+use tsinfra::backup::summary::BackupSummary;
 use tsinfra::backup::task::BackupTask;
 use tsinfra::lock::StackLock;
 use tsinfra::plan::selection::Selection;
@@ -112,7 +114,7 @@ fn drill(world: &Sandbox, stack: &Stack, with_plan: bool) -> (ReconcileEnd, Vec<
         invocation: &Default::default(),
         sources: &BTreeMap::new(),
     };
-    let request = DrillRequest { backup: &stack.backups["nightly"], id: None, with_plan };
+    let request = DrillRequest { backup: &stack.backups["nightly"], at: BackupAt::Latest, with_plan };
     (block_on(reconciler.drill(&original, &request, &|_| ())).unwrap(), plans.take())
 }
 

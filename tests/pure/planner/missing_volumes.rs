@@ -450,7 +450,7 @@ fn spare_pool_enables_replacement() {
     let with_spare_pool = stack(&format!("{few}{tiers}"));
     assert!(help.contains("--exclude cluster.history.pool.data"), "{help}");
     let selection = Selection {
-        moved: Default::default(),
+        ..Selection::default()
         targets: Vec::new(),
         excludes: vec!["cluster.history.pool.data".parse().unwrap()],
     };

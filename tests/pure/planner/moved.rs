@@ -354,7 +354,7 @@ fn partial_plan_keeps_excluded_renames() {
         + &moved("cluster.alpha.pool.warm", "cluster.alpha.pool.mild");
     let renamed = stack_with_pools("alpha", &["glow", "mild"], &blocks);
     let selection = Selection {
-        moved: Default::default(),
+        ..Selection::default()
         targets: vec!["cluster.alpha.pool.glow".parse().unwrap()],
         excludes: Vec::new(),
     };

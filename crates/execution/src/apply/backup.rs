@@ -7,21 +7,26 @@
 mod task_run;
 mod jobs;
 mod repository;
+mod listing;
+mod expire;
 mod databases;
 mod cut;
 mod create;
 mod restore_progress;
+mod client_rows;
 mod define;
+mod select;
 mod load;
 mod verify;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 
+use listing::Listing;
 use restore_progress::RestoreProgress;
 use task_run::{PendingBackup, TaskRun, Worker, out_of_order};
-use tsinfra_model::backup::catalog::{BackupSeries, Catalog};
 use tsinfra_model::backup::manifest::BackupManifest;
+use tsinfra_model::backup::summary::BackupSeries;
 use tsinfra_model::backup::task::{BackupAction, BackupResult, BackupTask};
 use tsinfra_model::plan::step::{Action, Step, StepId};
 use tsinfra_model::world::StepOutput;
@@ -36,9 +41,7 @@ pub(super) struct Handover<'a> {
     action: &'a BackupAction,
     workers: Vec<Worker>,
     heartbeats: Heartbeats,
-    catalog: Catalog,
-    /// The `NAME` of `[backup.NAME]`, once a new backup has started.
-    backup_name: Option<String>,
+    listing: Listing,
     output: TaskOutput,
 }
 
@@ -51,8 +54,6 @@ enum TaskOutput {
     Exported(PendingBackup),
     Uploaded(BackupManifest),
     Committed(BackupSeries),
-    /// The new backup lacks rows, which only older backups may have. None of those expires.
-    Incomplete,
     Selected(RestoreProgress),
     Loaded(RestoreProgress),
 }
@@ -84,7 +85,7 @@ impl<'a> Handovers<'a> {
     pub(super) async fn abandon(self, context: &StepContext<'_>) {
         for handover in self.0.into_values() {
             // The backup may be complete although its retention has failed.
-            let _ = handover.close(context, handover.backup_name.as_deref()).await;
+            let _ = handover.close(context).await;
         }
     }
 }
@@ -101,13 +102,12 @@ pub(super) async fn run<'a>(
             action,
             workers: Vec::new(),
             heartbeats: Heartbeats::default(),
-            catalog: Catalog::default(),
-            backup_name: None,
+            listing: Listing::default(),
             output: TaskOutput::Nothing,
         })),
-        BackupTask::Close { name } => {
+        BackupTask::Close { .. } => {
             let handover = handover.take().ok_or_else(out_of_order)?;
-            return handover.close(context, name.as_deref()).await.map(|()| None);
+            return handover.close(context).await.map(|()| None);
         }
         _ => handover.as_mut().ok_or_else(out_of_order)?,
     };
@@ -128,77 +128,77 @@ impl Handover<'_> {
         context: &StepContext<'_>,
         task: &BackupTask,
     ) -> Result<Option<BackupResult>, StepOutcome> {
-        let Self { action, workers, heartbeats, catalog, backup_name, output } = self;
+        let Self { action, workers, heartbeats, listing, output } = self;
         let heartbeats = &*heartbeats;
         let context = &StepContext { heartbeats: Some(heartbeats), ..*context };
         let run = TaskRun { context, action, workers: &[] };
         if let BackupTask::Open { jobs: placement, .. } = task {
-            jobs::create_all(run, placement, workers).await?;
+            *listing = Listing::begin(run).await?;
+            jobs::create_all(run, &listing.site, placement, workers).await?;
             jobs::await_pods(run, workers, heartbeats).await?;
         }
         let run = TaskRun { workers, ..run };
+        if let BackupTask::Open { create, .. } = task {
+            return listing.open(run, *create).await.map(|()| None);
+        }
+        let (site, catalog) = (&listing.site, listing.catalog.as_mut().ok_or_else(out_of_order)?);
         match (task, std::mem::take(output)) {
-            (BackupTask::Open { create, .. }, _) => {
-                *catalog = repository::open(run, *create).await?
-            }
-            (BackupTask::Survey { name, requires_all_rows }, _) => {
-                let backup = create::survey(run, catalog, name, *requires_all_rows).await?;
+            (BackupTask::Survey { name, is_safety_backup }, _) => {
+                let backup = create::survey(run, catalog, site, name, *is_safety_backup).await?;
                 *output = TaskOutput::Surveyed(backup);
-                *backup_name = Some(name.clone());
             }
-            (BackupTask::Cut { every_replica }, TaskOutput::Surveyed(backup)) => {
-                *output = TaskOutput::Exported(cut::run(run, backup, *every_replica).await?);
+            (BackupTask::Cut { every_replica, down }, TaskOutput::Surveyed(backup)) => {
+                *output = TaskOutput::Exported(cut::run(run, backup, *every_replica, down).await?);
             }
             (BackupTask::Upload, TaskOutput::Exported(backup)) => {
                 *output = TaskOutput::Uploaded(create::upload(run, backup).await?);
             }
             (BackupTask::Commit, TaskOutput::Uploaded(manifest)) => {
-                *output = if manifest.definitions.omitted_rows.is_empty() {
-                    TaskOutput::Committed(manifest.backup.series.clone())
-                } else {
-                    TaskOutput::Incomplete
-                };
+                *output = TaskOutput::Committed(manifest.backup.series.clone());
                 return create::commit(run, catalog, manifest).await.map(Some);
             }
-            (BackupTask::Expire { ids, keep }, TaskOutput::Committed(series)) => {
-                return repository::expire(run, catalog, &series, ids, *keep).await;
+            (BackupTask::Expire { ids, keep, reviewed }, TaskOutput::Committed(series)) => {
+                return expire::run(run, catalog, &series, ids, *keep, reviewed).await;
             }
-            (BackupTask::Expire { .. }, TaskOutput::Incomplete) => {}
-            (BackupTask::Select { source, part, target }, _) => {
-                let restore = load::select(run, catalog, source, part.as_ref(), *target).await?;
+            (BackupTask::List { name }, _) => {
+                let backups = listing::backups_of(run, catalog, name);
+                return Ok(Some(BackupResult::Listed { name: name.clone(), backups }));
+            }
+            (BackupTask::Describe { source, purpose }, _) => {
+                let lookup = select::describe(run, catalog, source, *purpose).await?;
+                return Ok(Some(BackupResult::Described { lookup }));
+            }
+            (BackupTask::Select { source, part, target, attempt }, _) => {
+                let restore =
+                    select::run(run, catalog, source, part.as_ref(), *target, *attempt).await?;
                 *output = TaskOutput::Selected(restore);
             }
             (BackupTask::Load, TaskOutput::Selected(restore)) => {
-                *output = TaskOutput::Loaded(load::run(run, restore).await?);
+                *output = TaskOutput::Loaded(load::run(run, catalog, restore).await?);
             }
             (BackupTask::Verify, TaskOutput::Loaded(restore)) => {
-                return verify::run(run, restore).await.map(Some);
+                return verify::run(run, catalog, restore).await.map(Some);
             }
             (BackupTask::Compare, TaskOutput::Selected(restore)) => {
                 return verify::compare_again(run, restore).await.map(Some);
             }
             (BackupTask::Check, _) => repository::check(run).await?,
             (BackupTask::Record { id, seconds }, _) => {
-                return repository::record(run, catalog, id, *seconds).await.map(Some);
+                let result = repository::record(run, catalog, id, *seconds).await?;
+                listing.verified = Some(id.clone());
+                return Ok(Some(result));
             }
             _ => return Err(out_of_order()),
         }
         Ok(None)
     }
 
-    /// Saves the list of the backups of `[backup.NAME]`, and deletes the Jobs even if that fails.
-    async fn close(
-        &self,
-        context: &StepContext<'_>,
-        name: Option<&str>,
-    ) -> Result<(), StepOutcome> {
+    /// Saves the list of backups, and deletes the Jobs even if that fails.
+    async fn close(&self, context: &StepContext<'_>) -> Result<(), StepOutcome> {
         // The cleanup also runs after Ctrl-C.
         let context = &StepContext { stop: &AtomicBool::new(false), ..*context };
         let run = TaskRun { context, action: self.action, workers: &self.workers };
-        let saved = match name {
-            Some(name) => repository::save_catalog(run, &self.catalog, name).await,
-            None => Ok(()),
-        };
+        let saved = self.listing.save(run).await;
         jobs::stop(run).await.and(saved)
     }
 }

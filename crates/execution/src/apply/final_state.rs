@@ -165,6 +165,7 @@ async fn observe_inventory(
             inventory.clusters.get_mut(cluster).filter(|_| outcome.done.contains(verify))
         {
             cluster.restoring.remove(database);
+            cluster.restores.retain(|name, _| name.is_empty() || name != database);
         }
     }
     note_upgrades(plan, outcome, &mut inventory);

@@ -96,6 +96,14 @@ pub struct ApplyOutcome {
 }
 
 impl ApplyOutcome {
+    /// Returns the results of the backup steps that have completed.
+    pub fn backup_results(&self) -> impl Iterator<Item = &BackupResult> {
+        self.outputs.values().filter_map(|output| match output {
+            StepOutput::Backup(result) => Some(&**result),
+            _ => None,
+        })
+    }
+
     /// Returns the newest known backup from before an upgrade, which this apply may have taken.
     pub fn backup_before(&self, plan: &Plan, upgrade: &UpgradeProgress) -> Option<UpgradeBackup> {
         let taken = plan.backup_actions().filter_map(|(id, action)| {

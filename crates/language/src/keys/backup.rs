@@ -65,9 +65,7 @@ const KEYS: [Key; 11] = [
     Key::new(
         "keep",
         ValueType::Table(|| KEEP_KEYS.into()),
-        "The retention policy. `tsinfra backup` deletes the backups that no rule keeps, except \
-         for the newest verified backup. Periods are in UTC.",
-    )
+        "The retention policy. `tsinfra backup` deletes the backups that no rule keeps, except for the newest verified backup and the last backup of the previous database version. Periods are in UTC.",)
     .default("every backup is kept")
     .example("{ daily = 7, weekly = 4, monthly = 12 }"),
     Key::new(
@@ -116,13 +114,20 @@ const fn keep(name: &'static str, description: &'static str) -> Key {
     Key::new(name, ValueType::Number(0, KEEP_MAX), description).default("0").example("7")
 }
 
-pub(crate) const KEEP_KEYS: [Key; 6] = [
+pub(crate) const KEEP_KEYS: [Key; 7] = [
     keep("last", "The number of most recent backups to keep."),
     keep("hourly", "The number of hours for which to keep the last backup of the hour."),
     keep("daily", "The number of days for which to keep the last backup of the day."),
     keep("weekly", "The number of weeks for which to keep the last backup of the week."),
     keep("monthly", "The number of months for which to keep the last backup of the month."),
     keep("yearly", "The number of years for which to keep the last backup of the year."),
+    Key::new(
+        "before_risky_steps",
+        ValueType::Days,
+        "The number of days for which to keep each backup that was taken before a risky step.",
+    )
+    .default("`7d`")
+    .example("\"30d\""),
 ];
 
 const RESTORE_KEYS: [Key; 6] = [
@@ -133,7 +138,7 @@ const RESTORE_KEYS: [Key; 6] = [
          `repository` and `secret` instead.",
     )
     .example("\"backup.nightly\""),
-    Key::new("at", ValueType::Text, "The ID of the backup, as `tsinfra backups` lists it.")
+    Key::new("at", ValueType::Text, "The ID of the backup, as `tsinfra backups` lists it. A date or a time selects the newest backup up to then, in UTC unless it has an offset.")
         .default("`latest`")
         .example("\"20260301-020000-5e1f\""),
     REPOSITORY,

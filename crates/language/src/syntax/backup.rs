@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::backup::{
-    BackupSpec, RESTIC_IMAGE, Repository, RestoreSource, Retention,
+    BackupAt, BackupSpec, RESTIC_IMAGE, Repository, RestoreSource, Retention,
 };
 use tsinfra_model::stack::schedule::CronSchedule;
 
-use super::{image, storage};
+use super::{engine_tables, image, storage};
 use crate::keys::backup::{CLAIM_KEYS, KEEP_KEYS};
-use crate::names::{self, DNS_LABEL, SUBDOMAIN, TextError, TextFormat};
+use crate::names::{self, SUBDOMAIN, TextError, TextFormat};
 use crate::reader::{TomlTable, Value};
 
 const SCHEMES: [&str; 6] = ["s3:", "gs:", "azure:", "rest:", "b2:", "swift:"];
@@ -20,9 +20,6 @@ const LOCATION: TextFormat<'_> = TextFormat {
     help: "use restic's notation, such as `s3:https://HOST/BUCKET/PATH`, `gs:BUCKET:/PATH` or \
            `azure:CONTAINER:/PATH`. For a PVC, use `{ claim = \"NAME\" }`",
 };
-
-const BACKUP_ID: TextFormat<'_> =
-    TextFormat { help: "use `latest`, or an ID that `tsinfra backups` lists", ..DNS_LABEL };
 
 pub(super) fn read(name: String, table: &TomlTable<'_>) -> BackupSpec {
     let cluster = table.read("cluster", Value::text).unwrap_or_default();
@@ -51,10 +48,18 @@ fn read_schedule(value: &Value<'_>) -> Option<CronSchedule> {
 fn read_retention(value: &Value<'_>) -> Retention {
     let table = value.table_or_empty();
     let count = |value: &Value<'_>| value.number::<u32>("use the number of backups to keep");
+    let [periods @ .., safety] = KEEP_KEYS;
     let [last, hourly, daily, weekly, monthly, yearly] =
-        KEEP_KEYS.map(|key| table.read(key.name, count).unwrap_or(0));
-    let retention = Retention { last, hourly, daily, weekly, monthly, yearly };
-    if retention == Retention::default() && value.is_valid() {
+        periods.map(|key| table.read(key.name, count).unwrap_or(0));
+    let before_risky_steps = table.read(safety.name, |days| {
+        days.parse_scalar(
+            "period",
+            |text| engine_tables::parse_days(text, 0, 3650),
+            "use a whole number of days, such as `30d`",
+        )
+    });
+    let retention = Retention { last, hourly, daily, weekly, monthly, yearly, before_risky_steps };
+    if retention.is_unlimited() && value.is_valid() {
         let help = "set a rule such as `last = 7`, or remove `keep` to keep every backup";
         value.report_invalid("`keep` keeps no backup", "no rule above 0", help);
     }
@@ -121,9 +126,11 @@ fn read_options(value: &Value<'_>) -> BTreeMap<String, String> {
 /// Reads a cluster's `restore` key. The stack must already have its name and its backups.
 pub(super) fn read_restore(value: &Value<'_>, stack: &Stack) -> Option<RestoreSource> {
     let table = value.table()?;
-    let id = table.text("at", "backup ID", BACKUP_ID).filter(|id| id != "latest");
+    let help = "use a string, such as `\"2026-03-01\"` or an ID that `tsinfra backups` lists";
+    let at: BackupAt =
+        table.read("at", |at| at.parse_text("backup", str::parse, help)).unwrap_or_default();
     let Some(from) = table.get("from") else {
-        return Some(RestoreSource { repository: read_repository(&table), made_by: None, id });
+        return Some(RestoreSource::new(read_repository(&table), at));
     };
     if let Some(key) =
         ["repository", "secret", "options", "image"].into_iter().find(|key| table.has(key))
@@ -143,5 +150,5 @@ pub(super) fn read_restore(value: &Value<'_>, stack: &Stack) -> Option<RestoreSo
         };
         from.report_invalid("`from` names no backup of this stack", "unknown backup", &help);
     }
-    Some(backup?.source(&stack.name, id))
+    Some(backup?.source(&stack.name, at))
 }

@@ -143,7 +143,7 @@ fn read_database(
 }
 
 #[derive(Debug, thiserror::Error)]
-enum DaysError {
+pub(super) enum DaysError {
     #[error("expected a number of days")]
     Syntax,
     #[error("must be between {min} and {max} days")]
@@ -151,7 +151,7 @@ enum DaysError {
 }
 
 /// Parses a number of days, with or without a unit.
-fn parse_days(text: &str, min: u32, max: u32) -> Result<u32, DaysError> {
+pub(super) fn parse_days(text: &str, min: u32, max: u32) -> Result<u32, DaysError> {
     let text = text.to_ascii_lowercase();
     let number = ["days", "day", "d"].iter().find_map(|unit| text.strip_suffix(unit));
     let days = number.unwrap_or(&text).trim_end().parse().map_err(|_| DaysError::Syntax)?;

@@ -4,11 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
-use crate::k8s::fields::hex;
-use crate::stack::RestoreSource;
-use crate::wording::summarize_names;
+use super::summary::{BackupFlag, BackupSeries, BackupSummary, Verification};
 
 /// How long the files of a failed backup stay in the repository. Until then, a retry does not
 /// upload them again.
@@ -33,7 +30,12 @@ impl ResticSnapshot {
 
     fn series(&self) -> Option<BackupSeries> {
         let [stack, name, cluster_id] = ["stack", "name", "cluster-id"].map(|name| self.tag(name));
-        Some(BackupSeries::new(stack?, name?, cluster_id?))
+        Some(BackupSeries::new(stack?, name?, cluster_id?, self.tag("site").unwrap_or_default()))
+    }
+
+    fn flags(&self) -> impl Iterator<Item = BackupFlag> {
+        let words = self.tags.iter().filter_map(|tag| tag.strip_prefix("flag="));
+        words.filter_map(|word| serde_json::from_value(word.into()).ok())
     }
 
     fn is(&self, kind: SnapshotKind) -> bool {
@@ -55,6 +57,8 @@ pub enum SnapshotKind {
     Drill,
     /// The record that a restore found the backup damaged. It cancels the earlier drills.
     Damage,
+    /// The record of [`BackupFlag::Reviewed`].
+    Review,
 }
 
 impl SnapshotKind {
@@ -64,66 +68,16 @@ impl SnapshotKind {
             Self::Manifest => "manifest",
             Self::Drill => "drill",
             Self::Damage => "damage",
+            Self::Review => "review",
         }
     }
-}
-
-/// The backups to which one retention policy applies. A re-created cluster has a new ID, so its
-/// backups never displace those of its predecessor.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct BackupSeries {
-    pub stack: String,
-    /// The `NAME` of `[backup.NAME]`.
-    pub name: String,
-    pub cluster_id: String,
-}
-
-impl BackupSeries {
-    pub fn new(stack: &str, name: &str, cluster_id: &str) -> Self {
-        // restic splits tags at commas.
-        Self {
-            stack: stack.to_owned(),
-            name: name.to_owned(),
-            cluster_id: cluster_id.replace(',', "_"),
-        }
-    }
-
-    /// Returns the ID of the backup that starts at `time`, such as `20260301-020000-5e1f`.
-    pub fn backup_id(&self, time: i64) -> String {
-        let digest = hex(&Sha256::digest(format!("{self:?}")));
-        let time = jiff::Timestamp::from_second(time).unwrap_or_default();
-        format!("{}-{}", time.strftime("%Y%m%d-%H%M%S"), &digest[..4])
-    }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupSummary {
-    pub id: String,
-    #[serde(flatten)]
-    pub series: BackupSeries,
-    /// The start of the backup in Unix seconds. The backup has every row that was acknowledged
-    /// before this time.
-    pub time: i64,
-    /// The size of the files, before deduplication and compression.
-    pub bytes: u64,
-    /// The number of values in the fingerprints.
-    pub values: u64,
-    /// The newest successful drill.
-    pub verified: Option<Verification>,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Verification {
-    pub time: i64,
-    pub restore_seconds: u64,
 }
 
 impl BackupSummary {
     /// Returns the tags of one of the backup's snapshots.
     pub fn tags(&self, kind: SnapshotKind) -> Vec<String> {
-        let Self {
-            id, series: BackupSeries { stack, name, cluster_id }, time, bytes, values, ..
-        } = self;
+        let Self { id, series, time, bytes, values, version, flags, .. } = self;
+        let BackupSeries { stack, name, cluster_id, site } = series;
         let mut tags = vec![
             format!("{KIND}={}", kind.word()),
             format!("backup={id}"),
@@ -132,9 +86,12 @@ impl BackupSummary {
             format!("cluster-id={cluster_id}"),
             format!("time={time}"),
         ];
+        tags.extend((!site.is_empty()).then(|| format!("site={site}")));
         match (kind, self.verified) {
             (SnapshotKind::Manifest, _) => {
-                tags.extend([format!("bytes={bytes}"), format!("values={values}")])
+                tags.extend([format!("bytes={bytes}"), format!("values={values}")]);
+                tags.push(format!("version={}", version.replace(',', "_")));
+                tags.extend(flags.iter().map(|flag| format!("flag={}", flag.word())));
             }
             (SnapshotKind::Drill, Some(Verification { time, restore_seconds })) => {
                 tags.extend([
@@ -146,27 +103,6 @@ impl BackupSummary {
         }
         tags
     }
-}
-
-/// The reason that a catalog has no single backup to restore.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BackupChoiceError {
-    #[error("backup {id} does not exist. {repository} has {known}")]
-    UnknownId { id: String, repository: String, known: String },
-    #[error(
-        "{repository} has the backups of several clusters. Set `at` to one of their IDs. The \
-         newest are {newest}"
-    )]
-    SeveralClusters { repository: String, newest: String },
-    #[error("{repository} has no backup{origin}")]
-    NoBackup { repository: String, origin: String },
-    /// After a loss, the newest backup can be that of an empty replacement cluster.
-    #[error(
-        "the newest backup, {}, has {} values, but backup {} of an earlier cluster has {}. Choose \
-         one of them with `at` or --at",
-        newest.id, newest.values, earlier.id, earlier.values
-    )]
-    EarlierIsLarger { newest: Box<BackupSummary>, earlier: Box<BackupSummary> },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -189,11 +125,16 @@ impl Catalog {
                 *newest = Verification { time, restore_seconds }.max(*newest);
             }
         }
+        let mut flags: BTreeMap<&str, Vec<BackupFlag>> = BTreeMap::new();
         for damage in self.of_kind(SnapshotKind::Damage) {
             let (id, time) = (damage.tag("backup").unwrap_or_default(), damage.number(FOUND));
-            if drills.get(id).is_some_and(|drill| Some(drill.time) <= time) {
+            if drills.get(id).is_none_or(|drill| Some(drill.time) <= time) {
                 drills.remove(id);
+                flags.entry(id).or_default().push(BackupFlag::Damaged);
             }
+        }
+        for id in self.of_kind(SnapshotKind::Review).filter_map(|review| review.tag("backup")) {
+            flags.entry(id).or_default().push(BackupFlag::Reviewed);
         }
         let summary = |manifest: &ResticSnapshot| {
             let id = manifest.tag("backup")?;
@@ -204,6 +145,11 @@ impl Catalog {
                 bytes: manifest.number("bytes")?,
                 values: manifest.number("values")?,
                 verified: drills.get(id).copied(),
+                version: manifest.tag("version").unwrap_or_default().to_owned(),
+                flags: manifest
+                    .flags()
+                    .chain(flags.get(id).into_iter().flatten().copied())
+                    .collect(),
             })
         };
         let manifests = self.of_kind(SnapshotKind::Manifest);
@@ -219,49 +165,6 @@ impl Catalog {
         manifests
             .find(|snapshot| snapshot.tag("backup") == Some(id))
             .map(|snapshot| snapshot.id.as_str())
-    }
-
-    /// Selects the backup to restore.
-    pub fn select(&self, source: &RestoreSource) -> Result<BackupSummary, BackupChoiceError> {
-        let (mut backups, repository) = (self.backups(), source.repository.title());
-        if let Some(id) = &source.id {
-            let newest: Vec<&str> = backups.iter().rev().map(|backup| backup.id.as_str()).collect();
-            let known =
-                if newest.is_empty() { "no backups".to_owned() } else { summarize_names(&newest) };
-            let missing = BackupChoiceError::UnknownId { id: id.clone(), repository, known };
-            return backups.into_iter().find(|backup| backup.id == *id).ok_or(missing);
-        }
-        let maker =
-            |backup: &BackupSummary| (backup.series.stack.clone(), backup.series.name.clone());
-        backups
-            .retain(|backup| source.made_by.as_ref().is_none_or(|wanted| *wanted == maker(backup)));
-        let newest: BTreeMap<_, _> =
-            backups.iter().map(|backup| (maker(backup), backup.id.clone())).collect();
-        if newest.len() > 1 {
-            let all = newest
-                .iter()
-                .map(|((stack, name), id)| format!("{id} (backup.{name} of stack `{stack}`)"));
-            let newest = all.collect::<Vec<_>>().join(", ");
-            return Err(BackupChoiceError::SeveralClusters { repository, newest });
-        }
-        let Some(newest) = backups.pop() else {
-            let origin = |(stack, name): &(_, _)| format!(" from backup.{name} of stack `{stack}`");
-            let origin = source.made_by.as_ref().map(origin).unwrap_or_default();
-            return Err(BackupChoiceError::NoBackup { repository, origin });
-        };
-        let earlier: BTreeMap<_, _> =
-            backups.iter().map(|backup| (&backup.series, backup)).collect();
-        let earlier = earlier.into_values().filter(|backup| backup.series != newest.series);
-        match earlier
-            .filter(|backup| backup.values > newest.values)
-            .max_by_key(|backup| backup.time)
-        {
-            None => Ok(newest),
-            Some(larger) => Err(BackupChoiceError::EarlierIsLarger {
-                newest: Box::new(newest),
-                earlier: Box::new(larger.clone()),
-            }),
-        }
     }
 
     /// Returns the snapshots to delete with the backups `expired`: first their manifests, then
@@ -283,7 +186,7 @@ impl Catalog {
             };
             let is_orphan = !complete.contains(id) && now.saturating_sub(time) > ORPHAN_SECONDS;
             snapshot.tag(KIND).is_some()
-                && snapshot.series().as_ref() == Some(series)
+                && snapshot.series().is_some_and(|own| series.includes(&own))
                 && (expired.contains(id) || is_orphan)
         };
         let (manifests, others): (Vec<_>, Vec<_>) = self

@@ -30,10 +30,23 @@ const IDENTITY_FIELDS: [&str; 4] = ["runAsUser", "runAsGroup", "runAsNonRoot", "
 /// Returns the key of the Job for `subject`, which is a member's pod or the name of a repository's
 /// user.
 pub fn key(namespace: &str, subject: &str) -> ObjectKey {
-    // The hash also makes the host name unique among the users of a repository. restic removes a
-    // lock of its own host as soon as the process is gone.
     let hash = hex(&Sha256::digest(format!("{namespace}/{subject}")));
     ObjectKey::namespaced(Kind::Job, namespace, crate::names::backup_job_name(subject, &hash[..6]))
+}
+
+/// What all Jobs of one backup or restore share.
+#[derive(Clone, Copy)]
+pub struct JobSetting<'a> {
+    pub stack: &'a str,
+    /// See [`super::summary::site`].
+    pub site: &'a str,
+    pub repository: &'a Repository,
+}
+
+/// Returns a host name that no other user of the repository has. restic removes a lock of its own
+/// host if it does not find the lock's process.
+pub fn host_name(site: &str, job: &ObjectKey) -> String {
+    format!("restic-{}", &hex(&Sha256::digest(format!("{site}/{job}")))[..16])
 }
 
 /// Returns the fields that a Job copies from the spec of a member's pod or pod template.
@@ -72,12 +85,8 @@ pub fn inherited_spec(member: &Value) -> Value {
 
 /// Returns a Job that has access only to the repository. `inherited` is a result of
 /// [`inherited_spec`].
-pub fn for_repository(
-    job: &ObjectKey,
-    stack: &str,
-    repository: &Repository,
-    inherited: &Value,
-) -> Value {
+pub fn for_repository(job: &ObjectKey, setting: JobSetting<'_>, inherited: &Value) -> Value {
+    let JobSetting { stack, site, repository } = setting;
     let is_root = inherited["securityContext"]["runAsUser"].as_i64().unwrap_or(0) == 0
         && inherited["securityContext"]["runAsNonRoot"] != true;
     // As root, restic sets the owner of each restored file.
@@ -101,7 +110,7 @@ pub fn for_repository(
             .push(json!({ "name": "repository", "persistentVolumeClaim": { "claimName": claim } }));
     }
     let mut pod = inherited.clone();
-    pod["hostname"] = json!(job.name);
+    pod["hostname"] = json!(host_name(site, job));
     pod["automountServiceAccountToken"] = json!(false);
     pod["volumes"] = json!(volumes);
     let container = json!({
@@ -174,12 +183,11 @@ impl StagingVolume {
 /// so the Job never keeps the volume from a member that moves or is removed.
 pub fn for_member(
     job: &ObjectKey,
-    stack: &str,
-    repository: &Repository,
+    setting: JobSetting<'_>,
     pod: &LiveObject,
     volume: &StagingVolume,
 ) -> Value {
-    let mut manifest = for_repository(job, stack, repository, &inherited_spec(&pod.value));
+    let mut manifest = for_repository(job, setting, &inherited_spec(&pod.value));
     let name = &pod.value["metadata"]["name"];
     manifest["metadata"]["ownerReferences"] =
         json!([{ "apiVersion": "v1", "kind": "Pod", "name": name, "uid": pod.uid() }]);

@@ -1,24 +1,24 @@
 //! The manifest of a backup: everything that a restore needs apart from the files. It is stored as
 //! compressed JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use db_engine::backup::fingerprint::StableFingerprint;
-use db_engine::backup::{Definitions, ExportUnit, TimeRange};
+use db_engine::backup::{DatabaseDefinition, Definitions, ExportUnit, TimeRange};
 use db_engine::cluster::EngineKind;
 use flate2::Compression;
 use flate2::read::{GzDecoder, GzEncoder};
 use serde::{Deserialize, Serialize};
 
-use super::catalog::BackupSummary;
+use super::summary::BackupSummary;
 use crate::sealed::Format;
 
 /// A manifest with a different major version is rejected. Unknown fields of a later minor version
 /// are ignored.
-pub const MANIFEST_FORMAT: Format = Format { major: 1, minor: 1 };
+pub const MANIFEST_FORMAT: Format = Format { major: 1, minor: 2 };
 
 /// The limit for an uncompressed manifest. A series takes about 700 bytes, including its
 /// fingerprints.
@@ -43,6 +43,12 @@ pub struct BackupManifest {
     /// True if the replicas may have differed. The backup then has all replicas, and a restore can
     /// have more rows than the source reported.
     pub has_every_replica: bool,
+    /// The members that were down, and exported nothing.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub down_members: BTreeSet<String>,
+    /// The timestamps that each database had from before the cut until after it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub extents: BTreeMap<String, TimeRange>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,6 +137,16 @@ impl BackupManifest {
         } else {
             Err(invalid(&"it has an invalid snapshot ID or directory"))
         }
+    }
+
+    /// Returns a range that contains every row of a database in the backup.
+    pub fn extent(&self, database: &DatabaseDefinition) -> TimeRange {
+        // Format 1.0 has no extents. A backup of that format took less than a day.
+        let end = self.backup.time.saturating_add(86_400).saturating_mul(database.ticks_per_second);
+        let known =
+            self.extents.get(&database.name).copied().unwrap_or(TimeRange { start: i64::MIN, end });
+        // Queries hide expired rows, but the files may still have them.
+        TimeRange { start: database.retention_seconds.map_or(known.start, |_| i64::MIN), ..known }
     }
 
     /// Returns the number of values that a restore compares, and the number that changed during the

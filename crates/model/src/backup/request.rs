@@ -61,7 +61,7 @@ pub struct MemberHandle {
 
 #[derive(Clone, Copy, Debug)]
 pub enum DataOperation<'a> {
-    /// Prepares the whole cluster for the exports.
+    /// Prepares a member for its export.
     BeforeExport,
     /// Writes the member's units to its staging directory.
     Export(&'a [ExportUnit], &'a Definitions),
@@ -77,6 +77,8 @@ pub enum DataOperation<'a> {
         found: &'a DatabaseDefinition,
     },
     DeleteRows(&'a DatabaseDefinition, TimeRange),
+    /// Deletes a database with all its rows.
+    Drop(&'a DatabaseDefinition),
     /// Deletes the files in the member's staging directory. A Job does this itself, unless it is
     /// killed.
     Clean,
@@ -109,6 +111,7 @@ impl DataOperation<'_> {
             }
             Self::DropExtras { wanted, found } => engine.drop_extras(wanted, found),
             Self::DeleteRows(database, range) => engine.delete_rows(database, range),
+            Self::Drop(database) => engine.drop_database(database),
         };
         statements.into_iter().map(Instruction::Sql).collect()
     }

@@ -9,10 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use sha2::{Digest as _, Sha256};
 
 use crate::k8s::fields::hex;
+use crate::k8s::object::{Kind, LABEL_STACK};
+use crate::observed::{LiveObject, Observed};
 use crate::stack::addresses::ResourceAddress;
 use crate::stack::{
-    AllowedSources, BackupSpec, Cluster, LocalVolume, Pool, PrepareMode, Stack, Tier, TierKind,
-    TlsSource,
+    AllowedSources, BackupAt, BackupSpec, Cluster, LocalVolume, Pool, PrepareMode, Stack, Tier,
+    TierKind, TlsSource,
 };
 
 /// Holds the name of a local tier that the cluster uses.
@@ -20,7 +22,26 @@ use crate::stack::{
 #[error("a drill needs directories for its copy of the local tier `{0}`")]
 pub struct NoDrillPath(pub String);
 
-/// Returns the stack that restores the backup `id`, or the newest backup, into a copy of `cluster`.
+/// Returns the name of the temporary stack of `[backup.NAME]`, and of its cluster.
+pub fn name(original: &Stack, backup: &str) -> String {
+    let hash = hex(&Sha256::digest(format!("{}/{}/{backup}", original.namespace, original.name)));
+    format!("drill-{}", &hash[..6])
+}
+
+/// Returns the observed objects of the temporary stack of `[backup.NAME]`.
+pub fn leftovers<'a>(
+    original: &Stack,
+    observed: &'a Observed,
+    backup: &str,
+) -> impl Iterator<Item = &'a LiveObject> + use<'a> {
+    let name = name(original, backup);
+    let kinds =
+        [Kind::Service, Kind::StatefulSet, Kind::PersistentVolumeClaim, Kind::PersistentVolume];
+    let all = kinds.into_iter().flat_map(|kind| observed.of_kind(kind)).map(|(_, live)| live);
+    all.filter(move |live| live.label(LABEL_STACK) == Some(&name) && !live.is_terminating())
+}
+
+/// Returns the stack that restores the backup `at` into a copy of `cluster`.
 ///
 /// # Errors
 /// The cluster uses a local tier, and the backup has no `drill_path`.
@@ -28,11 +49,9 @@ pub fn stack(
     original: &Stack,
     backup: &BackupSpec,
     cluster: &Cluster,
-    id: Option<String>,
+    at: BackupAt,
 ) -> Result<Stack, NoDrillPath> {
-    let hash =
-        hex(&Sha256::digest(format!("{}/{}/{}", original.namespace, original.name, backup.name)));
-    let name = format!("drill-{}", &hash[..6]);
+    let name = name(original, &backup.name);
     let used: BTreeSet<String> = cluster.pools.values().flat_map(|pool| pool.tiers()).collect();
     let mut storage = BTreeMap::new();
     for tier in original.storage.values().filter(|tier| used.contains(&tier.name)) {
@@ -50,7 +69,7 @@ pub fn stack(
         expose: Default::default(),
         metrics: None,
         network_policy: cluster.network_policy.as_ref().map(|_| AllowedSources::default()),
-        restore: Some(backup.source(&original.name, id)),
+        restore: Some(backup.source(&original.name, at)),
         inherited: Default::default(),
         pools: cluster
             .pools
@@ -78,9 +97,8 @@ pub fn stack(
 
 /// Returns `consents`, with each consent for the cluster `original` also given for its copy in the
 /// stack `copy`.
-pub fn consents(consents: &[String], original: &Cluster, copy: &Stack) -> Vec<String> {
-    let [from, to] =
-        [&original.name, &copy.name].map(|name| ResourceAddress::cluster(name).to_string());
+pub fn consents(consents: &[String], original: &str, copy: &Stack) -> Vec<String> {
+    let [from, to] = [original, &copy.name].map(|name| ResourceAddress::cluster(name).to_string());
     let rest = consents.iter().filter_map(|consent| consent.strip_prefix(&from));
     let copied = rest
         .filter(|suffix| suffix.is_empty() || suffix.starts_with('.'))

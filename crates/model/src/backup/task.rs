@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::catalog::BackupSummary;
+use super::contents::BackupLookup;
+use super::summary::BackupSummary;
 use crate::observed::DatabaseScope;
-use crate::stack::{DatabaseRestore, Repository, RestoreSource, Retention};
+use crate::stack::{DatabaseRestore, Repository, RestorePurpose, RestoreSource, Retention};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -27,21 +28,44 @@ pub enum BackupTask {
     /// Reads the definitions, and fingerprints the databases. `name` is that of `[backup.NAME]`.
     Survey {
         name: String,
-        /// True if the task must fail when the backup would lack rows.
+        /// True for the backup before a risky step, which fails if it would lack rows.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        requires_all_rows: bool,
+        #[serde(rename = "requires_all_rows")]
+        is_safety_backup: bool,
     },
     /// Takes the stack lock, waits for replicas to catch up, and exports the data to the members'
     /// staging directories.
-    Cut { every_replica: bool },
+    Cut {
+        every_replica: bool,
+        /// The members that are down, and so have no Job.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        down: BTreeSet<String>,
+    },
     /// Uploads the staging directories, and fingerprints the databases again.
     Upload,
     /// Writes the manifest, which completes the backup.
     Commit,
     /// Deletes those of the listed backups that the policy still does not keep.
-    Expire { ids: BTreeSet<String>, keep: Retention },
+    Expire {
+        ids: BTreeSet<String>,
+        keep: Retention,
+        /// The suspect backups that the user has reviewed.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        reviewed: BTreeSet<String>,
+    },
+    /// Returns all backups of `[backup.NAME]`.
+    List { name: String },
+    /// Chooses a backup, and returns what its manifest lists.
+    Describe { source: Box<RestoreSource>, purpose: RestorePurpose },
     /// Reads the manifest of the backup to restore.
-    Select { source: Box<RestoreSource>, part: Option<DatabaseRestore>, target: RestoreTarget },
+    Select {
+        source: Box<RestoreSource>,
+        part: Option<DatabaseRestore>,
+        target: RestoreTarget,
+        /// Tells this restore's progress from that of earlier restores with the same arguments.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        attempt: Option<i64>,
+    },
     /// Creates the definitions and loads the rows.
     Load,
     /// Compares the fingerprints, and creates the remaining definitions.
@@ -76,6 +100,8 @@ pub enum RestoreTarget {
     Resumed,
     /// The database may have rows, and the user has confirmed that the restore overwrites them.
     Existing,
+    /// The databases are from an unfinished restore, and the user has confirmed their deletion.
+    Restarted,
 }
 
 impl BackupTask {
@@ -88,6 +114,8 @@ impl BackupTask {
             Self::Upload => "upload",
             Self::Commit => "commit",
             Self::Expire { .. } => "expire",
+            Self::List { .. } => "list",
+            Self::Describe { .. } => "describe",
             Self::Select { .. } => "select",
             Self::Load => "load",
             Self::Verify => "verify",
@@ -116,9 +144,22 @@ pub enum BackupResult {
         omitted: Vec<String>,
         /// The tables whose rows the backup lacks.
         omitted_rows: Vec<String>,
+        down_members: BTreeSet<String>,
     },
     Deleted {
         ids: BTreeSet<String>,
+    },
+    /// Retention has deleted nothing. `why` is a clause.
+    RetentionSuspended {
+        name: String,
+        why: String,
+    },
+    Listed {
+        name: String,
+        backups: Vec<BackupSummary>,
+    },
+    Described {
+        lookup: BackupLookup,
     },
     Restored {
         backup: BackupSummary,
@@ -131,6 +172,8 @@ pub enum BackupResult {
         omitted_rows: Vec<String>,
         /// The users, privileges and other global objects that the database rejected.
         not_restored: Vec<String>,
+        /// The tables that have values which the backup does not define. Clients wrote them.
+        client_tables: Vec<String>,
     },
     Compared {
         backup: BackupSummary,
@@ -139,4 +182,15 @@ pub enum BackupResult {
     Verified {
         backup: BackupSummary,
     },
+}
+
+impl RestoreTarget {
+    /// The consent for this target, given the cluster's address and the database's name.
+    pub fn consent(self, cluster: &str, database: Option<&str>) -> String {
+        let action = if self == Self::Restarted { "restart-restore" } else { "overwrite" };
+        database.map_or_else(
+            || format!("{cluster}.{action}"),
+            |name| format!("{cluster}.database.{name}.{action}"),
+        )
+    }
 }

@@ -9,11 +9,12 @@ pub const SCRIPT: &str = include_str!("worker.sh");
 
 pub const CONTAINER: &str = "restic";
 
-/// The exit codes of restic, and one of [`SCRIPT`].
+/// The exit codes of restic, and two of [`SCRIPT`].
 pub const NO_REPOSITORY: i64 = 10;
 pub const LOCKED: i64 = 11;
 pub const WRONG_PASSWORD: i64 = 12;
 pub const NO_PASSWORD: i64 = 20;
+pub const DAMAGED: i64 = 21;
 
 /// The exit code of a shell for a missing command.
 const NOT_FOUND: i64 = 127;
@@ -63,8 +64,8 @@ pub enum WorkerCommand {
     /// interrupted restore continue.
     Marks,
     Mark(String),
-    /// Removes all marks.
-    Unmark,
+    /// Sets a mark, and removes the others that have the same text before their first `.`.
+    Reset(String),
 }
 
 impl WorkerCommand {
@@ -87,7 +88,7 @@ impl WorkerCommand {
             Self::Check => words(&["check"]),
             Self::Marks => words(&["marks"]),
             Self::Mark(name) => words(&["mark", name]),
-            Self::Unmark => words(&["unmark"]),
+            Self::Reset(name) => words(&["reset", name]),
         };
         (arguments, "")
     }
@@ -124,8 +125,8 @@ impl WorkerCommand {
                 "cannot open {title}. Check that the store is reachable, that the bucket exists, \
                  and that Secret `{secret}` has valid keys. restic reported: {cause}"
             ),
-            _ if matches!(self, Self::Check) || is_damage(output) => format!(
-                "{title} is damaged or unreadable. Run `restic check --read-data` and `restic \
+            _ if is_damage(output) => format!(
+                "{title} is damaged. Run `restic check --read-data` and `restic \
                  repair` on it, and take a new backup. restic reported: {cause}"
             ),
             (code, _) => format!("restic exited with code {code}: {cause}"),
@@ -137,7 +138,17 @@ impl WorkerCommand {
 /// that.
 pub fn is_damage(output: &CommandOutput) -> bool {
     let signs = ["verification failed", "wrong data returned", "not found in repository"];
-    output.exit_code != 0 && signs.iter().any(|sign| output.stderr.contains(sign))
+    // Each store has its own words for a missing or truncated pack.
+    let pack_signs = ["no such file", "not exist", "not found", "too short"];
+    let is_pack_lost = |line: &str| {
+        line.to_lowercase()
+            .split_once("<data/")
+            .is_some_and(|(_, why)| pack_signs.iter().any(|sign| why.contains(sign)))
+    };
+    let errors = output.stderr.replace("\\u003c", "<");
+    output.exit_code == DAMAGED
+        || output.exit_code != 0
+            && (signs.iter().any(|sign| errors.contains(sign)) || errors.lines().any(is_pack_lost))
 }
 
 /// Extracts the distinct messages at the end of a command's error output. With `--json`, restic

@@ -4,18 +4,24 @@ set -eu
 set -f
 set -o pipefail
 
-[ -z "${password-}" ] || export RESTIC_PASSWORD="$password"
 [ ! -e /secret/GOOGLE_APPLICATION_CREDENTIALS ] || export GOOGLE_APPLICATION_CREDENTIALS=/secret/GOOGLE_APPLICATION_CREDENTIALS
 [ ! -e /secret/ca.crt ] || export RESTIC_CACERT=/secret/ca.crt
 tmp=${TMPDIR:-/tmp}
 export RESTIC_CACHE_DIR="$tmp/cache" RESTIC_PROGRESS_FPS=0.5
 restic="restic --retry-lock 1m ${OPTIONS-}"
+# An earlier release preferred the Secret's key `password`. `open` finds out whether the repository needs it.
+documented=${RESTIC_PASSWORD-}
+[ ! -e "$tmp/needs-old-key" ] || export RESTIC_PASSWORD="$password"
 
 clean() {
     [ -z "${STAGING-}" ] || rm -rf "$STAGING/files" "$STAGING/tasks"
 }
 stage() {
     [ -z "${STAGING-}" ] || mkdir -p "$STAGING/files" "$STAGING/marks"
+}
+stored() {
+    $restic list index --quiet
+    $restic list snapshots --quiet
 }
 
 command=$1
@@ -40,10 +46,13 @@ heartbeat)
     find "$tmp/tasks" -name errors -exec tail -n 1 {} + 2>/dev/null || true
     ;;
 open)
-    [ -n "${RESTIC_PASSWORD-}" ] || exit 20
     # `unlock` opens the repository, and removes only the locks of processes that have ended. restic would retry for 15 minutes.
     code=0
-    timeout 30 $restic unlock || code=$?
+    if [ -n "$documented" ]; then RESTIC_PASSWORD=$documented timeout 30 $restic unlock || code=$?; else code=20; fi
+    if [ -n "${password-}" ] && { [ "$code" = 12 ] || [ "$code" = 20 ]; } && RESTIC_PASSWORD=$password timeout 30 $restic unlock; then
+        : >"$tmp/needs-old-key"
+        exit 0
+    fi
     [ "$code" = 10 ] && [ "$1" = create ] || exit "$code"
     timeout 60 $restic init
     ;;
@@ -77,6 +86,10 @@ download)
 write)
     # If the input ends early, `--stdin-from-command` creates no snapshot.
     cat >"$tmp/document"
+    if [ -e "$tmp/needs-old-key" ] && [ -n "$documented" ] && [ ! -e "$tmp/new-key" ]; then
+        (umask 077 && printf %s "$documented" >"$tmp/new-key")
+        $restic key add --user tsinfra --new-password-file "$tmp/new-key" >&2
+    fi
     $restic backup --quiet --json --host tsinfra --tag "$1" --stdin-filename document.json.gz --stdin-from-command -- base64 -d "$tmp/document"
     ;;
 read)
@@ -90,7 +103,18 @@ prune)
     ;;
 check)
     # Without --read-data, restic does not notice changed bytes. A lock would keep backups out for hours.
-    $restic check --no-lock --read-data --quiet >&2
+    # Without the lock, a concurrent prune looks like damage. `list` waits for the prune, which removes index files.
+    for _ in 1 2 3; do
+        stored >"$tmp/before"
+        ! $restic check --no-lock --read-data --quiet >"$tmp/check" 2>&1 || exit 0
+        stored >"$tmp/after"
+        if ! grep -qvxFf "$tmp/after" "$tmp/before"; then
+            cat "$tmp/check" >&2
+            exit 21
+        fi
+    done
+    echo "the repository was pruned during each of 3 checks" >&2
+    exit 11
     ;;
 marks)
     ls "$STAGING/marks"
@@ -99,8 +123,9 @@ mark)
     sync
     : >"$STAGING/marks/$1"
     ;;
-unmark)
-    rm -rf "$STAGING/marks"
-    stage
+reset)
+    sync
+    : >"$STAGING/marks/$1"
+    find "$STAGING/marks" -type f -name "${1%%.*}.*" ! -name "$1" -exec rm {} +
     ;;
 esac

@@ -111,7 +111,7 @@ impl Operation {
             Self::Eject { .. } => CommandKind::Eject,
             Self::Backup { request, .. } => match request {
                 BackupRequest::Create(_) => CommandKind::Backup,
-                BackupRequest::List(_) => CommandKind::ListBackups,
+                BackupRequest::List(_) | BackupRequest::Describe { .. } => CommandKind::ListBackups,
                 BackupRequest::Restore { .. } => CommandKind::Restore,
                 BackupRequest::Compare | BackupRequest::Record { .. } => CommandKind::Drill,
             },

@@ -119,8 +119,12 @@ fn backup_kind(step: &Step) -> Option<Repair> {
         | BackupTask::Upload
         | BackupTask::Commit
         | BackupTask::Expire { .. }
+        | BackupTask::List { .. }
         | BackupTask::Close { .. } => Some(Repair::Backup),
-        BackupTask::Compare | BackupTask::Check | BackupTask::Record { .. } => Some(Repair::Drill),
+        BackupTask::Describe { .. }
+        | BackupTask::Compare
+        | BackupTask::Check
+        | BackupTask::Record { .. } => Some(Repair::Drill),
         BackupTask::Select { .. } | BackupTask::Load | BackupTask::Verify => None,
     }
 }

@@ -11,6 +11,7 @@ use super::graph::StepGraph;
 use super::rule::Rule;
 use super::step::{Action, Step, StepId, Until};
 use super::{Change, ChangeOperation, Plan, Refusal};
+use crate::backup::contents::BackupLookup;
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::names::{self, NameIndex};
 use crate::stack::addresses::{ResourceAddress, module_address};
@@ -141,6 +142,9 @@ pub struct Selection {
     /// The region groups that earlier plans of the same apply have moved. Rebalancing leaves them
     /// where they are.
     pub moved: MovedGroups,
+    /// The backup that each restore uses, by cluster. `None` if the command reads no repository
+    /// before it plans.
+    pub lookups: Option<BTreeMap<String, BackupLookup>>,
 }
 
 /// The `--target` and `--exclude` addresses of a partial plan, and how many steps and refusals the

@@ -1,7 +1,12 @@
 //! The model of `[backup.NAME]` and of a cluster's `restore` key.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
 
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 use super::schedule::CronSchedule;
@@ -61,6 +66,40 @@ pub struct Retention {
     pub weekly: u32,
     pub monthly: u32,
     pub yearly: u32,
+    /// The days for which to keep a backup from before a risky step, or `None` for the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before_risky_steps: Option<u32>,
+}
+
+impl Retention {
+    pub fn is_unlimited(self) -> bool {
+        Self { before_risky_steps: None, ..self } == Self::default()
+    }
+
+    pub fn safety_days(self) -> u32 {
+        self.before_risky_steps.unwrap_or(7)
+    }
+}
+
+impl fmt::Display for Retention {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_unlimited() {
+            return f.write_str("every backup");
+        }
+        let Self { last, hourly, daily, weekly, monthly, yearly, .. } = *self;
+        let rules = [
+            ("last", last),
+            ("hourly", hourly),
+            ("daily", daily),
+            ("weekly", weekly),
+            ("monthly", monthly),
+            ("yearly", yearly),
+        ];
+        for (name, count) in rules.into_iter().filter(|(_, count)| *count > 0) {
+            write!(f, "{name} = {count}, ")?;
+        }
+        write!(f, "before_risky_steps = {}d", self.safety_days())
+    }
 }
 
 /// The backup that a restore reads.
@@ -73,6 +112,92 @@ pub struct RestoreSource {
     pub made_by: Option<(String, String)>,
     /// The backup's ID, or `None` for the newest backup.
     pub id: Option<String>,
+    /// The latest time of the backup, in Unix seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<i64>,
+    /// Whose backups to choose from if there is no `id`. The planner sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<BackupOwner>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BackupOwner {
+    pub site: String,
+    /// The ID of the cluster, if it still exists. Otherwise the site's backups are only preferred.
+    pub cluster_id: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestorePurpose {
+    Restore,
+    Drill,
+}
+
+/// The value of `at` and of `--at`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum BackupAt {
+    #[default]
+    Latest,
+    Id(String),
+    /// The newest backup at or before this time, in Unix seconds.
+    Time(i64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected `latest`, the ID of a backup, a date, or a time such as `2026-03-01T14:00`")]
+pub struct InvalidBackupAt;
+
+impl FromStr for BackupAt {
+    type Err = InvalidBackupAt;
+
+    /// A date stands for the end of that day, in UTC.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let is_id_char = |letter: char| {
+            letter.is_ascii_hexdigit() && !letter.is_ascii_uppercase() || letter == '-'
+        };
+        match parse_instant(text) {
+            _ if text == "latest" => Ok(Self::Latest),
+            Some(start) if text.len() <= "YYYY-MM-DD".len() => Ok(Self::Time(start + 86_399)),
+            Some(time) => Ok(Self::Time(time)),
+            None if (1..=63).contains(&text.len()) && text.chars().all(is_id_char) => {
+                Ok(Self::Id(text.to_owned()))
+            }
+            None => Err(InvalidBackupAt),
+        }
+    }
+}
+
+impl BackupAt {
+    /// Returns the option for a command line, with a leading space.
+    pub fn option(&self) -> String {
+        match self {
+            Self::Latest => String::new(),
+            Self::Id(id) => format!(" --at {id}"),
+            Self::Time(time) => {
+                format!(" --at {}", Timestamp::from_second(*time).unwrap_or_default())
+            }
+        }
+    }
+}
+
+/// Parses a date or a time into Unix seconds. A time without an offset is in UTC.
+pub fn parse_instant(text: &str) -> Option<i64> {
+    let in_utc = || text.parse::<DateTime>().and_then(|time| TimeZone::UTC.to_timestamp(time));
+    let time = text.parse::<Timestamp>().or_else(|_| in_utc());
+    time.ok().filter(|time| time.subsec_nanosecond() == 0).map(Timestamp::as_second)
+}
+
+impl RestoreSource {
+    pub fn new(repository: Repository, at: BackupAt) -> Self {
+        let source = Self { repository, ..Self::default() };
+        match at {
+            BackupAt::Latest => source,
+            BackupAt::Id(id) => Self { id: Some(id), ..source },
+            BackupAt::Time(time) => Self { before: Some(time), ..source },
+        }
+    }
 }
 
 /// The request of `tsinfra restore`: one database, or a part of it, beside the live data.
@@ -95,6 +220,9 @@ pub enum BackupRequest {
     Create(Vec<String>),
     /// `tsinfra backups`, with the names of the backups.
     List(Vec<String>),
+    /// Chooses the backup for a restore into `cluster`, or for a drill of it, and reads its
+    /// manifest. `cluster` is the name under which the cluster was created.
+    Describe { cluster: String, source: Box<RestoreSource>, purpose: RestorePurpose },
     Restore {
         /// The current name of the cluster that receives the database.
         cluster: String,
@@ -109,13 +237,25 @@ pub enum BackupRequest {
     Record { backup: String, id: String, seconds: u64 },
 }
 
+impl BackupRequest {
+    /// True if the request needs no member, and so no volume of the cluster.
+    pub fn only_uses_repository(&self) -> bool {
+        matches!(self, Self::List(_) | Self::Describe { .. } | Self::Record { .. })
+    }
+}
+
 impl BackupSpec {
     pub fn address(&self) -> String {
         format!("backup.{}", self.name)
     }
 
-    pub fn source(&self, stack: &str, id: Option<String>) -> RestoreSource {
+    pub fn source(&self, stack: &str, at: BackupAt) -> RestoreSource {
         let made_by = Some((stack.to_owned(), self.name.clone()));
-        RestoreSource { repository: self.repository.clone(), made_by, id }
+        RestoreSource { made_by, ..RestoreSource::new(self.repository.clone(), at) }
+    }
+
+    /// The consent that lets retention continue after it was suspended.
+    pub fn expiry_consent(&self) -> String {
+        format!("{}.expire", self.address())
     }
 }

@@ -3,10 +3,12 @@
 use serde_json::{Value, json};
 
 use super::{ReadError, World, WriteError};
+use crate::backup::cache::{self, BackupCache};
 use crate::inventory::Inventory;
 use crate::inventory::record::{ClusterRecord, UnreadableRecord, owner_reference};
 use crate::k8s::object::ObjectKey;
 use crate::observed::{LiveObject, ReadScope};
+use crate::stack::Repository;
 use crate::wording::truncate;
 
 /// How often an update starts over after a concurrent write.
@@ -47,17 +49,54 @@ impl StackRecords<'_> {
         self,
         change: impl Fn(&mut T) -> R,
     ) -> Result<Option<R>, RecordError> {
-        let (key, mut conflict) = (T::key(self.namespace, self.stack), String::new());
+        let key = T::key(self.namespace, self.stack);
+        let mut result = None;
+        self.swap(&key, |live, state| {
+            let Some(state) = state else {
+                result = None;
+                return Ok(None);
+            };
+            let mut record = T::from_config_map(live.map(|live| &*live.value))?;
+            result = Some(change(&mut record));
+            Ok(Some(record.to_config_map(&key, &state.value)))
+        })
+        .await?;
+        Ok(result)
+    }
+
+    /// Changes the copy of the backup list of `[backup.NAME]`, which needs no state.
+    pub async fn update_backups(
+        self,
+        name: &str,
+        repository: &Repository,
+        change: impl Fn(&mut BackupCache),
+    ) -> Result<(), RecordError> {
+        let key = cache::key(self.namespace, self.stack, name);
+        self.swap(&key, |live, state| {
+            let mut cache = BackupCache::parse(live, repository);
+            change(&mut cache);
+            Ok(Some(cache.manifest(&key, repository, state)))
+        })
+        .await
+    }
+
+    /// Writes the ConfigMap that `replace` derives from its current version and from the state.
+    async fn swap(
+        self,
+        key: &ObjectKey,
+        mut replace: impl FnMut(
+            Option<&LiveObject>,
+            Option<&LiveObject>,
+        ) -> Result<Option<Value>, UnreadableRecord>,
+    ) -> Result<(), RecordError> {
+        let mut conflict = String::new();
         for _ in 0..ATTEMPTS_MAX {
             let [live, state] =
                 self.get([key.clone(), Inventory::key(self.namespace, self.stack)]).await?;
-            let Some(state) = state else { return Ok(None) };
-            let mut record = T::from_config_map(live.as_ref().map(|live| &*live.value))?;
-            let result = change(&mut record);
-            let (manifest, version) =
-                (record.to_config_map(&key, &state.value), live.as_ref().map(LiveObject::version));
-            match self.world.compare_and_swap(&key, &manifest, version.as_ref()).await {
-                Ok(_) => return Ok(Some(result)),
+            let Some(manifest) = replace(live.as_ref(), state.as_ref())? else { return Ok(()) };
+            let version = live.as_ref().map(LiveObject::version);
+            match self.world.compare_and_swap(key, &manifest, version.as_ref()).await {
+                Ok(_) => return Ok(()),
                 Err(WriteError::Stale(why)) => conflict = why,
                 Err(error) => return Err(error.into()),
             }

@@ -15,7 +15,7 @@ use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::k8s::rbac::{EVENTS, PermissionRow, RuleCondition};
 use tsinfra_model::lock::StackLock;
 use tsinfra_model::stack::addresses::ResourceAddress;
-use tsinfra_model::stack::{Cluster, Reclaim, Recycle, Stack, Tier, TierKind};
+use tsinfra_model::stack::{BackupAt, Cluster, Reclaim, Recycle, Stack, Tier, TierKind};
 
 use crate::desired::services::metrics;
 use crate::desired::unattended::object_keys;
@@ -227,7 +227,7 @@ pub fn rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyR
 pub(super) fn drill_rules(stack: &Stack, namespaced: bool) -> Vec<PolicyRule> {
     let drilled = stack.backups.values().filter(|backup| backup.drill.is_some());
     let copies = drilled.filter_map(|backup| {
-        scratch::stack(stack, backup, stack.clusters.get(&backup.cluster)?, None).ok()
+        scratch::stack(stack, backup, stack.clusters.get(&backup.cluster)?, BackupAt::Latest).ok()
     });
     let rules = copies.flat_map(|copy| own_rules(&copy, namespaced, AccessLevel::Full));
     rules

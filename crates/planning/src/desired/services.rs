@@ -4,7 +4,7 @@ pub mod blocked;
 pub mod metrics;
 pub mod network_policy;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::ClientProtocol;
 use db_engine::workload::Port;
@@ -90,6 +90,17 @@ fn client_service(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, Desire
 
 pub fn client_key(stack: &Stack, cluster: &Cluster) -> ObjectKey {
     ObjectKey::namespaced(Kind::Service, &stack.namespace, &cluster.name)
+}
+
+/// Returns the Services through which clients connect: all but those that name the members.
+pub fn keys_for_clients(stack: &Stack, cluster: &Cluster) -> BTreeSet<ObjectKey> {
+    let governs = |name: &&String| {
+        cluster.pools.values().any(|pool| stack.pool_names(cluster, pool).service == **name)
+    };
+    let inherited = cluster.inherited.services.keys().filter(|name| !governs(name));
+    let inherited =
+        inherited.map(|name| ObjectKey::namespaced(Kind::Service, &stack.namespace, name));
+    inherited.chain([client_key(stack, cluster)]).collect()
 }
 
 /// Lists every port that a client Service opens, for the plan.

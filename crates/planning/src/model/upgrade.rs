@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use db_engine::cluster::version_numbers;
-use tsinfra_model::backup::cache;
+use tsinfra_model::backup::cache::KnownBackups;
+use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::upgrade::{UpgradeBackup, UpgradeProgress};
@@ -74,7 +75,9 @@ pub fn towards(
 pub fn backups(stack: &Stack, observed: &Observed, cluster: &str) -> Vec<UpgradeBackup> {
     let declared = stack.backups.values().filter(|backup| backup.cluster == cluster);
     let mut all: Vec<UpgradeBackup> = declared
-        .flat_map(|backup| cache::read_current(stack, observed, backup))
+        .map(|backup| KnownBackups::read(stack, observed, backup))
+        .flat_map(|known| Vec::from_iter(known.own().cloned()))
+        .filter(|summary| !summary.has(BackupFlag::Damaged))
         .map(|summary| UpgradeBackup { name: summary.series.name, id: summary.id })
         .collect();
     // An ID starts with the backup's time.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tsinfra_model::backup::contents::BackupLookup;
 use tsinfra_model::inventory::{ClusterState, InventoryItem};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
@@ -35,6 +36,8 @@ pub struct PlanInput<'a> {
     pub consents: &'a BTreeSet<String>,
     /// The region groups that earlier plans of the same apply have moved.
     pub moved: &'a MovedGroups,
+    /// See [`tsinfra_model::plan::selection::Selection::lookups`].
+    pub lookups: Option<&'a BTreeMap<String, BackupLookup>>,
 }
 
 impl<'a> PlanInput<'a> {

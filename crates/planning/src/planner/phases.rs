@@ -8,12 +8,13 @@ pub mod operation;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::Role;
+use tsinfra_model::inventory::history::CommandKind;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 
-use crate::desired::unattended;
+use crate::desired::{services, unattended};
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{
@@ -32,7 +33,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{replication, versions};
 use crate::planner::rules::membership::rollout;
 use crate::planner::steps::backup::safeguard::SafetyBackup;
-use crate::planner::steps::backup::{restore, safeguard};
+use crate::planner::steps::backup::{client_access, restore, safeguard};
 use crate::planner::steps::databases::change_database::{login_id, split_id};
 use crate::planner::steps::databases::{
     change_database, clear_stall, initial_password, prepare_upgrade, set_online,
@@ -56,6 +57,8 @@ use crate::planner::steps::{pool, waits};
 
 fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let clusters = || input.model.clusters.iter();
+    let closed: Vec<Vec<StepId>> =
+        clusters().map(|cluster| client_access::close(input, plan, cluster)).collect();
     pool::supporting_objects(input, plan);
     // An interrupted scale-in comes first: a new one reuses its steps for the members that have
     // already stopped.
@@ -64,6 +67,9 @@ fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let evacuations: Vec<Option<EvacuationForecast>> = clusters()
         .map(|cluster| change_cluster(input, plan, cluster, replacement.as_ref()))
         .collect();
+    for (cluster, closed) in clusters().zip(closed) {
+        plan.steps.order_after(cluster.sets().flat_map(reconcile_ids), closed);
+    }
     // The member being replaced may be waiting for a wiped volume.
     let mut jobs = recycle_volume::steps(input, plan);
     replace_member::unmark_recovered_claims(input, plan);
@@ -163,6 +169,10 @@ fn clear_stall(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMod
     let steps = replication::steps_of(input, plan, cluster).into_iter();
     let waiting = steps.filter(|(_, step)| step.waits_for_replicas());
     let waiting: Vec<StepId> = waiting.map(|(id, _)| id.clone()).collect();
+    // A backup alone copies every replica instead, and so changes nothing in the database.
+    if input.operation.command_kind() == CommandKind::Backup {
+        return;
+    }
     let is_repair =
         matches!(input.operation, Operation::Repair { .. } | Operation::FinishReplacement);
     if (!waiting.is_empty() || is_repair || plan.converges(input))
@@ -245,8 +255,9 @@ fn change_cluster(
     plan.steps.order_after(opening, secured);
     // Clients must not reach a database whose restore is not verified.
     let has_login = joined.into_iter().chain([login_id(cluster.name)]).collect();
-    if let Some((opening, verified)) = restore::cluster(input, plan, cluster, has_login) {
-        plan.steps.order_after([opening], [verified]);
+    if let Some(verified) = restore::cluster(input, plan, cluster, has_login) {
+        let services = services::keys_for_clients(input.stack, cluster.declared);
+        plan.steps.order_after(services.iter().flat_map(reconcile_ids), [verified]);
     }
     // A value that a member rejects must not reach a pod template, where it would keep new pods
     // from starting.

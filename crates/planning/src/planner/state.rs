@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
-use tsinfra_model::inventory::{Inventory, InventoryItem, UpgradeRecord};
+use tsinfra_model::inventory::{Inventory, InventoryItem, RestoreRecord, UpgradeRecord};
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
@@ -98,7 +98,11 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
                     entry.restoring.insert(String::new());
                 }
                 ClusterRestore::Abandoned { is_confirmed: false } => {}
-                ClusterRestore::Abandoned { .. } | ClusterRestore::None => {
+                ClusterRestore::Abandoned { .. } => {
+                    entry.restoring.remove("");
+                    entry.restores.remove("");
+                }
+                ClusterRestore::None => {
                     entry.restoring.remove("");
                 }
             }
@@ -144,18 +148,24 @@ pub fn record_progress(input: &PlanInput<'_>, plan: &mut Plan) {
 
 /// Records the databases that the plan starts to restore, so that a later plan can continue them.
 fn note_restores(plan: &mut Plan) {
-    let overwrites = plan.backup_actions().any(|(_, action)| {
-        matches!(action.task, BackupTask::Select { target: RestoreTarget::Existing, .. })
-    });
-    let restores =
-        plan.restores().map(|(cluster, database, _)| (cluster.to_owned(), database.to_owned()));
-    for (cluster, database) in Vec::from_iter(restores) {
-        let restoring = &mut plan.inventory.clusters.entry(cluster).or_default().restoring;
-        // A recorded restore continues without consent, and drops the tables that its backup lacks.
-        if overwrites {
-            restoring.remove(&database);
+    let restored: BTreeSet<String> =
+        plan.restores().map(|(cluster, ..)| cluster.to_owned()).collect();
+    for action in plan.steps.values().filter_map(|step| step.action.backup()) {
+        let BackupTask::Select { source, part, target, attempt } = &action.task else { continue };
+        let Some(name) = restored.get(&action.database.cluster) else { continue };
+        let state = plan.inventory.clusters.entry(name.clone()).or_default();
+        let database = part.as_ref().map(|part| part.target.clone()).unwrap_or_default();
+        // A recorded restore continues without consent.
+        if *target == RestoreTarget::Existing {
+            state.restoring.remove(&database);
+            state.restores.remove(&database);
         } else {
-            restoring.insert(database);
+            let (backup, part, command) =
+                (source.id.clone(), part.clone(), plan.requested_by.clone());
+            state.restoring.insert(database.clone());
+            state
+                .restores
+                .insert(database, RestoreRecord { backup, part, attempt: *attempt, command });
         }
     }
 }

@@ -1,18 +1,25 @@
-//! The findings of `status` about backups that are too old and restores that are incomplete.
+//! The findings of `status` about backups, drills and unfinished restores.
 
-use db_engine::drivers::driver;
-use db_engine::engine::Unsupported;
-use tsinfra_model::backup::cache;
+use tsinfra_model::backup::cache::KnownBackups;
+use tsinfra_model::backup::job::LABEL_BACKUP;
+use tsinfra_model::backup::summary::BackupFlag;
+use tsinfra_model::backup::{format_time, scratch, unix_seconds};
+use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::stack::{BackupSpec, Stack};
 use tsinfra_model::wording::{approximate_duration, seconds};
+use tsinfra_planning::planner::rules::databases::release_limits;
 use tsinfra_planning::survey::StackSurvey;
 
 use super::Advice;
 
-pub(super) fn next(
-    StackSurvey { stack, observed, .. }: &StackSurvey,
-    invocation: &Invocation,
-) -> Option<Advice> {
+/// The age from which a drill's copy without a restic Job counts as abandoned, in seconds. A drill
+/// waits up to 45 minutes for its members before it starts that Job.
+const DRILL_START_SECONDS: i64 = 3600;
+
+pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advice> {
+    let StackSurvey { stack, observed, .. } = survey;
     let mut states = observed.inventory.iter().flat_map(|inventory| &inventory.clusters);
     if let Some((name, _)) = states
         .find(|(name, state)| state.restoring.contains("") && stack.clusters.contains_key(*name))
@@ -23,30 +30,136 @@ pub(super) fn next(
         );
         return Some(Advice { why, command: invocation.command("apply STACK") });
     }
-    let running =
-        stack.backups.values().filter(|backup| observed.topology(&backup.cluster).is_some());
-    running.into_iter().find_map(|backup| {
-        let (limit, address) = (backup.max_age_seconds?, backup.address());
-        let newest = cache::read_current(stack, observed, backup).pop();
-        let why = match newest
-            .map(|newest| observed.time.saturating_sub(newest.time).max(0).unsigned_abs())
-        {
-            None => {
-                format!("{address} has no backup of {}.", stack.cluster_address(&backup.cluster))
-            }
-            Some(age) if age > limit => format!(
-                "The age of the newest backup in {address} is {}, and `max_age` is {}.",
-                approximate_duration(age),
-                seconds(limit)
-            ),
-            Some(_) => return None,
-        };
-        let engine = driver(stack.clusters.get(&backup.cluster)?.engine);
-        let version = &observed.topology(&backup.cluster)?.version;
-        if let Some(Err(Unsupported { reason, help })) = engine.info().backups.map(|backups| backups.check_release(version)) {
-            let why = format!("{why} No backup can be taken: {reason}. Instead, {help}. Remove `max_age`, and run:");
-            return Some(Advice { why, command: invocation.command("apply STACK") });
-        }
-        Some(Advice { why, command: invocation.command(&format!("backup STACK {}", backup.name)) })
+    problems(survey, invocation).into_iter().next()
+}
+
+/// Returns each problem with a backup or a drill, the most serious of a backup first.
+pub fn problems(survey: &StackSurvey, invocation: &Invocation) -> Vec<Advice> {
+    let of_backup = |backup: &BackupSpec| {
+        let known = KnownBackups::read(&survey.stack, &survey.observed, backup);
+        [
+            unreliable(backup, &known),
+            suspended(backup, &known),
+            outdated(survey, backup, &known),
+            abandoned_drill(survey, backup),
+        ]
+    };
+    let all = survey.stack.backups.values().flat_map(of_backup).flatten();
+    all.map(|Advice { why, command }| Advice {
+        why: invocation.expand_commands(&why),
+        command: invocation.command(&command),
     })
+    .collect()
+}
+
+fn unreliable(backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
+    let (problem, name) = (known.problem.as_ref()?, &backup.name);
+    let why = format!(
+        "The backups in {} may not restore, which risks data loss: {problem}. Fix the cause. Only a successful drill ends this report.",
+        backup.address()
+    );
+    Some(match known.own().next_back() {
+        Some(newest) if !newest.has(BackupFlag::Damaged) => {
+            Advice { why, command: format!("drill STACK {name}") }
+        }
+        _ => Advice {
+            why: format!("{why} First take a new backup:"),
+            command: format!("backup STACK {name}"),
+        },
+    })
+}
+
+fn suspended(backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
+    let suspect = known.suspects().into_iter().next().filter(|_| !backup.keep.is_unlimited())?;
+    let why = format!(
+        "{} deletes no backups, because {suspect}. Check the data and the clocks. To apply `keep` again, run:",
+        backup.address()
+    );
+    Some(Advice {
+        why,
+        command: format!("backup STACK {} --consent {}", backup.name, backup.expiry_consent()),
+    })
+}
+
+fn outdated(survey: &StackSurvey, backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
+    let (limit, address) = (backup.max_age_seconds?, backup.address());
+    survey.observed.topology(&backup.cluster)?;
+    let why = match known.newest() {
+        None => {
+            format!("{address} has no backup of {}.", survey.stack.cluster_address(&backup.cluster))
+        }
+        Some(newest) if known.age_seconds(newest) > limit => format!(
+            "The age of the newest backup in {address} is {}, and `max_age` is {}.",
+            approximate_duration(known.age_seconds(newest)),
+            seconds(limit)
+        ),
+        Some(newest) if newest.has(BackupFlag::Incomplete) => format!(
+            "The newest backup in {address} lacks the rows of some tables, so it does not satisfy `max_age`. To list those tables, run:"
+        ),
+        Some(_) => return None,
+    };
+    Some(match release_limits::check_running(survey.model().cluster(&backup.cluster)?) {
+        Ok(()) => Advice { why, command: format!("backup STACK {}", backup.name) },
+        Err(unsupported) => Advice {
+            why: format!(
+                "{why} No backup can be taken: {}. Instead, {}. Remove `max_age`, and run:",
+                unsupported.reason, unsupported.help
+            ),
+            command: "apply STACK".to_owned(),
+        },
+    })
+}
+
+/// Returns when the copy of a drill was created, if it still exists and no Job restores into it.
+fn idle_drill_since(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> Option<i64> {
+    let name = scratch::name(stack, &backup.name);
+    let is_restoring = observed
+        .of_kind(Kind::Pod)
+        .any(|(_, pod)| pod.label(LABEL_BACKUP) == Some(&name) && pod.is_ready());
+    let created = scratch::leftovers(stack, observed, &backup.name)
+        .filter_map(|live| live.metadata().created_at());
+    created.map(unix_seconds).min().filter(|_| !is_restoring)
+}
+
+/// True if a drill's copy has been left behind.
+pub fn has_abandoned_drill(
+    StackSurvey { stack, observed, .. }: &StackSurvey,
+    backup: &BackupSpec,
+) -> bool {
+    idle_drill_since(stack, observed, backup)
+        .is_some_and(|since| observed.time.saturating_sub(since) > DRILL_START_SECONDS)
+}
+
+fn abandoned_drill(survey: &StackSurvey, backup: &BackupSpec) -> Option<Advice> {
+    has_abandoned_drill(survey, backup).then(|| Advice {
+        why: format!(
+            "A drill of {} has left its copy, stack `{}`, which uses as many resources as the cluster. Unless that drill is still running, remove the copy:",
+            backup.address(),
+            scratch::name(&survey.stack, &backup.name)
+        ),
+        command: format!("drill STACK {} --clean-up", backup.name),
+    })
+}
+
+/// Warns about each database that an interrupted `tsinfra restore` has filled only in part.
+pub fn unfinished_restores(stack: &Stack, observed: &Observed) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (cluster, state) in observed.inventory.iter().flat_map(|inventory| &inventory.clusters) {
+        let exists = |name: &&String| {
+            observed.topology(cluster).is_some_and(|topology| topology.has_database(name))
+        };
+        for name in state.restoring.iter().filter(exists) {
+            let record = state.restores.get(name);
+            let since = record
+                .and_then(|record| record.attempt)
+                .map(|time| format!(", which started at {},", format_time(time)));
+            let command = record.and_then(|record| record.command.as_deref()).unwrap_or("restore");
+            warnings.push(format!(
+                "The restore of database `{name}` in {}{} is not complete. To finish it, run `tsinfra {command}` again.",
+                stack.cluster_address(cluster),
+                since.unwrap_or_default()
+            ));
+        }
+    }
+    warnings
 }

@@ -2,14 +2,13 @@
 
 use comfy_table::{Table, presets};
 use serde_json::{Value, json};
-use tsinfra_execution::apply::ApplyOutcome;
-use tsinfra_model::backup::catalog::BackupSummary;
+use tsinfra_model::backup::cache::KnownBackups;
+use tsinfra_model::backup::summary::{BackupFlag, BackupSummary};
 use tsinfra_model::backup::task::BackupResult;
-use tsinfra_model::backup::{cache, format_time};
+use tsinfra_model::backup::{format_time, scratch};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{BackupSpec, Stack};
 use tsinfra_model::wording::{approximate_duration, bytes, count, seconds};
-use tsinfra_model::world::StepOutput;
 
 use super::paint::Paint;
 use super::text::{escape_untrusted, paragraph};
@@ -18,14 +17,6 @@ use super::text::{escape_untrusted, paragraph};
 const OMISSIONS_SHOWN: usize = 20;
 
 const OMITTED_ROWS: &str = "Warning: data loss in a restore. The backup has no rows of:";
-
-/// Returns the results of the backup steps that have completed.
-pub fn results(outcome: &ApplyOutcome) -> impl Iterator<Item = &BackupResult> {
-    outcome.outputs.values().filter_map(|output| match output {
-        StepOutput::Backup(result) => Some(&**result),
-        _ => None,
-    })
-}
 
 fn values(number: u64) -> String {
     count(usize::try_from(number).unwrap_or(usize::MAX), "value")
@@ -49,7 +40,14 @@ fn list(title: &str, items: &[String]) -> String {
 
 pub fn result(result: &BackupResult, paint: Paint) -> String {
     let (head, text, more) = match result {
-        BackupResult::Created { backup, added_bytes, changed_values, omitted, omitted_rows } => {
+        BackupResult::Created {
+            backup,
+            added_bytes,
+            changed_values,
+            omitted,
+            omitted_rows,
+            down_members,
+        } => {
             let BackupSummary { id, series, .. } = backup;
             let text = format!(
                 "Backup {id} of backup.{} has {} in {} of files, and added {} to the repository.",
@@ -69,6 +67,10 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 if omitted_rows.is_empty() { "Backup complete!" } else { "Backup incomplete" },
                 text,
                 list(OMITTED_ROWS, omitted_rows)
+                    + &list(
+                        "Warning: the backup lacks any unreplicated rows of these members, which were down:",
+                        &Vec::from_iter(down_members.iter().cloned()),
+                    )
                     + &list("Warning: the backup does not contain:", omitted)
                     + &changed,
             )
@@ -76,8 +78,16 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
         BackupResult::Deleted { ids } => {
             return escaped(&format!("Deleted {}.", count(ids.len(), "expired backup")), "");
         }
+        BackupResult::RetentionSuspended { name, why } => {
+            let text = format!(
+                "backup.{name} has deleted no backups, because {why}. `tsinfra status` has the next step."
+            );
+            return escaped(&text, "Warning: ");
+        }
+        BackupResult::Listed { .. } | BackupResult::Described { .. } => return String::new(),
         BackupResult::Restored {
             backup,
+            client_tables,
             compared_values,
             skipped_values,
             kept_values,
@@ -100,7 +110,11 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             );
             let skipped =
                 if *skipped_values > 0 { escaped(&skipped, "Note: ") } else { String::new() };
-            let skipped = list(OMITTED_ROWS, omitted_rows) + &skipped;
+            let kept = list(
+                "Note: these tables keep the values that clients wrote during the restore:",
+                client_tables,
+            );
+            let skipped = list(OMITTED_ROWS, omitted_rows) + &kept + &skipped;
             (
                 "Restore complete!",
                 text,
@@ -127,48 +141,50 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
 }
 
 /// Formats the output of `tsinfra backups` for one `[backup.NAME]`.
-pub fn table(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> String {
-    let (all, current) =
-        (cache::read(stack, observed, backup), cache::read_current(stack, observed, backup));
+pub fn table(stack: &Stack, backup: &BackupSpec, known: &KnownBackups) -> String {
     let title = format!(
         "{} of {}, in {}",
         backup.address(),
         stack.cluster_address(&backup.cluster),
         backup.repository.title()
     );
-    if all.is_empty() {
-        return escaped(&format!("{title}: no backups."), "");
+    let problem = known
+        .problem
+        .as_ref()
+        .map(|problem| escaped(&format!("{problem}."), "Warning: "))
+        .unwrap_or_default();
+    if known.all.is_empty() {
+        return escaped(&format!("{title}: no backups."), "") + &problem;
     }
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
-    table.set_header(["ID", "TIME", "SIZE", "VALUES", "VERIFIED", "RESTORE TIME"]);
-    for summary in &all {
-        let id = format!(
-            "{}{}",
-            escape_untrusted(&summary.id),
-            if current.contains(summary) { "" } else { " *" }
-        );
-        let (verified, took) =
-            summary.verified.map_or(("never".to_owned(), "-".to_owned()), |drill| {
-                (format_time(drill.time), seconds(drill.restore_seconds))
-            });
-        table.add_row([
-            id,
+    table.set_header(["ID", "TIME", "VERSION", "SIZE", "VALUES", "VERIFIED", "NOTES"]);
+    for summary in &known.all {
+        let mut notes = Vec::from_iter(summary.flags.iter().map(|flag| flag.word().to_owned()));
+        if !summary.series.may_be_from(&known.series.site) {
+            notes.push(format!("site {}", summary.series.site));
+        } else if !known.series.includes(&summary.series) {
+            notes.push("earlier cluster".to_owned());
+        }
+        let verified = summary.verified.map_or("no".to_owned(), |drill| {
+            format!("{} (restore: {})", format_time(drill.time), seconds(drill.restore_seconds))
+        });
+        let version = if summary.version.is_empty() { "-" } else { &summary.version };
+        let cells = [
+            summary.id.clone(),
             format_time(summary.time),
+            version.to_owned(),
             bytes(summary.bytes),
             summary.values.to_string(),
             verified,
-            took,
-        ]);
+            notes.join(", "),
+        ];
+        table.add_row(cells.map(|cell| escape_untrusted(&cell)));
     }
     let rows: String = table.lines().map(|line| format!("{}\n", line.trim_end())).collect();
-    let earlier =
-        "\n* From a cluster that no longer exists. `keep` does not delete such backups.\n";
-    format!(
-        "{}\n{rows}{}",
-        escaped(&format!("{title}:"), ""),
-        if all.len() > current.len() { earlier } else { "" }
-    )
+    let others = "\n`keep` deletes no backup of an earlier cluster or of another site.\n";
+    let others = if known.all.len() > known.own().count() { others } else { "" };
+    format!("{}\n{rows}{others}{problem}", escaped(&format!("{title}:"), ""))
 }
 
 pub fn summary_json(backup: &BackupSummary) -> Value {
@@ -176,12 +192,15 @@ pub fn summary_json(backup: &BackupSummary) -> Value {
         .verified
         .map(|drill| json!({ "time": format_time(drill.time), "restore_seconds": drill.restore_seconds }));
     json!({
-        "id": backup.id,
-        "time": format_time(backup.time),
-        "cluster_id": backup.series.cluster_id,
-        "bytes": backup.bytes,
-        "values": backup.values,
-        "verified": verified,
+            "id": backup.id,
+            "time": format_time(backup.time),
+            "cluster_id": backup.series.cluster_id,
+            "bytes": backup.bytes,
+            "values": backup.values,
+            "verified": verified,
+    "version": Some(&backup.version).filter(|version| !version.is_empty()),
+    "site": Some(&backup.series.site).filter(|site| !site.is_empty()),
+    "flags": backup.flags,
     })
 }
 
@@ -200,18 +219,26 @@ pub fn result_json(result: &BackupResult) -> Value {
 
 /// Formats the lines of `status` about the backups of a cluster.
 pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> String {
-    let age = |summary: &BackupSummary| {
-        approximate_duration(observed.time.saturating_sub(summary.time).max(0).unsigned_abs())
-    };
     let line = |backup: &BackupSpec| {
-        let all = cache::read_current(stack, observed, backup);
-        let verified = all
-            .iter()
-            .rfind(|summary| summary.verified.is_some())
-            .map_or_else(|| "none".to_owned(), age);
-        let ages = all.last().map_or("none".to_owned(), |newest| {
-            format!("age of the newest: {}; age of the newest verified: {verified}", age(newest))
+        let known = KnownBackups::read(stack, observed, backup);
+        let age = |summary: &BackupSummary| approximate_duration(known.age_seconds(summary));
+        let verified = known.newest_verified().map_or_else(|| "none".to_owned(), age);
+        let mut ages = known.newest().map_or("none".to_owned(), |newest| {
+            let flaws = [BackupFlag::Incomplete, BackupFlag::Degraded]
+                .into_iter()
+                .filter(|flag| newest.has(*flag));
+            let flaws: String = flaws.map(|flag| format!(" ({})", flag.word())).collect();
+            format!(
+                "age of the newest: {}{flaws}; age of the newest verified: {verified}",
+                age(newest)
+            )
         });
+        if scratch::leftovers(stack, observed, &backup.name).next().is_some() {
+            ages += &format!(
+                "; the copy of a drill exists as stack `{}`",
+                scratch::name(stack, &backup.name)
+            );
+        }
         paragraph(&format!("Backups ({}): {ages}", backup.name), "  ", "    ")
     };
     stack.backups.values().filter(|backup| backup.cluster == cluster).map(line).collect()
@@ -220,11 +247,11 @@ pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> Strin
 /// Returns the `backups` field of `status --json`.
 pub(super) fn status_json(stack: &Stack, observed: &Observed) -> Value {
     let entry = |backup: &BackupSpec| {
-        let all = cache::read_current(stack, observed, backup);
-        let verified = all.iter().rfind(|summary| summary.verified.is_some());
+        let known = KnownBackups::read(stack, observed, backup);
         let fields = json!({
-            "newest": all.last().map(summary_json),
-            "newest_verified": verified.map(summary_json),
+        "newest": known.newest().map(summary_json),
+        "newest_verified": known.newest_verified().map(summary_json),
+        "problem": known.problem,
         });
         (backup.name.clone(), fields)
     };

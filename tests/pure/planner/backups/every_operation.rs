@@ -1,5 +1,6 @@
 //! Runs every operation against every safeguard of the planner.
 
+use tsinfra::stack::BackupAt;
 use std::collections::BTreeSet;
 
 use serde_json::json;
@@ -39,7 +40,7 @@ impl Scene {
     fn restore(&self, id: Option<String>) -> Task {
         let database = "load1".to_owned();
         let part = DatabaseRestore { target: database.clone(), database, from: None, to: None };
-        let source = Box::new(self.stack.backups["nightly"].source(&self.stack.name, id));
+        let source = Box::new(self.stack.backups["nightly"].source(&self.stack.name, id.map_or(BackupAt::Latest, BackupAt::Id)));
         requested(
             &self.stack,
             BackupRequest::Restore { cluster: "history".to_owned(), source, part },

@@ -1,5 +1,6 @@
 //! The `restore` key and `tsinfra restore`.
 
+use tsinfra::stack::BackupAt;
 use tsinfra::plan::rule::Rule;
 use tsinfra::stack::DatabaseRestore;
 
@@ -52,7 +53,7 @@ pub(super) fn database_plan(
         from: None,
         to: None,
     };
-    let source = Box::new(stack.backups["nightly"].source(&stack.name, None));
+    let source = Box::new(stack.backups["nightly"].source(&stack.name, BackupAt::Latest));
     let request = BackupRequest::Restore { cluster: cluster.to_owned(), source, part };
     plan_for(world, &requested(stack, request), PlanPurpose::Apply, consents)
 }

@@ -81,7 +81,7 @@ fn partial_plan_includes_the_backup() {
     let (world, smaller) =
         (running(&stack(&text)), stack(&text.replace("nodes     = 3", "nodes = 2")));
     let selection = Selection {
-        moved: Default::default(),
+        ..Selection::default()
         targets: vec!["cluster.history.pool.data".parse().unwrap()],
         excludes: Vec::new(),
     };

@@ -3,19 +3,20 @@
 //! Clients keep writing, so each database is fingerprinted before and after the cut. Only what is
 //! equal both times is certain to be in the files, and only that is compared after a restore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::backup::fingerprint::StableFingerprint;
 use db_engine::backup::{Definition, Definitions, TimeRange, ranges};
 use db_engine::engine::host;
 use futures_util::future::{try_join, try_join_all};
-use tsinfra_model::backup::catalog::{BackupSeries, BackupSummary, Catalog, SnapshotKind};
+use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
 use tsinfra_model::backup::manifest::{
     BackupManifest, MANIFEST_FORMAT, MemberFiles, RangeFingerprint,
 };
-use tsinfra_model::backup::restic;
+use tsinfra_model::backup::summary::{BackupFlag, BackupSeries, BackupSummary};
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::worker::WorkerCommand;
+use tsinfra_model::backup::{restic, retention};
 
 use super::task_run::{PendingBackup, TaskRun, failed, out_of_order};
 use super::{databases, jobs, repository};
@@ -27,19 +28,20 @@ const TIMELESS: TimeRange = TimeRange { start: 0, end: 0 };
 pub(super) async fn survey(
     run: TaskRun<'_>,
     catalog: &Catalog,
+    site: &str,
     name: &str,
-    requires_all_rows: bool,
+    is_safety_backup: bool,
 ) -> Result<PendingBackup, StepOutcome> {
     let (plan, scope) = (run.context.plan, &run.action.database);
     let (topology, _) = databases::observe(run).await?;
-    let series = BackupSeries::new(&plan.stack, name, &topology.cluster_id);
+    let series = BackupSeries::new(&plan.stack, name, &topology.cluster_id, site);
     let time = run.context.world.now();
     let id = series.backup_id(time);
     if catalog.manifest(&id).is_some() {
         return Err(failed(format!("backup {id} already exists. Check this computer's clock")));
     }
     let mut definitions = databases::watch_definitions(run, None).await?;
-    if requires_all_rows && !definitions.omitted_rows.is_empty() {
+    if is_safety_backup && !definitions.omitted_rows.is_empty() {
         return Err(failed(format!(
             "`before_risky_steps` requires a complete backup, but the backup would lack the rows \
              of {}. Continuing risks data loss. Export those tables yourself, run `tsinfra backup \
@@ -50,10 +52,11 @@ pub(super) async fn survey(
     definitions
         .omitted
         .extend(run.engine()?.omissions().iter().map(|omission| (*omission).to_owned()));
-    let mut before = BTreeMap::new();
+    let (mut before, mut extents) = (BTreeMap::new(), BTreeMap::new());
     for database in &definitions.databases {
         let read = async {
             let bounds = databases::time_bounds(run, database).await?;
+            extents.insert(database.name.clone(), bounds.unwrap_or(TIMELESS));
             let mut all = Vec::new();
             for range in [TIMELESS]
                 .into_iter()
@@ -68,9 +71,12 @@ pub(super) async fn survey(
             run.watch(&format!("reading the rows of {}", database.name), read).await?,
         );
     }
+    let (version, mut flags) = (topology.version.clone(), BTreeSet::new());
+    flags.extend(is_safety_backup.then_some(BackupFlag::BeforeRiskyStep));
+    flags.extend((!definitions.omitted_rows.is_empty()).then_some(BackupFlag::Incomplete));
     let manifest = BackupManifest {
         format: MANIFEST_FORMAT,
-        backup: BackupSummary { id, series, time, ..BackupSummary::default() },
+        backup: BackupSummary { id, series, time, version, flags, ..BackupSummary::default() },
         cluster: plan.called(&scope.cluster),
         engine: scope.engine,
         version: topology.version,
@@ -79,6 +85,8 @@ pub(super) async fn survey(
         members: BTreeMap::new(),
         fingerprints: BTreeMap::new(),
         has_every_replica: false,
+        down_members: BTreeSet::new(),
+        extents,
     };
     Ok(PendingBackup { manifest, before })
 }
@@ -106,10 +114,29 @@ pub(super) async fn upload(
     let mut manifest =
         BackupManifest { members: members.into_iter().collect(), fingerprints, ..backup.manifest };
     update_statements(&mut manifest.definitions, &later);
+    run.watch("reading the time ranges", widen_extents(run, &mut manifest.extents, &later)).await?;
     let (stable_values, changed_values) = manifest.counts();
     manifest.backup.bytes = manifest.members.values().map(|files| files.bytes).sum();
     manifest.backup.values = stable_values + changed_values;
     Ok(manifest)
+}
+
+/// Extends the extents from before the cut by the rows that clients have written since.
+async fn widen_extents(
+    run: TaskRun<'_>,
+    extents: &mut BTreeMap<String, TimeRange>,
+    later: &Definitions,
+) -> Result<(), StepOutcome> {
+    for database in &later.databases {
+        if let Some(extent) = extents.get_mut(&database.name)
+            && let Some(now) = databases::time_bounds(run, database).await?
+        {
+            let before = if *extent == TIMELESS { now } else { *extent };
+            *extent =
+                TimeRange { start: before.start.min(now.start), end: before.end.max(now.end) };
+        }
+    }
+    Ok(())
 }
 
 async fn upload_member(
@@ -120,8 +147,10 @@ async fn upload_member(
 ) -> Result<(String, MemberFiles), StepOutcome> {
     let worker = run.worker_beside(host(address)).ok_or_else(out_of_order)?;
     // restic skips the files that are unchanged since the last snapshot of the same host and path.
-    let command =
-        WorkerCommand::Upload { host: address.to_owned(), tags: backup.tags(SnapshotKind::Files) };
+    let command = WorkerCommand::Upload {
+        host: format!("{}/{address}", backup.series.site),
+        tags: backup.tags(SnapshotKind::Files),
+    };
     let output = jobs::command(run, worker, &command).await?;
     let uploaded =
         restic::uploaded(&output).map_err(|why| failed(format!("{}: {why}", host(address))))?;
@@ -167,8 +196,10 @@ fn update_statements(definitions: &mut Definitions, later: &Definitions) {
 pub(super) async fn commit(
     run: TaskRun<'_>,
     catalog: &mut Catalog,
-    manifest: BackupManifest,
+    mut manifest: BackupManifest,
 ) -> Result<BackupResult, StepOutcome> {
+    let anomalies = retention::anomalies(&catalog.backups(), &manifest.backup);
+    manifest.backup.flags.extend(anomalies);
     let tags = manifest.backup.tags(SnapshotKind::Manifest);
     catalog.snapshots.push(repository::write(run, tags, manifest.encode().map_err(failed)?).await?);
     Ok(BackupResult::Created {
@@ -177,5 +208,6 @@ pub(super) async fn commit(
         backup: manifest.backup,
         omitted_rows: omitted_rows(&manifest.definitions, None),
         omitted: manifest.definitions.omitted,
+        down_members: manifest.down_members,
     })
 }

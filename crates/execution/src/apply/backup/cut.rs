@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::backup::{Definitions, ExportUnit};
 use db_engine::drivers::driver;
-use db_engine::engine::{Topology, host};
+use db_engine::engine::{MemberState, Topology, host};
 use db_engine::replication::CatchUp;
 use futures_util::future::try_join_all;
 use tsinfra_model::backup::request::{DataOperation, DataRequest};
+use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::observed::ReadScope;
 use tsinfra_model::plan::step::{GroupSelection, GroupSelector};
 
-use super::task_run::{PendingBackup, TaskRun, failed};
+use super::task_run::{PendingBackup, TaskRun, failed, out_of_order};
 use super::{databases, jobs};
 use crate::apply::catch_up;
 use crate::apply::outcome::StepOutcome;
@@ -22,14 +23,19 @@ pub(super) async fn run(
     run: TaskRun<'_>,
     mut backup: PendingBackup,
     every_replica: bool,
+    down: &BTreeSet<String>,
 ) -> Result<PendingBackup, StepOutcome> {
-    let definitions = &backup.manifest.definitions;
-    let units =
-        run.locked(async |run: TaskRun<'_>| export(run, definitions, every_replica).await).await?;
-    backup.manifest.has_every_replica = every_replica;
-    for unit in units {
-        backup.manifest.members.entry(unit.member.clone()).or_default().units.push(unit);
+    let manifest = &mut backup.manifest;
+    let cut = async |run: TaskRun<'_>| {
+        let is_in_sync = await_replicas(run).await?;
+        manifest.has_every_replica = every_replica || !is_in_sync;
+        export(run, &manifest.definitions, manifest.has_every_replica, down).await
+    };
+    for unit in run.locked(cut).await? {
+        manifest.members.entry(unit.member.clone()).or_default().units.push(unit);
     }
+    manifest.down_members.clone_from(down);
+    manifest.backup.flags.extend((!down.is_empty()).then_some(BackupFlag::Degraded));
     Ok(backup)
 }
 
@@ -37,9 +43,9 @@ async fn export(
     run: TaskRun<'_>,
     definitions: &Definitions,
     every_replica: bool,
+    down: &BTreeSet<String>,
 ) -> Result<Vec<ExportUnit>, StepOutcome> {
-    await_replicas(run).await?;
-    let (topology, units) = read_units(run, definitions, every_replica).await?;
+    let (topology, units) = read_units(run, definitions, every_replica, down).await?;
     let mut by_member: BTreeMap<&str, Vec<ExportUnit>> = BTreeMap::new();
     for unit in &units {
         by_member.entry(host(&unit.member)).or_default().push(unit.clone());
@@ -51,8 +57,12 @@ async fn export(
         })?;
         exports.push((databases::member(worker, &topology)?, units));
     }
-    let first = databases::member(run.first_worker()?, &topology)?;
-    databases::operate(run, "flushing", &first, DataOperation::BeforeExport).await?;
+    let flushes = exports.iter().map(|(member, _)| {
+        DataRequest::Operate(&run.action.database, member, DataOperation::BeforeExport)
+    });
+    run.context.lock.ok_or_else(out_of_order)?.confirm().await?;
+    run.watch("flushing", try_join_all(flushes.map(|flush| databases::request(run, flush))))
+        .await?;
     let export = async |(member, units): &(_, Vec<ExportUnit>)| {
         let operation = DataOperation::Export(units, definitions);
         let request = DataRequest::Operate(&run.action.database, member, operation);
@@ -65,7 +75,7 @@ async fn export(
     }
     // A restart explains a failed export, and a region that has moved away looks like an empty one.
     let after: BTreeSet<ExportUnit> =
-        read_units(run, definitions, every_replica).await?.1.into_iter().collect();
+        read_units(run, definitions, every_replica, down).await?.1.into_iter().collect();
     exported?;
     match units.iter().find(|unit| !after.contains(unit)) {
         Some(unit) => Err(failed(format!(
@@ -83,14 +93,26 @@ async fn read_units(
     run: TaskRun<'_>,
     definitions: &Definitions,
     every_replica: bool,
+    down: &BTreeSet<String>,
 ) -> Result<(Topology, Vec<ExportUnit>), StepOutcome> {
-    let (topology, observed) = databases::observe(run).await?;
+    let (mut topology, observed) = databases::observe(run).await?;
+    for (address, member) in &mut topology.members {
+        // A member that has recovered since the plan has no Job.
+        if down.contains(host(address)) {
+            member.state = MemberState::Unknown;
+        }
+    }
     for before in run.members() {
         let now =
             observed.objects.get(&before.pod).and_then(|live| jobs::process(&before.pod, live));
         if now.as_ref() != Some(before) {
             return Err(failed(format!("{} restarted during the backup", before.pod.name)));
         }
+    }
+    // A member that has failed since the plan may have rows that no other member has.
+    for member in run.members() {
+        let address = topology.on_host(&member.pod.name).map(|(address, _)| address);
+        address.map(|address| topology.running(address)).transpose().map_err(failed)?;
     }
     // An engine that exports through queries is not affected by moving replicas.
     let copies_files = driver(run.action.database.engine).info().replication.is_some();
@@ -102,18 +124,18 @@ async fn read_units(
 }
 
 /// Waits until every replica has the rows that were acknowledged before now, so that any one of
-/// them can be exported.
-async fn await_replicas(run: TaskRun<'_>) -> Result<(), StepOutcome> {
+/// them can be exported. Returns false if replication is stalled, blocked or too slow.
+async fn await_replicas(run: TaskRun<'_>) -> Result<bool, StepOutcome> {
     let all =
         GroupSelection { cluster: &run.action.database.cluster, selector: GroupSelector::All };
     let mut replicas = CatchUp::default();
-    let poll = async |is_last| {
+    let poll = async |is_last: bool| {
         let (_, observed) = databases::observe(run).await?;
-        match catch_up::check_lag(run.context, Some(all), &observed, &mut replicas).await? {
-            None => Ok(Polled::Ready(())),
-            Some(why) if is_last => Err(catch_up::timed_out(&why)),
-            Some(why) => Ok(Polled::Pending { why, interval: catch_up::POLL_INTERVAL }),
-        }
+        Ok(match catch_up::check_lag(run.context, Some(all), &observed, &mut replicas).await {
+            Ok(None) => Polled::Ready(true),
+            Ok(Some(why)) if !is_last => Polled::Pending { why, interval: catch_up::POLL_INTERVAL },
+            Ok(Some(_)) | Err(_) => Polled::Ready(false),
+        })
     };
     wait_loop::until(run.context, catch_up::TIMEOUT, &ReadScope::default(), poll).await
 }

@@ -57,7 +57,10 @@ pub(super) fn member(worker: &Worker, topology: &Topology) -> Result<MemberHandl
     })
 }
 
-async fn request(run: TaskRun<'_>, request: DataRequest<'_>) -> Result<DataResponse, StepOutcome> {
+pub(super) async fn request(
+    run: TaskRun<'_>,
+    request: DataRequest<'_>,
+) -> Result<DataResponse, StepOutcome> {
     run.context.world.access_data(&request).await.map_err(failed)
 }
 

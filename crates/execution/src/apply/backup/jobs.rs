@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use db_engine::engine::CommandOutput;
 use serde_json::Value;
-use tsinfra_model::backup::job::{self, LABEL_BACKUP, StagingVolume};
+use tsinfra_model::backup::job::{self, JobSetting, LABEL_BACKUP, StagingVolume};
 use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
 use tsinfra_model::backup::task::{BackupAction, JobPlacement};
 use tsinfra_model::backup::worker::WorkerCommand;
@@ -58,17 +58,19 @@ pub(super) fn process(pod: &ObjectKey, live: &LiveObject) -> Option<MemberProces
 /// Creates the Jobs. Adds each Job to `workers` at once, so that it is deleted after a failure too.
 pub(super) async fn create_all(
     run: TaskRun<'_>,
+    site: &str,
     placement: &JobPlacement,
     workers: &mut Vec<Worker>,
 ) -> Result<(), StepOutcome> {
     let BackupAction { database, repository, .. } = run.action;
     let (stack, namespace) = (&run.context.plan.stack, &database.namespace);
+    let setting = JobSetting { stack, site, repository };
     match placement {
         JobPlacement::Anywhere(spec) => {
             let key = job::key(namespace, &format!("{}-repository", database.cluster));
             check_claims(run, &[], 1).await?;
             await_absence(run, &key).await?;
-            let manifest = job::for_repository(&key, stack, repository, spec);
+            let manifest = job::for_repository(&key, setting, spec);
             workers.push(create(run, key, manifest, None).await?);
         }
         JobPlacement::Members(names) => {
@@ -88,7 +90,7 @@ pub(super) async fn create_all(
             check_claims(run, &claims, nodes.len()).await?;
             for JobHost { pod, process, volume } in members {
                 let key = job::key(namespace, &process.pod.name);
-                let manifest = job::for_member(&key, stack, repository, pod, &volume);
+                let manifest = job::for_member(&key, setting, pod, &volume);
                 workers.push(create(run, key, manifest, Some(process)).await?);
             }
         }

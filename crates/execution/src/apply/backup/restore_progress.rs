@@ -1,12 +1,18 @@
 //! The state that the steps of one restore share.
+//!
+//! A mark on the loading member's volume records each loaded unit, so an interrupted restore
+//! continues with the same backup.
 
-use db_engine::backup::{DatabaseDefinition, Definitions};
+use std::collections::BTreeSet;
+
+use db_engine::backup::{DatabaseDefinition, Definitions, TimeRange};
 use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::task::RestoreTarget;
+use tsinfra_model::backup::worker::WorkerCommand;
 use tsinfra_model::stack::DatabaseRestore;
 
-use super::databases;
 use super::task_run::TaskRun;
+use super::{databases, repository};
 use crate::apply::outcome::StepOutcome;
 
 /// A restore whose backup is selected.
@@ -17,9 +23,38 @@ pub(super) struct RestoreProgress {
     /// The start of the names of this restore's marks.
     pub(super) mark: String,
     pub(super) not_restored: Vec<String>,
+    pub(super) client_tables: Vec<String>,
+}
+
+pub(super) async fn marks(run: TaskRun<'_>) -> Result<BTreeSet<String>, StepOutcome> {
+    let output = repository::command(run, "reading the progress", WorkerCommand::Marks).await?;
+    Ok(output.lines().map(str::to_owned).collect())
+}
+
+/// Replaces the marks of this restore with `mark`, so that no unit counts as loaded.
+pub(super) async fn reset_marks(run: TaskRun<'_>, mark: &str) -> Result<(), StepOutcome> {
+    let command = WorkerCommand::Reset(mark.to_owned());
+    repository::command(run, "recording the progress", command).await.map(drop)
 }
 
 impl RestoreProgress {
+    /// Returns the `--consent` option for a different target of this restore.
+    pub(super) fn consent(&self, run: TaskRun<'_>, target: RestoreTarget) -> String {
+        let cluster = format!("cluster.{}", run.context.plan.called(&run.action.database.cluster));
+        format!(
+            "--consent {}",
+            target.consent(&cluster, self.part.as_ref().map(|part| &*part.target))
+        )
+    }
+
+    /// Returns the range of the backup's rows, if the restore concerns one database.
+    pub(super) fn extent(&self) -> Option<TimeRange> {
+        Some(
+            self.manifest
+                .extent(self.manifest.definitions.database(&self.part.as_ref()?.database)?),
+        )
+    }
+
     /// Reads the definitions that exist in the target.
     pub(super) async fn live_definitions(
         &self,

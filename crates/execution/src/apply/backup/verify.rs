@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use db_engine::backup::fingerprint::Strictness;
 use db_engine::backup::{DatabaseDefinition, Definitions, RestoreStage, TimeRange, ranges};
+use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::manifest::RangeFingerprint;
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
@@ -13,7 +14,7 @@ use tsinfra_model::observed::ReadScope;
 use tsinfra_model::stack::DatabaseRestore;
 
 use super::define::define;
-use super::restore_progress::RestoreProgress;
+use super::restore_progress::{RestoreProgress, reset_marks};
 use super::task_run::{TaskRun, failed};
 use super::{databases, load, repository};
 use crate::apply::lock_guard::pause;
@@ -28,6 +29,7 @@ const RECHECK_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(
     run: TaskRun<'_>,
+    catalog: &mut Catalog,
     mut restore: RestoreProgress,
 ) -> Result<BackupResult, StepOutcome> {
     let member = load::loader(run).await?;
@@ -35,27 +37,39 @@ pub(super) async fn run(
     let Comparison { mismatches, compared_values, skipped_values } =
         compare(run, &restore, &live).await?;
     if !mismatches.is_empty() {
-        if restore.target != RestoreTarget::Existing {
-            repository::record_damage(run, &restore.manifest.backup).await;
+        // Clients can write to a single restored database, so its rows prove nothing about the backup.
+        if restore.part.is_none() {
+            repository::record_damage(run, catalog, &restore.manifest.backup).await;
         }
         // The next run loads every unit again, from the same backup.
-        load::reset_marks(run, &restore.mark).await?;
+        reset_marks(run, &restore.mark).await?;
         let shown = summarize(&mismatches);
+        let overwrite = restore.consent(run, RestoreTarget::Existing);
+        let is_shared = restore.part.is_some() && restore.target != RestoreTarget::Existing;
+        let fix = if is_shared {
+            format!(
+                ". If clients wrote those rows, keep them with {overwrite}, or restore under a different name with --as"
+            )
+        } else {
+            String::new()
+        };
         return Err(failed(format!(
-            "the restored rows differ from backup {}: {shown}",
+            "the restored rows differ from backup {}: {shown}{fix}",
             restore.manifest.backup.id
         )));
     }
     let database = restore.part.as_ref().map(|part| part.database.as_str());
     let omitted_rows = super::create::omitted_rows(&restore.manifest.definitions, database);
     let mut kept_values = None;
-    if let Some(part) = restore.part.as_ref().filter(|part| part.from.or(part.to).is_some()) {
+    if let Some(part) = restore.part.as_ref().filter(|part| part.from.or(part.to).is_some())
+        && let Some(extent) = restore.extent()
+    {
         for (_, database) in restore.databases() {
-            kept_values = Some(trim(run, &member, &database, part).await?);
+            kept_values = Some(trim(run, &member, &database, part, extent).await?);
         }
     }
     define(run, &member, &mut restore, RestoreStage::Last, live).await?;
-    let RestoreProgress { manifest, not_restored, .. } = restore;
+    let RestoreProgress { manifest, not_restored, client_tables, .. } = restore;
     Ok(BackupResult::Restored {
         backup: manifest.backup,
         compared_values,
@@ -63,6 +77,7 @@ pub(super) async fn run(
         kept_values,
         omitted_rows,
         not_restored,
+        client_tables,
     })
 }
 
@@ -151,22 +166,25 @@ async fn compare(
 }
 
 /// Deletes the restored rows outside the requested time range, and checks that they are gone.
-/// Returns the number of values that remain.
+/// Returns the number of values that remain. Rows outside the backup's `extent` are from clients, and stay.
 async fn trim(
     run: TaskRun<'_>,
     member: &MemberHandle,
     database: &DatabaseDefinition,
     part: &DatabaseRestore,
+    extent: TimeRange,
 ) -> Result<u64, StepOutcome> {
     let ticks = |seconds: i64| seconds.saturating_mul(database.ticks_per_second);
     let (from, to) = (part.from.map_or(i64::MIN, ticks), part.to.map_or(i64::MAX, ticks));
     let what = "reading the time range";
     let read_bounds = || run.watch(what, databases::time_bounds(run, database));
     let read_rows = |range| run.watch(what, databases::fingerprint(run, database, range));
-    let outside = read_bounds().await?.into_iter().flat_map(|all| {
-        [TimeRange { end: from.min(all.end), ..all }, TimeRange { start: to.max(all.start), ..all }]
-    });
-    for range in outside.filter(|range| range.start < range.end) {
+    let loaded = read_bounds()
+        .await?
+        .map(|all| TimeRange { start: all.start.max(extent.start), end: all.end.min(extent.end) });
+    for range in
+        loaded.into_iter().flat_map(|loaded| loaded.without(TimeRange { start: from, end: to }))
+    {
         let delete = DataOperation::DeleteRows(database, range);
         databases::operate(run, "deleting the rows outside the range", member, delete).await?;
         if !read_rows(range).await?.is_empty() {

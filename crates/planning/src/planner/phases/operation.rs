@@ -53,9 +53,14 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
 /// Plans or refuses what must happen before the operation can be planned. Returns false if nothing
 /// must.
 fn has_prerequisite(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) -> bool {
-    if plan.findings.merge_refused(renamed::check_copied(input))
-        || take_over::steps(input, plan, selection)
+    if plan.findings.merge_refused(renamed::check_copied(input)) {
+        return true;
+    }
+    if matches!(input.operation, Operation::Backup { request, .. } if request.only_uses_repository())
     {
+        return false;
+    }
+    if take_over::steps(input, plan, selection) {
         return true;
     }
     plan.findings.merge(shape::check_identity(input));

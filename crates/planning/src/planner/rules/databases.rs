@@ -16,3 +16,4 @@ pub mod release_limits;
 pub mod replication;
 
 pub mod backups;
+pub mod restore_rules;

@@ -2,6 +2,7 @@
 
 pub mod chain;
 pub mod create;
+pub mod client_access;
 pub mod restore;
 pub mod commands;
 pub mod safeguard;

@@ -32,9 +32,11 @@ pub fn supporting_objects(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let plain: Vec<(ObjectKey, Change)> = plan
         .changes
         .iter()
-        // `reclaim_policy` re-creates StorageClasses.
+        // `reclaim_policy` re-creates StorageClasses, and `client_access` closes Services.
         .filter(|(key, change)| {
-            input.model.pool(key).is_none() && change.operation != ChangeOperation::Replace
+            input.model.pool(key).is_none()
+                && change.operation != ChangeOperation::Replace
+                && !plan.steps.contains(&StepName::Stopped(key).into())
         })
         .map(|(key, change)| (key.clone(), change.clone()))
         .collect();

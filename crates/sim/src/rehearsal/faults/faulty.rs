@@ -517,6 +517,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
                 DataOperation::Define { .. } => "create definitions",
                 DataOperation::DropExtras { .. } => "drop extra tables",
                 DataOperation::DeleteRows(..) => "delete rows",
+                DataOperation::Drop(_) => "drop a database",
                 DataOperation::Clean => "delete the staging files",
             };
             Some(format!("{verb} on {}", member.pod))

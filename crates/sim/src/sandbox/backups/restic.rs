@@ -137,7 +137,10 @@ fn execute(
         WorkerCommand::Mark(name) => {
             staging.marks.insert(name.clone());
         }
-        WorkerCommand::Unmark => staging.marks.clear(),
+        WorkerCommand::Reset(name) => {
+            staging.marks.retain(|mark| mark.split('.').next() != name.split('.').next());
+            staging.marks.insert(name.clone());
+        }
         WorkerCommand::Open { create } => {
             let locks = &mut open(backups, worker, *create)?.locks;
             locks.retain(|_, since| now < *since + STALE_LOCK_MS);

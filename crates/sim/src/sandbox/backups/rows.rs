@@ -233,6 +233,14 @@ fn operate(
             }
             cluster.revision += 1;
         }
+        // The database's simulator keeps the emptied database.
+        DataOperation::Drop(database) => {
+            backups
+                .rows
+                .entry(key.to_owned())
+                .or_default()
+                .insert(database.name.clone(), SimRows::new());
+        }
         DataOperation::DeleteRows(database, range) => {
             let rows =
                 backups.rows.get_mut(key).and_then(|databases| databases.get_mut(&database.name));

@@ -1,17 +1,25 @@
 //! Determines whether a cluster is to be restored from a backup.
 
+use tsinfra_model::backup::summary::site;
 use tsinfra_model::backup::task::RestoreTarget;
-use tsinfra_model::stack::RestoreSource;
+use tsinfra_model::inventory::RestoreRecord;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::stack::{BackupOwner, BackupSpec, RestoreSource};
 
 use crate::desired::services;
 use crate::model::cluster::ClusterModel;
+use crate::planner::facts::databases::database;
 use crate::planner::input::PlanInput;
+
+/// A label that no pod has. In the selector of a Service, it keeps clients out during a restore.
+pub const LABEL_RESTORED: &str = "tsinfra.dev/restored";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterRestore<'a> {
     None,
     Due(&'a RestoreSource, RestoreTarget),
-    /// A restore was interrupted, and the stack no longer has the `restore` key.
+    /// A restore may be unfinished, but cannot continue: the stack no longer has the `restore` key,
+    /// or the state was deleted.
     Abandoned {
         is_confirmed: bool,
     },
@@ -29,26 +37,71 @@ pub fn skip_consent(input: &PlanInput<'_>, cluster: &str) -> String {
     format!("{}.incomplete-restore", input.stack.cluster_address(cluster))
 }
 
+pub fn record<'a>(
+    input: &PlanInput<'a>,
+    cluster: &str,
+    database: &str,
+) -> Option<&'a RestoreRecord> {
+    input.cluster_state(cluster)?.restores.get(database)
+}
+
+pub fn is_closed(service: &LiveObject) -> bool {
+    service.value["spec"]["selector"].get(LABEL_RESTORED).is_some()
+}
+
+/// True if the cluster has neither a StatefulSet nor a PVC.
+pub fn is_new(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+    input.observed.sets_of(cluster.name).next().is_none()
+        && cluster.sets().all(|set| input.observed.claims_of(set).next().is_none())
+}
+
 pub fn cluster_restore<'a>(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'a>,
 ) -> ClusterRestore<'a> {
     let ClusterModel { name, declared, .. } = *cluster;
-    let observed = input.observed;
-    let is_new = || {
-        observed.sets_of(name).next().is_none()
-            && cluster.sets().all(|set| observed.claims_of(set).next().is_none())
+    let service = input.observed.objects.get(&services::client_key(input.stack, declared));
+    let is_unfinished = service.map_or_else(|| is_recorded(input, name, ""), is_closed);
+    let is_unknown = || {
+        service.is_none()
+            && input.cluster_state(name).is_none()
+            && input.observed.sets_of(name).next().is_some()
     };
-    match (&declared.restore, is_recorded(input, name, "")) {
-        (None, false) => ClusterRestore::None,
-        _ if observed.objects.contains_key(&services::client_key(input.stack, declared)) => {
-            ClusterRestore::None
+    let restarts =
+        || input.has_consent(RestoreTarget::Restarted.consent(&cluster.address.to_string(), None));
+    let abandoned =
+        || ClusterRestore::Abandoned { is_confirmed: input.has_consent(skip_consent(input, name)) };
+    match &declared.restore {
+        Some(source) if is_new(input, cluster) => ClusterRestore::Due(source, RestoreTarget::New),
+        Some(source) if (is_unfinished || is_unknown()) && restarts() => {
+            ClusterRestore::Due(source, RestoreTarget::Restarted)
         }
-        (Some(source), _) if is_new() => ClusterRestore::Due(source, RestoreTarget::New),
-        (Some(source), true) => ClusterRestore::Due(source, RestoreTarget::Resumed),
-        (None, true) if !is_new() => {
-            ClusterRestore::Abandoned { is_confirmed: input.has_consent(skip_consent(input, name)) }
-        }
-        _ => ClusterRestore::None,
+        Some(source) if is_unfinished => ClusterRestore::Due(source, RestoreTarget::Resumed),
+        Some(_) if is_unknown() => abandoned(),
+        None if is_unfinished && !is_new(input, cluster) => abandoned(),
+        Some(_) | None => ClusterRestore::None,
+    }
+}
+
+/// Returns the `[backup.NAME]` of this stack that a restore reads.
+pub fn declared_backup<'a>(
+    input: &PlanInput<'a>,
+    source: &RestoreSource,
+) -> Option<&'a BackupSpec> {
+    let (_, name) = source.made_by.as_ref().filter(|(stack, _)| *stack == input.stack.name)?;
+    input.stack.backups.get(name)
+}
+
+/// Returns whose backups a restore uses by default: those of the backed-up cluster, if it has data.
+pub fn owner(input: &PlanInput<'_>, source: &RestoreSource) -> BackupOwner {
+    let cluster =
+        declared_backup(input, source).and_then(|backup| input.model.cluster(&backup.cluster));
+    let cluster = cluster.filter(|cluster| {
+        !is_new(input, cluster) && cluster_restore(input, cluster) == ClusterRestore::None
+    });
+    let cluster_id = cluster.and_then(|cluster| database::known_id(input, cluster.name));
+    BackupOwner {
+        site: site(input.observed, &input.stack.namespace),
+        cluster_id: cluster_id.map(|id| id.replace(',', "_")),
     }
 }

@@ -58,7 +58,10 @@ pub fn bootstrap_statement(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
     let has_data = claims.any(|claim| {
         [ANNOTATION_MEMBER, ANNOTATION_REBOUND].iter().any(|name| claim.annotation(name).is_some())
     });
-    let is_bootstrapped = has_data || database::known_id(input, cluster.name).is_some();
+    // The ID in the state outlasts the deletion of all StatefulSets and PVCs.
+    let remains = ownership::remaining_clusters(input).any(|name| name == cluster.name)
+        || cluster.topology.is_some();
+    let is_bootstrapped = has_data || remains && database::known_id(input, cluster.name).is_some();
     (!is_bootstrapped).then_some(statement)
 }
 

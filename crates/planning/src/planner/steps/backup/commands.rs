@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::task::BackupTask;
+use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::StepId;
-use tsinfra_model::stack::BackupRequest;
+use tsinfra_model::stack::{BackupRequest, RestorePurpose, RestoreSource};
 
 use super::chain::TaskChain;
 use super::{create, restore};
+use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::restores;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::backups;
+use crate::planner::rules::databases::{backups, release_limits};
 
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupRequest) {
     let names = match request {
@@ -19,6 +22,12 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
         BackupRequest::Compare => {
             for cluster in &input.model.clusters {
                 restore::compare_again(input, plan, cluster);
+            }
+            return;
+        }
+        BackupRequest::Describe { cluster, source, purpose } => {
+            if let Some(cluster) = input.model.cluster(cluster) {
+                describe(input, plan, cluster, source, *purpose);
             }
             return;
         }
@@ -39,7 +48,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
         let after: BTreeSet<StepId> =
             shared.iter().filter_map(|resource| last.get(resource).cloned()).collect();
         let end = if let BackupRequest::Create(_) = request {
-            let Some(members) = plan.findings.merge_checked(backups::check_backup(backup, cluster))
+            let Some(members) =
+                plan.findings.merge_checked(backups::check_backup(input, backup, cluster))
             else {
                 continue;
             };
@@ -62,9 +72,36 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
                     format!("record backup {id} as verified"),
                     "the drill has restored it",
                 );
+            } else {
+                chain.then(
+                    plan,
+                    BackupTask::List { name: backup.name.clone() },
+                    "list the backups",
+                    "only the repository has the complete list",
+                );
             }
             chain.close(plan, Some(&backup.name))
         };
         last.extend(shared.map(|resource| (resource, end.clone())));
     }
+}
+
+fn describe(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    source: &RestoreSource,
+    purpose: RestorePurpose,
+) {
+    if let Err(unsupported) = release_limits::check_running(cluster) {
+        return plan.findings.refuse(&cluster.address, Rule::Backup, unsupported.into());
+    }
+    let address = cluster.address.to_string();
+    let mut chain = TaskChain::new(input, address, cluster, &source.repository, BTreeSet::new());
+    chain.open(plan, Vec::new(), false);
+    let owned =
+        Box::new(RestoreSource { owner: Some(restores::owner(input, source)), ..source.clone() });
+    let task = BackupTask::Describe { source: owned, purpose };
+    chain.then(plan, task, "choose the backup, and read its manifest", "the next plan names it");
+    chain.close(plan, restores::declared_backup(input, source).map(|backup| backup.name.as_str()));
 }

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tsinfra_model::backup::catalog::BackupSummary;
+use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::task::BackupTask;
-use tsinfra_model::backup::{cache, retention};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Risk, StepId};
 use tsinfra_model::stack::{BackupRequest, BackupSpec};
@@ -15,6 +14,7 @@ use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::backups::StorageMembers;
 
 /// Adds the steps of a backup, and returns the last one.
 pub fn steps(
@@ -22,22 +22,28 @@ pub fn steps(
     plan: &mut PlanDraft,
     backup: &BackupSpec,
     cluster: &ClusterModel<'_>,
-    members: Vec<String>,
+    StorageMembers { running, down }: StorageMembers,
     after: BTreeSet<StepId>,
 ) -> StepId {
     let (address, suspect) = (&cluster.address, unrepaired(input.observed, &cluster.database));
     let mut chain = TaskChain::new(input, backup.address(), cluster, &backup.repository, after);
-    chain.open(plan, members, true);
+    chain.open(plan, running, true);
     let is_requested =
         matches!(input.operation, Operation::Backup { request: BackupRequest::Create(_), .. });
-    let survey = BackupTask::Survey { name: backup.name.clone(), requires_all_rows: !is_requested };
+    let survey = BackupTask::Survey { name: backup.name.clone(), is_safety_backup: !is_requested };
     chain.then(
         plan,
         survey,
         format!("read the definitions and fingerprints of {address}"),
         "a restore is compared with them",
     );
-    let cut = BackupTask::Cut { every_replica: !suspect.is_empty() };
+    // A member that is down may have sent its last rows to only some of its peers.
+    let may_differ = !down.is_empty() && cluster.engine.info().replication.is_some();
+    if !down.is_empty() {
+        let names = summarize_names(&Vec::from_iter(down.iter().map(String::as_str)));
+        plan.findings.note(format!("Warning: the backup is degraded. It copies no replica of {names}, and so lacks any rows that were not replicated before the failure."));
+    }
+    let cut = BackupTask::Cut { every_replica: may_differ || !suspect.is_empty(), down };
     chain.then(
         plan,
         cut,
@@ -59,7 +65,7 @@ pub fn steps(
     // Only `tsinfra backup` deletes backups. Before a risky step, the older ones are the most
     // valuable.
     if is_requested {
-        expire(input, plan, backup, &mut chain);
+        expire(input, plan, backup, cluster, &mut chain);
     }
     if !suspect.is_empty() {
         let names: Vec<&str> = suspect.iter().map(String::as_str).collect();
@@ -79,11 +85,27 @@ fn expire(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     backup: &BackupSpec,
+    cluster: &ClusterModel<'_>,
     chain: &mut TaskChain<'_>,
 ) {
-    let mut backups = cache::read_current(input.stack, input.observed, backup);
-    backups.push(BackupSummary { time: input.observed.time, ..BackupSummary::default() });
-    let ids = retention::expired(&backups, backup.keep);
+    let known = KnownBackups::read(input.stack, input.observed, backup);
+    if let Some(site) = known.twin_site() {
+        plan.findings.note(format!(
+        "Site {site} has backed up a database with the same cluster ID, so one of the two is a copy. Each site uses and deletes only its own backups."
+    ));
+    }
+    let consent = backup.expiry_consent();
+    let is_confirmed = plan.findings.use_consent(input, &consent);
+    if let Some(why) = known.suspension().filter(|_| !is_confirmed && !backup.keep.is_unlimited()) {
+        return plan.findings.note(format!(
+        "Warning: {} deletes no backups, because {why}. To apply `keep` anyway, confirm with --consent {consent}.",
+        backup.address()
+    ));
+    }
+    let reviewed =
+        known.suspects().into_iter().filter(|_| is_confirmed).map(|suspect| suspect.id).collect();
+    let ids =
+        known.expiring(backup.keep, cluster.topology.map_or("", |topology| &topology.version));
     let names: Vec<&str> = ids.iter().map(String::as_str).collect();
     let (title, risk) = match names.len() {
         0 => ("delete the files of old failed backups, if any".to_owned(), Risk::None),
@@ -95,7 +117,7 @@ fn expire(
     let because = format!("`keep` of {} does not cover them", backup.address());
     chain.then_with_risk(
         plan,
-        BackupTask::Expire { ids, keep: backup.keep },
+        BackupTask::Expire { ids, keep: backup.keep, reviewed },
         title,
         &because,
         risk,

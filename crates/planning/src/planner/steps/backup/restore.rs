@@ -1,8 +1,8 @@
 //! Plans restores: of a new cluster from its `restore` key, or of one database from
 //! `tsinfra restore`.
 //!
-//! The state records a restore until it is verified. The client Service of a restored cluster is
-//! created last, so a cluster that has the Service is never restored again.
+//! The state records a restore until it is verified. Clients are admitted last, so a cluster with an
+//! open client Service is never restored again.
 
 use std::collections::BTreeSet;
 
@@ -13,35 +13,32 @@ use tsinfra_model::plan::step::{Risk, StepId};
 use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
 
 use super::chain::TaskChain;
-use crate::desired::services;
 use crate::model::cluster::ClusterModel;
-use crate::planner::draft::{PlanDraft, create_id};
-use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::restores::{self, ClusterRestore, cluster_restore};
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::backups::RestoreRequest;
-use crate::planner::rules::databases::{backups, release_limits};
+use crate::planner::rules::databases::restore_rules::{self, RestoreRequest};
 use crate::planner::steps::waits;
 
-/// Plans the restore of a whole cluster after the steps in `after`. Returns the step that admits
-/// clients, and the step that it must follow.
+/// Plans the restore of a whole cluster after the steps in `after`. Returns its last step.
 pub fn cluster(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
     mut after: BTreeSet<StepId>,
-) -> Option<(StepId, StepId)> {
-    plan.findings.merge(backups::check_abandoned_restore(input, cluster));
+) -> Option<StepId> {
+    plan.findings.merge(restore_rules::check_key(input, cluster));
     let ClusterRestore::Due(source, target) = cluster_restore(input, cluster) else { return None };
-    plan.findings.merge(release_limits::check_cluster_restore(input, cluster));
+
     for pool in cluster.pools.iter().filter(|pool| pool.role != Role::Control) {
         waits::ensure_pool_wait(input, plan, pool, "a restore needs a running database");
     }
     after.extend(cluster.pools.iter().flat_map(waits::join_steps));
     let pool = cluster.storage_pools().next()?;
     let loader = tsinfra_model::names::pod(&pool.stateful_set, 0).name;
-    let last =
-        steps(input, plan, cluster, &RestoreRequest { source, part: None, target, loader }, after);
-    Some((create_id(&services::client_key(input.stack, cluster.declared)), last))
+    let mut request = RestoreRequest { source: source.clone(), part: None, target, loader };
+    plan.findings.merge(restore_rules::check_cluster(input, cluster, &mut request));
+    Some(steps(input, plan, cluster, &request, after))
 }
 
 /// Plans `tsinfra restore`.
@@ -53,7 +50,7 @@ pub fn database(
     part: &DatabaseRestore,
 ) {
     if let Some(restore) =
-        plan.findings.merge_checked(backups::check_restore(input, cluster, source, part))
+        plan.findings.merge_checked(restore_rules::check_database(input, cluster, source, part))
     {
         steps(input, plan, cluster, &restore, BTreeSet::new());
     }
@@ -73,6 +70,7 @@ pub fn compare_again(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &Clus
         source: Box::new(source.clone()),
         part: None,
         target: RestoreTarget::New,
+        attempt: None,
     };
     chain.then(plan, select, "read the manifest of the backup", "it has the fingerprints");
     chain.then(
@@ -91,7 +89,7 @@ fn steps(
     restore: &RestoreRequest<'_>,
     after: BTreeSet<StepId>,
 ) -> StepId {
-    let (&RestoreRequest { source, part, target, ref loader }, address) =
+    let (&RestoreRequest { ref source, part, target, ref loader }, address) =
         (restore, &cluster.address);
     let mut chain = TaskChain::new(input, address.to_string(), cluster, &source.repository, after);
     chain.open(plan, vec![loader.clone()], false);
@@ -102,8 +100,16 @@ fn steps(
             .to_owned(),
         (None, _) => "the newest backup".to_owned(),
     };
-    let select =
-        BackupTask::Select { source: Box::new(source.clone()), part: part.cloned(), target };
+    let attempt = part.and_then(|part| match target {
+        RestoreTarget::Resumed => restores::record(input, cluster.name, &part.target)?.attempt,
+        _ => Some(input.observed.time),
+    });
+    let select = BackupTask::Select {
+        source: Box::new(source.clone()),
+        part: part.cloned(),
+        target,
+        attempt,
+    };
     chain.then(
         plan,
         select,
@@ -115,11 +121,17 @@ fn steps(
         Some(part) if part.database == part.target => format!("database `{}`", part.database),
         Some(part) => format!("database `{}` as `{}`", part.database, part.target),
     };
-    let risk = if target == RestoreTarget::Existing { Risk::Deletes } else { Risk::None };
+    let (first, risk) = match target {
+        RestoreTarget::New | RestoreTarget::Resumed => ("", Risk::None),
+        RestoreTarget::Existing => ("", Risk::Deletes),
+        RestoreTarget::Restarted => {
+            ("drop what the unfinished restore has loaded, and ", Risk::Deletes)
+        }
+    };
     chain.then_with_risk(
         plan,
         BackupTask::Load,
-        format!("restore {what}, through {loader}"),
+        format!("{first}restore {what}, through {loader}"),
         "a restore was requested",
         risk,
     );
@@ -137,5 +149,5 @@ fn steps(
         format!("compare the restored rows with the manifest{trim}"),
         "a tool's exit code does not prove a restore",
     );
-    chain.close(plan, None)
+    chain.close(plan, restores::declared_backup(input, source).map(|backup| backup.name.as_str()))
 }

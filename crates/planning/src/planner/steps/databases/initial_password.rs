@@ -14,6 +14,7 @@ use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 use crate::desired::services;
 use crate::model::cluster::ClusterModel;
 use crate::planner::draft::{PlanDraft, create_id, update_id};
+use crate::planner::facts::databases::restores;
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::databases::change_database::{self, login_id};
@@ -43,8 +44,10 @@ fn step(
     after: &BTreeSet<StepId>,
 ) -> Option<Step> {
     let (engine, secret) = (cluster.engine, cluster.declared.credentials.as_ref()?);
-    let has_service =
-        input.observed.objects.contains_key(&services::client_key(input.stack, cluster.declared));
+    let service = input.observed.objects.get(&services::client_key(input.stack, cluster.declared));
+    // A Service can outlast the members and their volumes.
+    let has_service = service.is_some_and(|service| !restores::is_closed(service))
+        && !restores::is_new(input, cluster);
     if engine.members_receive_password() || has_service || cluster.topology.is_some() {
         return None;
     }

@@ -1,0 +1,63 @@
+//! Deletes the backups that retention no longer keeps.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
+use tsinfra_model::backup::retention;
+use tsinfra_model::backup::summary::BackupSeries;
+use tsinfra_model::backup::task::BackupResult;
+use tsinfra_model::backup::worker::WorkerCommand;
+use tsinfra_model::stack::Retention;
+
+use super::repository::{command, list, write_record};
+use super::task_run::{TaskRun, failed};
+use crate::apply::outcome::StepOutcome;
+
+/// The most snapshots that one command deletes. Its arguments are part of a URL.
+const FORGET_MAX: usize = 50;
+
+/// Deletes the `approved` backups that are still expired. A drill may have verified one of them
+/// since the plan was made, and the new backup may be suspect.
+pub(super) async fn run(
+    run: TaskRun<'_>,
+    catalog: &mut Catalog,
+    series: &BackupSeries,
+    approved: &BTreeSet<String>,
+    keep: Retention,
+    reviewed: &BTreeSet<String>,
+) -> Result<Option<BackupResult>, StepOutcome> {
+    for backup in catalog.backups().iter().filter(|backup| reviewed.contains(&backup.id)) {
+        write_record(run, catalog, backup.tags(SnapshotKind::Review)).await?;
+    }
+    if !approved.is_empty() {
+        *catalog = list(run).await?;
+    }
+    let (backups, now) = (catalog.backups(), run.context.world.now());
+    if let Some(suspect) =
+        retention::suspects(&backups, series, now).first().filter(|_| !keep.is_unlimited())
+    {
+        let (name, why) = (series.name.clone(), suspect.to_string());
+        return Ok(Some(BackupResult::RetentionSuspended { name, why }));
+    }
+    let ids = &retention::expired(&backups, series, keep, now) & approved;
+    let lists = catalog.snapshots_to_delete(series, &ids, now);
+    if lists.iter().all(Vec::is_empty) {
+        return Ok(None);
+    }
+    for snapshots in lists.iter().flat_map(|list| list.chunks(FORGET_MAX)) {
+        command(run, "deleting snapshots", WorkerCommand::Forget { snapshots: snapshots.to_vec() })
+            .await?;
+        // restic exits with 0 even if it could not delete a snapshot.
+        *catalog = list(run).await?;
+        if let Some(left) =
+            catalog.snapshots.iter().find(|snapshot| snapshots.contains(&snapshot.id))
+        {
+            return Err(failed(format!(
+                "the store did not delete snapshot {}. Check that its keys permit deletion",
+                left.id
+            )));
+        }
+    }
+    command(run, "freeing the space of deleted backups", WorkerCommand::Prune).await?;
+    Ok((!ids.is_empty()).then_some(BackupResult::Deleted { ids }))
+}

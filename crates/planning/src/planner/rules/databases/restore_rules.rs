@@ -1,0 +1,351 @@
+//! The conditions for restoring a cluster or a database, and the choice of its backup.
+
+use db_engine::engine::host;
+use tsinfra_model::backup::cache::KnownBackups;
+use tsinfra_model::backup::choice::{BackupChoiceError, ChosenBackup, choose};
+use tsinfra_model::backup::contents::{BackupLookup, BackupMismatch};
+use tsinfra_model::backup::format_time;
+use tsinfra_model::backup::summary::{BackupFlag, BackupSummary};
+use tsinfra_model::backup::task::RestoreTarget;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::stack::{DatabaseRestore, RestorePurpose, RestoreSource};
+use tsinfra_model::wording::{bytes, summarize_names};
+
+use crate::model::cluster::ClusterModel;
+use crate::planner::facts::databases::restores::{
+    self, ClusterRestore, cluster_restore, is_recorded, skip_consent,
+};
+use crate::planner::facts::databases::versions;
+use crate::planner::findings::{Checked, Findings, RefusalDraft};
+use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::backups::{SEE_STATUS, storage_members};
+use crate::planner::rules::databases::release_limits;
+
+pub struct RestoreRequest<'a> {
+    /// The source, with the ID of its backup if that is known.
+    pub source: RestoreSource,
+    /// The database to restore, or `None` for the whole cluster.
+    pub part: Option<&'a DatabaseRestore>,
+    pub target: RestoreTarget,
+    /// The pod that loads the data.
+    pub loader: String,
+}
+
+/// Reports a `restore` key that has no effect, and refuses to admit clients to a cluster whose
+/// restore may be incomplete.
+pub fn check_key(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let (mut found, address) = (Findings::default(), &cluster.address);
+    let has_key = cluster.declared.restore.is_some();
+    match cluster_restore(input, cluster) {
+        ClusterRestore::Abandoned { .. } => {
+            let consent = skip_consent(input, cluster.name);
+            let restart = RestoreTarget::Restarted.consent(&address.to_string(), None);
+            let (reason, finish) = if has_key {
+                (
+                    "the cluster has no client Service and no state, so its restore may be incomplete",
+                    format!(
+                        "to delete its databases and restore them again, confirm with --consent {restart}"
+                    ),
+                )
+            } else {
+                (
+                    "the cluster's restore is not complete, and the stack no longer has `restore`",
+                    "add the `restore` key again to finish the restore".to_owned(),
+                )
+            };
+            let help = format!(
+                "{finish}. To admit clients to the data as it is, confirm with --consent {consent}"
+            );
+            found.require_consent(
+                input,
+                &consent,
+                address,
+                Rule::Backup,
+                RefusalDraft::new(reason, help),
+            );
+        }
+        ClusterRestore::None if has_key => {
+            let mut claims = cluster.sets().flat_map(|set| input.observed.claims_of(set));
+            if input.observed.sets_of(cluster.name).next().is_none()
+                && claims.all(|(_, claim)| claim.is_terminating())
+            {
+                let reason =
+                    "the cluster's PVCs are still being deleted, so its restore cannot start";
+                found.block(
+                    address,
+                    Rule::Backup,
+                    reason,
+                    "wait until the PVCs are gone, and apply again",
+                );
+            } else if restores::record(input, cluster.name, "").is_none() {
+                found.note_for(cluster.sets(), format!(
+                    "Warning: `restore` has no effect on {address}, because the cluster has a StatefulSet or a PVC. To replace its data with the backup, delete those objects first. To keep its data, remove the key."
+                ));
+            }
+        }
+        ClusterRestore::None | ClusterRestore::Due(..) => {}
+    }
+    found
+}
+
+/// Checks the restore of a whole cluster. A refused restore keeps its steps, which keep clients out.
+pub fn check_cluster(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    request: &mut RestoreRequest<'_>,
+) -> Findings {
+    let mut found = release_limits::check_cluster_restore(input, cluster);
+    if request.target == RestoreTarget::Restarted {
+        found.use_consent(input, &request.target.consent(&cluster.address.to_string(), None));
+    }
+    if let Err(refusal) = pin_backup(input, &mut found, cluster, request) {
+        found.refuse(&cluster.address, Rule::Backup, refusal);
+    }
+    found
+}
+
+/// Checks the restore of one database into a running cluster.
+pub fn check_database<'a>(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    source: &RestoreSource,
+    part: &'a DatabaseRestore,
+) -> Checked<RestoreRequest<'a>> {
+    let mut found = Findings::default();
+    let request = loader(input, cluster, part).and_then(|loader| {
+        let target = target(input, &mut found, cluster, part)?;
+        let mut request =
+            RestoreRequest { source: source.clone(), part: Some(part), target, loader };
+        pin_backup(input, &mut found, cluster, &mut request).map(|()| request)
+    });
+    // A refused restore may need its consent later.
+    for target in
+        [RestoreTarget::Existing, RestoreTarget::Restarted].iter().filter(|_| request.is_err())
+    {
+        found.use_consent(input, &target.consent(&cluster.address.to_string(), Some(&part.target)));
+    }
+    found.conclude(&cluster.address, Rule::Backup, request)
+}
+
+/// Limits the request's source to one backup, and describes that backup.
+fn pin_backup(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    cluster: &ClusterModel<'_>,
+    request: &mut RestoreRequest<'_>,
+) -> Result<(), RefusalDraft> {
+    let RestoreRequest { source, part, target, .. } = request;
+    let database = part.map(|part| part.target.as_str());
+    let started = restores::record(input, cluster.name, database.unwrap_or_default());
+    let started = started
+        .and_then(|record| record.backup.clone())
+        .filter(|_| *target == RestoreTarget::Resumed);
+    source.owner = Some(restores::owner(input, source));
+    if source.id.is_none() && source.before.is_none() {
+        source.id.clone_from(&started);
+    }
+    match chosen_backup(input, cluster, source, *part)? {
+        Some(chosen) => {
+            describe(found, cluster, &chosen);
+            source.id = Some(chosen.backup.id);
+        }
+        None if source.id.is_none() => found.note_for(
+            cluster.sets(),
+            format!(
+                "The backup for {} is not known yet, because this plan has not read {}.",
+                cluster.address,
+                source.repository.title()
+            ),
+        ),
+        None => {}
+    }
+    let Some(started) = started.filter(|id| source.id.as_ref().is_some_and(|chosen| chosen != id))
+    else {
+        return Ok(());
+    };
+    let consent = RestoreTarget::Restarted.consent(&cluster.address.to_string(), database);
+    let help = format!(
+        "to continue with that backup, name it with `at` or --at. To delete what was loaded and start over, confirm with --consent {consent}"
+    );
+    Err(RefusalDraft::new(
+        format!("an interrupted restore has started with backup {started}"),
+        help,
+    )
+    .with_consents([consent]))
+}
+
+/// Returns the backup that the command has found in the repository. A plan that reads no repository
+/// chooses from the copy of the list.
+fn chosen_backup(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    source: &RestoreSource,
+    part: Option<&DatabaseRestore>,
+) -> Result<Option<ChosenBackup>, RefusalDraft> {
+    let running =
+        cluster.topology.filter(|_| part.is_some()).map(|topology| topology.version.as_str());
+    let version = running.unwrap_or_else(|| versions::release(input, cluster.declared));
+    let mismatch = |error: BackupMismatch| RefusalDraft::new(error.to_string(), error.help());
+    match input.lookups.map(|lookups| lookups.get(cluster.name)) {
+        Some(Some(BackupLookup::Found(contents))) => {
+            contents.check(cluster.database.engine, version, part).map_err(mismatch)?;
+            Ok(Some(contents.chosen.clone()))
+        }
+        Some(Some(BackupLookup::Failed { reason, help })) => Err(RefusalDraft::new(reason, help)),
+        Some(None) => Ok(None),
+        None => {
+            let Some(backup) = restores::declared_backup(input, source) else { return Ok(None) };
+            let known = KnownBackups::read(input.stack, input.observed, backup);
+            match choose(&known.all, source, RestorePurpose::Restore, input.observed.time) {
+                Ok(chosen) => {
+                    chosen.check_version(version).map(|()| Some(chosen)).map_err(mismatch)
+                }
+                // The repository may have more backups than the copy.
+                Err(BackupChoiceError::UnknownId { .. } | BackupChoiceError::NoBackup { .. }) => {
+                    Ok(None)
+                }
+                Err(error) => Err(RefusalDraft::new(error.to_string(), error.help())),
+            }
+        }
+    }
+}
+
+fn describe(
+    found: &mut Findings,
+    cluster: &ClusterModel<'_>,
+    ChosenBackup { backup, skipped }: &ChosenBackup,
+) {
+    let BackupSummary { id, series, values, version, .. } = backup;
+    let mut facts = vec![
+        format!("taken at {}", format_time(backup.time)),
+        bytes(backup.bytes),
+        format!("{values} values"),
+    ];
+    facts.extend((!version.is_empty()).then(|| format!("version {version}")));
+    facts.extend((!series.site.is_empty()).then(|| format!("site {}", series.site)));
+    facts.push(backup.verified.map_or("not verified".to_owned(), |drill| {
+        format!("verified at {}", format_time(drill.time))
+    }));
+    let mut note = |text: String| found.note_for(cluster.sets(), text);
+    note(format!("The restore uses backup {id}: {}.", facts.join(", ")));
+    let flaws = [
+        (BackupFlag::Damaged, "an earlier restore has found it damaged"),
+        (BackupFlag::Incomplete, "it lacks the rows of some tables"),
+        (BackupFlag::Degraded, "a member was down, so it lacks any rows that only that member had"),
+    ];
+    for (_, flaw) in flaws.into_iter().filter(|(flag, _)| backup.has(*flag)) {
+        note(format!("Warning: backup {id} risks data loss, because {flaw}."));
+    }
+    if !skipped.is_empty() {
+        let ids = summarize_names(&Vec::from_iter(skipped.iter().map(String::as_str)));
+        note(format!(
+            "Warning: data loss. The restore lacks the rows of newer backups, which are damaged: {ids}."
+        ));
+    }
+}
+
+const NEW_CLUSTER_HELP: &str = "restore the backup into a new cluster with the `restore` key. The manual's page on backups describes how to copy the rows from there";
+
+/// Returns the member that loads one database.
+fn loader(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    part: &DatabaseRestore,
+) -> Result<String, RefusalDraft> {
+    let engine = cluster.engine.info().backups.filter(|_| cluster.database.url.is_none());
+    let engine = engine.ok_or_else(|| {
+        RefusalDraft::new(
+            "the cluster's engine or its `connect.url` rules out a restore",
+            NEW_CLUSTER_HELP,
+        )
+    })?;
+    release_limits::check_running(cluster)?;
+    if part.database != part.target {
+        let help = if can_rename(cluster, part) {
+            "choose a different name for --as"
+        } else {
+            NEW_CLUSTER_HELP
+        };
+        engine
+            .check_rename(&part.database, &part.target)
+            .map_err(|error| RefusalDraft::new(error.to_string(), help))?;
+    }
+    let members = storage_members(input, cluster)
+        .map_err(|why| RefusalDraft::new(why.to_string(), SEE_STATUS))?;
+    if let Some(pod) = members.down.first() {
+        return Err(RefusalDraft::new(format!("{pod} is not running"), SEE_STATUS));
+    }
+    let is_declared = |pod: &&String| {
+        cluster.pools.iter().flat_map(|pool| &pool.addresses).any(|address| host(address) == *pod)
+    };
+    Ok(members
+        .running
+        .iter()
+        .find(is_declared)
+        .or(members.running.first())
+        .cloned()
+        .unwrap_or_default())
+}
+
+fn can_rename(cluster: &ClusterModel<'_>, part: &DatabaseRestore) -> bool {
+    cluster
+        .engine
+        .info()
+        .backups
+        .is_some_and(|engine| engine.check_rename(&part.database, "copy").is_ok())
+}
+
+/// Returns what the target database may already contain.
+fn target(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    cluster: &ClusterModel<'_>,
+    part: &DatabaseRestore,
+) -> Result<RestoreTarget, RefusalDraft> {
+    let name = &part.target;
+    if !cluster.topology.is_some_and(|topology| topology.has_database(name)) {
+        return Ok(RestoreTarget::New);
+    }
+    let [overwrite, restart] = [RestoreTarget::Existing, RestoreTarget::Restarted]
+        .map(|target| target.consent(&cluster.address.to_string(), Some(name)));
+    let (is_whole, is_unfinished) =
+        (part.from.is_none() && part.to.is_none(), is_recorded(input, cluster.name, name));
+    if is_unfinished && found.use_consent(input, &restart) {
+        found.note(format!("Warning: data loss. The restore drops `{name}`, including any rows that clients wrote there."));
+        return Ok(RestoreTarget::Restarted);
+    }
+    if is_whole && found.use_consent(input, &overwrite) {
+        found.note(format!(
+            "Warning: data loss. The backup's rows overwrite the rows of `{name}` that have the same series and timestamp. Other rows stay, so the restore checks only that no row is missing."
+        ));
+        return Ok(RestoreTarget::Existing);
+    }
+    if is_unfinished
+        && restores::record(input, cluster.name, name)
+            .is_none_or(|record| record.part.as_ref() == Some(part))
+    {
+        return Ok(RestoreTarget::Resumed);
+    }
+    let mut help = if can_rename(cluster, part) {
+        "add `--as NAME` to restore beside it"
+    } else {
+        NEW_CLUSTER_HELP
+    }
+    .to_owned();
+    let (mut reason, mut consents) = (format!("database `{name}` exists"), Vec::new());
+    if is_whole {
+        help += &format!(
+            ". To overwrite its rows with those of the backup, confirm with --consent {overwrite}"
+        );
+        consents.push(overwrite);
+    } else {
+        reason += ", and a time range needs a database of its own";
+    }
+    if is_unfinished {
+        help += &format!(
+            ". A different restore has left the database unfinished. To drop it and start over, confirm with --consent {restart}"
+        );
+        consents.push(restart);
+    }
+    Err(RefusalDraft::new(reason, help).with_consents(consents))
+}

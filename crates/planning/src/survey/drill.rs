@@ -1,0 +1,138 @@
+//! Derives the temporary stacks of a drill from a cluster as it runs now.
+
+use db_engine::cluster::VolumeContent;
+use db_engine::drivers::driver;
+use tsinfra_model::backup::scratch::{self, NoDrillPath};
+use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, NO_PROVISIONER, ObjectKey};
+use tsinfra_model::stack::{BackupAt, BackupSpec, Cluster, LocalVolume, Stack, TierKind};
+
+use super::StackSurvey;
+
+pub struct DrillStacks {
+    /// The copy with the version and the pool sizes that run now.
+    pub current: Stack,
+    /// The copy as the stack declares it.
+    pub changed: Stack,
+}
+
+impl DrillStacks {
+    /// Returns `None` if `stack` does not declare the backup's cluster.
+    pub fn new(
+        stack: &Stack,
+        survey: &StackSurvey,
+        backup: &BackupSpec,
+        at: BackupAt,
+    ) -> Result<Option<Self>, NoDrillPath> {
+        let Some(declared) = stack.clusters.get(&backup.cluster) else { return Ok(None) };
+        let declared = with_real_sizes(declared, survey);
+        let stack = &with_static_tiers_as_local(stack, survey, backup);
+        let copy = |cluster: &Cluster| scratch::stack(stack, backup, cluster, at.clone());
+        Ok(Some(Self { current: copy(&as_running(&declared, survey))?, changed: copy(&declared)? }))
+    }
+}
+
+/// Returns a cluster under the names that it was created with.
+fn original<'a>(declared: &Cluster, stack: &'a Stack) -> Option<&'a Cluster> {
+    stack
+        .clusters
+        .values()
+        .find(|cluster| stack.cluster_address(&cluster.name).name() == declared.name)
+}
+
+/// Raises each volume's size to that of the pool's largest PVC, which may have been expanded.
+fn with_real_sizes(
+    declared: &Cluster,
+    StackSurvey { stack, observed, .. }: &StackSurvey,
+) -> Cluster {
+    let mut cluster = declared.clone();
+    let Some(original) = original(declared, stack) else { return cluster };
+    for name in original.pools.keys() {
+        let Some(pool) = cluster.pools.get_mut(stack.pool_address(&original.name, name).name())
+        else {
+            continue;
+        };
+        for (key, claim) in observed.claims_of(&stack.stateful_set(&original.name, name)) {
+            let storage = match stack.names.content_of_claim(key) {
+                Some(VolumeContent::Data) => Some(&mut pool.data),
+                content => content.and_then(|content| pool.separate_volumes.get_mut(&content)),
+            };
+            if let Some((storage, size)) =
+                storage.zip(claim.as_claim().request().and_then(|size| size.parse().ok()))
+            {
+                storage.size = storage.size.max(size);
+            }
+        }
+    }
+    cluster
+}
+
+/// Treats each tier whose class has hand-made local volumes as a local tier. The copy then gets
+/// directories below `drill_path`, and leaves the spare volumes alone.
+fn with_static_tiers_as_local(stack: &Stack, survey: &StackSurvey, backup: &BackupSpec) -> Stack {
+    let (mut stack, StackSurvey { stack: original, observed, .. }) = (stack.clone(), survey);
+    let tiers =
+        original.storage.values().filter(|tier| matches!(tier.kind, TierKind::CsiClass { .. }));
+    for tier in tiers.filter(|_| backup.drill_path.is_some()) {
+        let class = ObjectKey::cluster_scoped(Kind::StorageClass, original.storage_class(tier));
+        if observed
+            .objects
+            .get(&class)
+            .is_none_or(|class| class.as_class().provisioner() != Some(NO_PROVISIONER))
+        {
+            continue;
+        }
+        let claims = observed.of_kind(Kind::PersistentVolumeClaim).filter(|(_, claim)| {
+            claim.label(LABEL_STACK) == Some(&original.name)
+                && claim.label(LABEL_TIER) == Some(&tier.name)
+        });
+        let volumes = claims.filter_map(|(_, claim)| {
+            let key =
+                ObjectKey::cluster_scoped(Kind::PersistentVolume, claim.as_claim().volume_name()?);
+            let volume = observed.objects.get(&key)?.as_volume();
+            let (node, path) = (volume.first_node()?.to_owned(), volume.local_path()?.to_owned());
+            Some(LocalVolume { node, path, capacity: volume.capacity()?.parse().ok()? })
+        });
+        let volumes: Vec<LocalVolume> = volumes.collect();
+        if let Some(tier) = stack
+            .storage
+            .get_mut(original.tier_address(&tier.name).name())
+            .filter(|_| !volumes.is_empty())
+        {
+            tier.kind = TierKind::Local(volumes);
+        }
+    }
+    stack
+}
+
+/// Returns a cluster with the image and the pool sizes that it has now. If it does not exist, the
+/// declared values apply.
+fn as_running(declared: &Cluster, StackSurvey { stack, observed, .. }: &StackSurvey) -> Cluster {
+    let mut cluster = declared.clone();
+    let Some(original) = original(declared, stack) else { return cluster };
+    let state =
+        observed.inventory.as_ref().and_then(|inventory| inventory.clusters.get(&original.name));
+    if let Some(state) =
+        state.filter(|state| !state.version.is_empty() && state.version != declared.version)
+    {
+        driver(cluster.engine).normalize_version(&state.version).clone_into(&mut cluster.version);
+        // A tag of the stack's own would select the new version.
+        let image = observed
+            .sets_of(&original.name)
+            .find_map(|(_, set)| set.as_set().template().main_container()?.image());
+        cluster.image.tag = cluster.image.tag.and(
+            image.and_then(|image| Some(image.rsplit('/').next()?.split_once(':')?.1.to_owned())),
+        );
+    }
+    for name in original.pools.keys() {
+        let live = observed.objects.get(&stack.stateful_set(&original.name, name));
+        let replicas = live
+            .and_then(|live| u32::try_from(live.as_set().replicas()?).ok())
+            .filter(|replicas| *replicas > 0);
+        if let Some((pool, replicas)) =
+            cluster.pools.get_mut(stack.pool_address(&original.name, name).name()).zip(replicas)
+        {
+            pool.nodes = replicas;
+        }
+    }
+    cluster
+}
