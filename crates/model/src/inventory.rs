@@ -22,8 +22,8 @@ use crate::k8s::fields;
 use crate::k8s::object::{FIELD_MANAGER, Kind, LABEL_MANAGED_BY, LABEL_STACK, ObjectKey};
 use crate::names::{self, NameIndex};
 use crate::sealed::{self, Format, SealError};
-use crate::stack::DatabaseRestore;
 use crate::stack::addresses::RenameMap;
+use crate::stack::{DatabaseRestore, Retention};
 
 /// The state format that this program writes. It reads any state with the same major version.
 /// Unknown fields from a later minor version are ignored, and dropped on the next write.
@@ -78,6 +78,9 @@ pub struct InventoryItem {
     /// True if a PVC held a member's data when its cluster was imported.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_inherited: bool,
+    /// True if a stack has used the Secret to open a backup repository. It is then never deleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub opens_repository: bool,
 }
 
 impl InventoryItem {
@@ -148,6 +151,9 @@ pub struct ClusterState {
     /// restore has finished.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restores: BTreeMap<String, RestoreRecord>,
+    /// The cluster's backups as of the last apply, by the `NAME` of `[backup.NAME]`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub backups: BTreeMap<String, BackupRecord>,
     /// True from the first step of an imported cluster's takeover until the first ordinary apply.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_taking_over: bool,
@@ -166,6 +172,14 @@ pub struct RestoreRecord {
     pub attempt: Option<i64>,
     /// The command that continues the restore of a database.
     pub command: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupRecord {
+    /// The repository's title.
+    pub repository: String,
+    pub keep: Retention,
+    pub before_risky_steps: bool,
 }
 
 /// What the pods no longer show once they run the new release.

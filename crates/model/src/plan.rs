@@ -114,6 +114,10 @@ pub struct Plan {
     /// The StatefulSets that return to a release that may be unable to read their data.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub forced_downgrades: BTreeSet<ObjectKey>,
+    /// The IDs of the backups that the next scheduled backup deletes because of this plan, by the
+    /// `NAME` of `[backup.NAME]`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub expiring_backups: BTreeMap<String, BTreeSet<String>>,
     /// The fixes for members that will not recover automatically, by pod name. Plan files keep only
     /// the text of these fixes.
     #[serde(skip)]
@@ -265,6 +269,15 @@ pub struct PlanSummary {
     pub volumes_deleted: usize,
     #[serde(rename = "deletes_more")]
     pub deletes_unknown_amount: bool,
+    /// The number of backups that the plan deletes, or causes to be deleted.
+    #[serde(skip)]
+    pub backups_deleted: usize,
+}
+
+impl PlanSummary {
+    pub fn deletes_data(&self) -> bool {
+        self.volumes_deleted > 0 || self.deletes_unknown_amount || self.backups_deleted > 0
+    }
 }
 
 impl PlanPurpose {
@@ -436,8 +449,12 @@ impl Plan {
                 })
                 .count(),
             deletes_unknown_amount: self.steps.values().any(|step| {
-                step.risk == Risk::Deletes && matches!(step.action, Action::Execute { .. })
+                let loads =
+                    step.action.backup().is_some_and(|action| action.task.changes_database());
+                step.risk == Risk::Deletes
+                    && (loads || matches!(step.action, Action::Execute { .. }))
             }),
+            backups_deleted: self.deleted_backups().count(),
         }
     }
 

@@ -444,6 +444,19 @@ impl Stack {
         )
     }
 
+    /// True if a backup or a `restore` key uses the Secret with this name.
+    pub fn opens_repository(&self, secret: &str) -> bool {
+        let restored = self
+            .clusters
+            .values()
+            .filter_map(|cluster| Some(&cluster.restore.as_ref()?.repository));
+        self.backups
+            .values()
+            .map(|backup| &backup.repository)
+            .chain(restored)
+            .any(|repository| repository.secret == secret)
+    }
+
     pub fn storage_class(&self, tier: &Tier) -> String {
         match &tier.kind {
             TierKind::CsiClass { class } => class.clone(),

@@ -26,7 +26,7 @@ use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::{differences, parts};
 use crate::planner::findings::NoteObjects;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::{releases, replication, setting_changes};
+use crate::planner::rules::databases::{backup_changes, releases, replication, setting_changes};
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{capacity, down_members, failed_members, memory, restarts};
 use crate::planner::rules::objects::{
@@ -106,6 +106,7 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, selection: &Selection) ->
 
     state::record_progress(input, &mut plan);
     if covers_stack && plan.purpose == PlanPurpose::Apply {
+        plan.expiring_backups = backup_changes::expiring_later(input, &plan);
         let clusters = input.model.clusters.iter();
         plan.upgrades = clusters.filter_map(|cluster| planned_upgrade(input, cluster)).collect();
         let downgraded = input

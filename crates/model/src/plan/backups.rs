@@ -9,6 +9,15 @@ impl Plan {
         self.steps.iter().filter_map(|(id, step)| Some((id, step.action.backup()?)))
     }
 
+    /// Returns the IDs of the backups that the plan deletes, or causes to be deleted.
+    pub fn deleted_backups(&self) -> impl Iterator<Item = &String> {
+        let now = self.backup_actions().filter_map(|(_, action)| match &action.task {
+            BackupTask::Expire { ids, .. } => Some(ids),
+            _ => None,
+        });
+        now.chain(self.expiring_backups.values()).flatten()
+    }
+
     /// True if the plan consists of backup steps, and of the steps that clear a stall for them.
     pub fn is_backup_command(&self) -> bool {
         self.backup_actions().next().is_some()

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::Plan;
 use super::effect::StepEffect;
 use super::step::{Action, Step, StepId, Until};
-use crate::k8s::object::ObjectKey;
+use crate::k8s::object::{Kind, ObjectKey};
 
 /// The typical time of a member's start or restart, in seconds. Real IoTDB pods took 31 to 162 s.
 const RESTART_SECONDS: u64 = 60;
@@ -122,6 +122,11 @@ impl Plan {
                 && self.is_forced_downgrade(step) =>
             {
                 Some("the older release may damage the data that the newer one wrote")
+            }
+            None if !self.expiring_backups.is_empty()
+                && step.action.object().is_some_and(|key| key.kind == Kind::CronJob) =>
+            {
+                Some("the next scheduled backup then deletes backups")
             }
             None => why_irreversible(step),
         }

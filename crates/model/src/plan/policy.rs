@@ -5,11 +5,11 @@ pub mod window;
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use super::Plan;
 use super::effect::StepEffect;
 use super::step::{Action, Risk, Step, StepId, Until};
+use super::{FieldChange, Plan};
 use crate::backup::task::BackupTask;
-use crate::k8s::object::{ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, Kind};
+use crate::k8s::object::{ANNOTATION_STACK_DIGEST, Kind};
 use crate::stack::Repair;
 use crate::stack::nearest::nearest;
 use crate::wording::escape_untrusted;
@@ -129,17 +129,30 @@ fn backup_kind(step: &Step) -> Option<Repair> {
     }
 }
 
-/// True if a step changes more of the CronJob than its stored stack. Only a person decides whether
-/// unattended runs exist, which program they run, and what they may do when.
+/// The start of the path of a [`FieldChange`] that stands for a key of the CronJob's stored stack.
+pub const STORED_KEY: &str = "stack: ";
+
+impl FieldChange {
+    /// True for a key of the stored stack that decides where backups go, or which ones are deleted.
+    pub fn needs_review(&self) -> bool {
+        self.path
+            .strip_prefix(STORED_KEY)
+            .is_some_and(|key| key.starts_with("backup.") || key.starts_with("jobs."))
+    }
+}
+
+/// True if a step changes more of the CronJob than its stored clusters. Only a person decides
+/// whether unattended runs exist, which program they run, and what they may do when.
 fn changes_unattended_runs(plan: &Plan, step: &Step) -> bool {
     let Some(key) = step.action.object().filter(|key| key.kind == Kind::CronJob) else {
         return false;
     };
-    let stores_stack = |path: &str| {
-        [ANNOTATION_STORED_STACK, ANNOTATION_STACK_DIGEST].iter().any(|name| path.contains(name))
+    let stores_stack = |field: &FieldChange| {
+        field.path.contains(ANNOTATION_STACK_DIGEST)
+            || field.path.starts_with(STORED_KEY) && !field.needs_review()
     };
     let mut fields = plan.changes.get(key).into_iter().flat_map(|change| &change.fields);
-    !matches!(step.action, Action::Update { .. }) || !fields.all(|field| stores_stack(&field.path))
+    !matches!(step.action, Action::Update { .. }) || !fields.all(stores_stack)
 }
 
 /// Returns the effects that together allow a step, or `None` if no list of effects allows it.

@@ -169,7 +169,7 @@ fn digest(text: &str) -> String {
     hex(&Sha256::digest(text))
 }
 
-fn stored_text(cron_job: &LiveObject) -> Result<String, Box<dyn Error>> {
+pub fn stored_text(cron_job: &LiveObject) -> Result<String, Box<dyn Error>> {
     let packed = cron_job.annotation(ANNOTATION_STORED_STACK).ok_or("it is missing")?;
     Ok(String::from_utf8(compression::decompress(packed)?)?)
 }

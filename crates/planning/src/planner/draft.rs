@@ -143,6 +143,7 @@ impl PlanDraft {
             conclusions: self.conclusions,
             upgrades: Vec::new(),
             forced_downgrades: BTreeSet::new(),
+            expiring_backups: BTreeMap::new(),
             inventory,
             is_state_outdated: self.is_state_outdated,
             databases: self

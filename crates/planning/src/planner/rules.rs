@@ -67,6 +67,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(versions::check_version_changes),
     Check::Cluster(stale_claims::check),
     Check::Cluster(databases::release_limits::warn_no_backups),
+    Check::Cluster(databases::backup_changes::report),
     Check::Cluster(databases::release_limits::warn_unchecked_upgrade),
     Check::Stack(database_identity::check),
     Check::Stack(failed_members::check),
@@ -106,7 +107,8 @@ pub fn before_steps(input: &PlanInput<'_>) -> (Changes, Findings) {
             }
         });
     }
-    let (changes, drifted) = drift::report(input, changes);
+    let (mut changes, drifted) = drift::report(input, changes);
+    objects::stored_stack::explain(input, &mut changes);
     found.merge(drifted);
     (changes, found)
 }

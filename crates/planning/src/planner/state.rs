@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
-use tsinfra_model::inventory::{Inventory, InventoryItem, RestoreRecord, UpgradeRecord};
+use tsinfra_model::inventory::{
+    BackupRecord, Inventory, InventoryItem, RestoreRecord, UpgradeRecord,
+};
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
@@ -12,8 +14,8 @@ use tsinfra_model::plan::selection::ObjectOwners;
 use tsinfra_model::plan::snapshot::ObjectSnapshot;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 use tsinfra_model::plan::{Plan, PlanPurpose};
-use tsinfra_model::stack::Stack;
 use tsinfra_model::stack::addresses::ResourceAddress;
+use tsinfra_model::stack::{BackupSpec, Stack};
 
 use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
@@ -92,6 +94,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
         if plan.purpose == PlanPurpose::Apply {
             fixed_settings::store_in_inventory(input, cluster.name, entry);
             entry.upgrade = upgrade_record(input, plan, cluster);
+            entry.backups = backup_records(input, cluster.name);
             // A partial plan may create the members without the restore, which then stays due.
             match cluster_restore(input, cluster) {
                 ClusterRestore::Due(..) => {
@@ -111,6 +114,16 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     note_online_settings(input, plan, &mut inventory);
     store_database_ids(input, &mut inventory);
     inventory
+}
+
+fn backup_records(input: &PlanInput<'_>, cluster: &str) -> BTreeMap<String, BackupRecord> {
+    let record = |backup: &BackupSpec| BackupRecord {
+        repository: backup.repository.title(),
+        keep: backup.keep,
+        before_risky_steps: backup.before_risky_steps,
+    };
+    let own = input.stack.backups.values().filter(|backup| backup.cluster == cluster);
+    own.map(|backup| (backup.name.clone(), record(backup))).collect()
 }
 
 /// Returns the record of a cluster's last upgrade, which may be the one that `plan` starts.
@@ -268,6 +281,8 @@ fn refresh_items(
             (item.recreated || item.uid != live.uid()) && awaits_replacement(input, key);
         item.update_from_live(live.uid(), live.is_terminating());
         item.recreated = is_recreated;
+        item.opens_repository |=
+            key.kind == Kind::Secret && input.stack.opens_repository(&key.name);
         if let Some(object) = input.desired.objects.get(key)
             && object.changed_fields(live).is_empty()
         {

@@ -59,6 +59,7 @@ fn impact(plan: &Plan) -> Value {
     impact["bytes_moved"] = json!(sum.bytes_moved);
     impact["moves_more"] = json!(sum.moves_unknown_amount);
     impact["bytes_deleted"] = json!(sum.bytes_deleted);
+    impact["backups_deleted"] = json!(Vec::from_iter(plan.deleted_backups()));
     impact["deletes_more"] = json!(sum.deletes_unknown_amount);
     impact
 }

@@ -12,8 +12,8 @@ use tsinfra_model::k8s::fields::path::variable_of;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::plan::redact::REDACTED;
 use tsinfra_model::stack::{
-    Cluster, ExposeKind, PodIdentity, Pool, PrepareMode, Reclaim, Recycle, Repair, RunAsUser,
-    Stack, Storage, Target, Tier, TierKind, Toleration, VolumeBindingMode,
+    BackupSpec, Cluster, ExposeKind, PodIdentity, Pool, PrepareMode, Reclaim, Recycle, Repair,
+    RunAsUser, Stack, Storage, Target, Tier, TierKind, Toleration, VolumeBindingMode,
 };
 use tsinfra_planning::desired::services::network_policy;
 use tsinfra_planning::desired::{members, pod};
@@ -39,6 +39,7 @@ pub fn text(stack: &Stack) -> String {
         page.line(0, &heading(stack, cluster));
         write_cluster(stack, cluster, &mut page);
     }
+    stack.backups.values().for_each(|backup| write_backup(stack, backup, &mut page));
     write_unattended(stack, &mut page);
     page.0
 }
@@ -230,6 +231,9 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     if let Some(speed) = &cluster.migration_speed {
         page.line(1, &format!("region migration limit: {speed} per second"));
     }
+    if let Some(source) = &cluster.restore {
+        page.line(1, &format!("if new, restored from {}", source.repository.title()));
+    }
     if let Some(url) = &cluster.url {
         page.line(1, &format!("tsinfra connects to {url}"));
     }
@@ -369,6 +373,24 @@ fn clients(cluster: &Cluster) -> String {
         ExposeKind::NodePort(Some(port)) => format!("NodePort {port} on every node"),
         ExposeKind::NodePort(None) => "a NodePort assigned by Kubernetes".to_owned(),
         ExposeKind::LoadBalancer => "a LoadBalancer Service".to_owned(),
+    }
+}
+
+fn write_backup(stack: &Stack, backup: &BackupSpec, page: &mut TextBuffer) {
+    let (repository, cluster) = (&backup.repository, stack.cluster_address(&backup.cluster));
+    page.blank_line();
+    page.line(0, &format!("Backup `{}` of {cluster}, in {}", backup.name, repository.title()));
+    page.line(1, &format!("credentials: Secret `{}`", repository.secret));
+    page.pairs(1, "restic options:", &repository.options);
+    page.line(1, &format!("keep: {}", backup.keep));
+    if let Some(limit) = backup.max_age_seconds {
+        page.line(1, &format!("maximum age: {}", seconds(limit)));
+    }
+    if backup.before_risky_steps {
+        page.line(1, "taken before each risky step");
+    }
+    if let Some(path) = &backup.drill_path {
+        page.line(1, &format!("local volumes of a drill: {path}"));
     }
 }
 

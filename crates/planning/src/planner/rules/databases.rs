@@ -16,4 +16,5 @@ pub mod release_limits;
 pub mod replication;
 
 pub mod backups;
+pub mod backup_changes;
 pub mod restore_rules;

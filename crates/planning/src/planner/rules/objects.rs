@@ -7,6 +7,7 @@ pub mod admission;
 pub mod changes;
 pub mod adoption;
 pub mod drift;
+pub mod stored_stack;
 pub mod renamed;
 pub mod consent;
 pub mod omissions;

@@ -35,7 +35,8 @@ pub(super) fn header(plan: &Plan) -> Markup {
 fn verdict(plan: &Plan) -> Markup {
     let sum = plan.summary();
     let is_idle = plan.is_empty() && plan.state_updates.is_empty();
-    let deletes = (sum.volumes_deleted > 0 || sum.deletes_unknown_amount)
+    let deletes = sum
+        .deletes_data()
         .then(|| format!("data loss: this plan permanently deletes {}", deleted_amount(&sum)));
     let risks: Vec<String> =
         [impact::disruption(&plan.impact()), deletes].into_iter().flatten().collect();
@@ -85,12 +86,7 @@ fn totals(plan: &Plan) -> Markup {
             sum.bytes_moved > 0 || sum.moves_unknown_amount,
             "changes",
         ),
-        (
-            deleted_amount(&sum),
-            "of data to delete",
-            sum.volumes_deleted > 0 || sum.deletes_unknown_amount,
-            "goes",
-        ),
+        (deleted_amount(&sum), "of data to delete", sum.deletes_data(), "goes"),
     ];
     html! {
         dl.figures {

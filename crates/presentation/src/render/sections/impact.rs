@@ -5,7 +5,7 @@ use tsinfra_model::plan::impact::Impact;
 use tsinfra_model::plan::{Plan, PlanSummary};
 use tsinfra_model::wording::summarize_names;
 
-use crate::render::text::{bytes, count, paragraph, seconds};
+use crate::render::text::{bytes, count, escape_untrusted, paragraph, seconds};
 
 const LABEL_WIDTH: usize = 15;
 
@@ -43,10 +43,7 @@ pub(crate) fn rows(plan: &Plan, impact: &Impact) -> [(&'static str, String); 6] 
             "Data moved",
             or_none(sum.bytes_moved > 0 || sum.moves_unknown_amount, moved_amount(&sum)),
         ),
-        (
-            "Data deleted",
-            or_none(sum.volumes_deleted > 0 || sum.deletes_unknown_amount, deleted_amount(&sum)),
-        ),
+        ("Data deleted", or_none(sum.deletes_data(), deleted_amount(&sum) + &backup_list(plan))),
         ("Duration", format!("{}{copying}", format_estimate(impact.estimated_seconds))),
         ("Irreversible", irreversible.unwrap_or_else(|| "none".to_owned())),
     ]
@@ -97,10 +94,19 @@ pub fn moved_amount(sum: &PlanSummary) -> String {
 pub fn deleted_amount(sum: &PlanSummary) -> String {
     let volumes =
         format!("{} ({})", count(sum.volumes_deleted, "volume"), bytes(sum.bytes_deleted));
-    match (sum.volumes_deleted, sum.deletes_unknown_amount) {
+    let backups = count(sum.backups_deleted, "backup");
+    let data = match (sum.volumes_deleted, sum.deletes_unknown_amount) {
         (0, true) => "an unknown amount".to_owned(),
+        (0, false) if sum.backups_deleted > 0 => return backups,
         (0, false) => bytes(0),
         (_, true) => format!("{volumes} plus an unknown amount in the database"),
         (_, false) => volumes,
-    }
+    };
+    if sum.backups_deleted > 0 { format!("{data}, and {backups}") } else { data }
+}
+
+fn backup_list(plan: &Plan) -> String {
+    let ids = Vec::from_iter(plan.deleted_backups().map(|id| escape_untrusted(id)));
+    let when = if plan.expiring_backups.is_empty() { "" } else { ", at the next scheduled backup" };
+    if ids.is_empty() { String::new() } else { format!("{when}: {}", ids.join(", ")) }
 }

@@ -61,16 +61,22 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
             ));
         }
     }
+    // The copy of a drill has no clients.
     exposed_default_passwords(input.stack)
+        .filter(|_| !input.operation.is_drill())
         .for_each(|warning| found.note(format!("Warning: {warning}")));
     found
 }
 
-/// A warning for each cluster that is reachable from outside Kubernetes and has no `credentials`.
+/// A warning for each cluster without `credentials` that is reachable from outside Kubernetes, or
+/// that is filled from a backup.
 pub fn exposed_default_passwords(stack: &Stack) -> impl Iterator<Item = String> {
     stack.clusters.values().filter(|cluster| has_default_password(cluster)).filter_map(|cluster| {
         let service = match cluster.expose.kind {
-            ExposeKind::ClusterIp => return None,
+            ExposeKind::ClusterIp if cluster.restore.is_some() => {
+return Some(format!("{} gets the data of a backup, but has the vendor's default password. Any client that can reach the cluster can read that data. {}", stack.cluster_address(&cluster.name), fix(cluster)));
+}
+ExposeKind::ClusterIp => return None,
             ExposeKind::NodePort(_) => "NodePort",
             ExposeKind::LoadBalancer => "LoadBalancer",
         };

@@ -8,7 +8,7 @@ use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSummary};
 use tsinfra_model::backup::task::RestoreTarget;
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::stack::{DatabaseRestore, RestorePurpose, RestoreSource};
+use tsinfra_model::stack::{Cluster, DatabaseRestore, RestorePurpose, RestoreSource};
 use tsinfra_model::wording::{bytes, summarize_names};
 
 use crate::model::cluster::ClusterModel;
@@ -97,6 +97,17 @@ pub fn check_cluster(
     let mut found = release_limits::check_cluster_restore(input, cluster);
     if request.target == RestoreTarget::Restarted {
         found.use_consent(input, &request.target.consent(&cluster.address.to_string(), None));
+    }
+    let original = restores::declared_backup(input, &request.source)
+        .and_then(|backup| input.model.cluster(&backup.cluster));
+    if let Some(original) = original {
+        let protections = |cluster: &Cluster| {
+            [("tls", cluster.tls.is_some()), ("network_policy", cluster.network_policy.is_some())]
+        };
+        let pairs = protections(original.declared).into_iter().zip(protections(cluster.declared));
+        for ((key, _), _) in pairs.filter(|((_, before), (_, after))| *before && !after) {
+            found.note_for(cluster.sets(), format!("Warning: {} gets the data of {}, but does not set `{key}` as that cluster does.", cluster.address, original.address));
+        }
     }
     if let Err(refusal) = pin_backup(input, &mut found, cluster, request) {
         found.refuse(&cluster.address, Rule::Backup, refusal);

@@ -12,7 +12,7 @@ use tsinfra_model::plan::step::{Action, Risk, StepId};
 use super::create;
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::backups;
+use crate::planner::rules::databases::{backup_changes, backups};
 
 /// The steps of one cluster that change something, and the objects of those that cannot be undone.
 #[derive(Default)]
@@ -31,10 +31,15 @@ pub struct SafetyBackup {
 
 /// Adds the backups and the notes.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Vec<SafetyBackup> {
-    if input.stack.backups.is_empty() {
+    let mut states =
+        input.observed.inventory.iter().flat_map(|inventory| inventory.clusters.values());
+    if input.stack.backups.is_empty() && states.all(|state| state.backups.is_empty()) {
         return Vec::new();
     }
     let clusters = by_cluster(input, plan);
+    for (name, steps) in clusters.iter().filter(|(_, steps)| !steps.at_risk.is_empty()) {
+        plan.findings.merge(backup_changes::check_removed(input, name, &steps.at_risk));
+    }
     let mut planned: Vec<SafetyBackup> = Vec::new();
     for backup in input.stack.backups.values() {
         let steps = clusters.get(backup.cluster.as_str()).filter(|steps| !steps.at_risk.is_empty());

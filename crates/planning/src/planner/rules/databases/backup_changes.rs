@@ -1,0 +1,109 @@
+//! Reports what a changed or removed `[backup.NAME]` means for the backups that exist.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tsinfra_model::backup::cache::KnownBackups;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::policy::STORED_KEY;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::{ChangeOperation, Plan};
+use tsinfra_model::stack::BackupSpec;
+use tsinfra_model::wording::count;
+
+use crate::desired::unattended::cron_job_key;
+use crate::model::cluster::ClusterModel;
+use crate::planner::findings::{Findings, RefusalDraft};
+use crate::planner::input::PlanInput;
+
+/// Returns the IDs of the backups that the next backup deletes.
+fn expiring(input: &PlanInput<'_>, backup: &BackupSpec) -> BTreeSet<String> {
+    let version = input.observed.topology(&backup.cluster).map_or("", |topology| &topology.version);
+    KnownBackups::read(input.stack, input.observed, backup).expiring(backup.keep, version)
+}
+
+/// Compares a cluster's backups with those of the last apply.
+pub fn report(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    for (name, before) in cluster.state.iter().flat_map(|state| &state.backups) {
+        let Some(backup) = input.stack.backups.get(name) else { continue };
+        let (address, repository) = (backup.address(), backup.repository.title());
+        if before.repository != repository {
+            found.note(format!(
+                "Warning: `repository` of {address} changes from {} to {repository}. The earlier backups stay in the old repository, where tsinfra no longer lists, verifies or deletes them.",
+                before.repository
+            ));
+        } else if before.keep != backup.keep {
+            let ids = Vec::from_iter(expiring(input, backup));
+            let effect = if ids.is_empty() {
+                "The next backup deletes no backup.".to_owned()
+            } else {
+                format!(
+                    "Warning: data loss. The next backup deletes {}: {}.",
+                    count(ids.len(), "backup"),
+                    ids.join(", ")
+                )
+            };
+            found.note(format!(
+                "`keep` of {address} changes from ({}) to ({}). {effect}",
+                before.keep, backup.keep
+            ));
+        }
+    }
+    found
+}
+
+/// Returns the backups that a scheduled backup will delete because the plan stores a new policy in
+/// the CronJob, by the `NAME` of `[backup.NAME]`.
+pub fn expiring_later(input: &PlanInput<'_>, plan: &Plan) -> BTreeMap<String, BTreeSet<String>> {
+    let Some(change) = plan.changes.get(&cron_job_key(&plan.namespace, &plan.stack)) else {
+        return BTreeMap::new();
+    };
+    let is_changed = |backup: &&BackupSpec| {
+        let keys =
+            ["keep", "schedule"].map(|key| format!("{STORED_KEY}{}.{key}", backup.address()));
+        change.operation == ChangeOperation::Create
+            || change.fields.iter().any(|field| keys.iter().any(|key| field.path.starts_with(key)))
+    };
+    let scheduled = input.stack.backups.values().filter(|backup| backup.schedule.is_some());
+    let lists =
+        scheduled.filter(is_changed).map(|backup| (backup.name.clone(), expiring(input, backup)));
+    lists.filter(|(_, ids)| !ids.is_empty()).collect()
+}
+
+/// Reports the backups that the stack no longer declares, for a cluster whose objects are `at_risk`.
+pub fn check_removed(
+    input: &PlanInput<'_>,
+    cluster: &str,
+    at_risk: &BTreeSet<ObjectKey>,
+) -> Findings {
+    let (mut found, address) = (Findings::default(), input.stack.cluster_address(cluster));
+    let recorded = input.cluster_state(cluster).into_iter().flat_map(|state| &state.backups);
+    for (name, record) in recorded.filter(|(name, _)| !input.stack.backups.contains_key(*name)) {
+        let consent = format!("backup.{name}");
+        found.note_for(at_risk, format!(
+            "Warning: this plan takes no backup of {address}, because the stack no longer declares {consent}. Any earlier backups stay in {}.",
+            record.repository
+        ));
+        let is_replaced = input
+            .stack
+            .backups
+            .values()
+            .any(|backup| backup.cluster == cluster && backup.before_risky_steps);
+        if record.before_risky_steps && !is_replaced {
+            let reason = format!(
+                "`before_risky_steps` requires a backup of {address} before this plan, but the stack no longer declares {consent}"
+            );
+            let help = format!(
+                "declare the backup and its cluster again. `tsinfra destroy STACK --target {address}` deletes a cluster after its backup. To continue without a new backup, confirm with --consent {consent}"
+            );
+            found.require_consent(
+                input,
+                &consent,
+                &address,
+                Rule::Backup,
+                RefusalDraft::new(reason, help),
+            );
+        }
+    }
+    found
+}
