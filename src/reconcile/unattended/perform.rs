@@ -44,6 +44,7 @@ impl UnattendedRun<'_> {
                 command: format!("backup STACK {name}"),
                 request: BackupRequest::Create(vec![name.to_owned()]),
             },
+            Work::RemoveDrill(name) => return self.remove_drill(installation, name, notes).await,
             Work::Blocked(why) => {
                 notes
                     .findings
@@ -140,6 +141,29 @@ impl UnattendedRun<'_> {
             return Err(Skip::Yielded(sentence));
         }
         notes.sentences.push(sentence);
+        Ok(true)
+    }
+
+    async fn remove_drill(
+        &self,
+        installation: &Installation,
+        name: &str,
+        notes: &mut RunNotes,
+    ) -> Result<bool, Skip> {
+        let Some(backup) = installation.stack.backups.get(name) else { return Ok(false) };
+        let (planning, selection) = (installation.planning(), Selection::default());
+        let request = ReconcileRequest {
+            planning,
+            selection,
+            invocation: self.invocation,
+            sources: &BTreeMap::new(),
+        };
+        let reconciler = Reconciler { approve: &|_| true, ..self.reconciler };
+        if reconciler.remove_drill(&request, backup, &|_| ()).await? == ReconcileEnd::Complete {
+            notes
+                .sentences
+                .push(format!("The copy that a drill of backup.{name} had left was removed."));
+        }
         Ok(true)
     }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::members::{self, ExpandableClaim, MemberFault};
 use super::situation::Situation;
+use crate::advice::backups::has_abandoned_drill;
 use crate::backup::cache::KnownBackups;
 use crate::backup::summary::CLOCK_SKEW_SECONDS;
 use crate::inventory::control::Control;
@@ -46,6 +47,8 @@ pub(super) enum Work {
     Expand(BTreeMap<ObjectKey, String>),
     /// A backup or a drill, with the name of its `[backup.NAME]`.
     Scheduled(String),
+    /// The removal of what a killed drill of this `[backup.NAME]` has left.
+    RemoveDrill(String),
     /// The work is needed, but a condition rules it out. Holds the explanation.
     Blocked(String),
 }
@@ -87,11 +90,16 @@ pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
             });
             work.extend(sizes.map(|size| Work::Expand([size].into())));
         }
-        Repair::Backup | Repair::Drill => work.extend(
-            backups
-                .filter(|backup| is_scheduled(repair, backup, situation))
-                .map(|backup| Work::Scheduled(backup.name.clone())),
-        ),
+        Repair::Backup | Repair::Drill => work.extend(backups.filter_map(|backup| {
+            // Only a scheduled drill has the permissions for its copy.
+            let may_remove = repair == Repair::Drill && backup.drill.is_some();
+            if is_scheduled(repair, backup, situation) {
+                Some(Work::Scheduled(backup.name.clone()))
+            } else {
+                (may_remove && has_abandoned_drill(&situation.survey, backup))
+                    .then(|| Work::RemoveDrill(backup.name.clone()))
+            }
+        })),
     }
     work.into_iter().map(|work| Task { repair, work }).collect()
 }

@@ -13,8 +13,8 @@ use crate::k8s::object::{Kind, LABEL_STACK};
 use crate::observed::{LiveObject, Observed};
 use crate::stack::addresses::ResourceAddress;
 use crate::stack::{
-    AllowedSources, BackupAt, BackupSpec, Cluster, LocalVolume, Pool, PrepareMode, Stack, Tier,
-    TierKind, TlsSource,
+    AllowedSources, BackupAt, BackupSpec, Cluster, LocalVolume, PodOptions, Pool, PrepareMode,
+    Stack, Tier, TierKind, TlsSource,
 };
 
 /// Holds the name of a local tier that the cluster uses.
@@ -71,11 +71,7 @@ pub fn stack(
         network_policy: cluster.network_policy.as_ref().map(|_| AllowedSources::default()),
         restore: Some(backup.source(&original.name, at)),
         inherited: Default::default(),
-        pools: cluster
-            .pools
-            .iter()
-            .map(|(name, pool)| (name.clone(), Pool { inherited: None, ..pool.clone() }))
-            .collect(),
+        pools: cluster.pools.iter().map(|(name, pool)| (name.clone(), isolate(pool))).collect(),
         ..cluster.clone()
     };
     Ok(Stack {
@@ -104,6 +100,17 @@ pub fn consents(consents: &[String], original: &str, copy: &Stack) -> Vec<String
         .filter(|suffix| suffix.is_empty() || suffix.starts_with('.'))
         .map(|suffix| format!("{to}{suffix}"));
     copied.chain(consents.iter().cloned()).collect()
+}
+
+/// Returns a pool whose pods get no traffic of the original, and never take its place on a node.
+fn isolate(pool: &Pool) -> Pool {
+    let pod = PodOptions {
+        labels: BTreeMap::new(),
+        priority_class: None,
+        patch: pool.pod.patch.isolated(),
+        ..pool.pod.clone()
+    };
+    Pool { inherited: None, pod, ..pool.clone() }
 }
 
 /// Moves the volumes of a local tier to new directories, which start with `directory`.

@@ -52,6 +52,19 @@ impl PodPatch {
         (!spec.is_empty()).then_some(Value::Object(spec))
     }
 
+    /// Returns the patch for the copy in a drill. See [`pod_patch::isolate`].
+    #[must_use]
+    pub fn isolated(&self) -> Self {
+        let mut copy = self.clone();
+        copy.layers
+            .iter_mut()
+            .map(|(_, layer)| layer)
+            .chain([&mut copy.spec])
+            .for_each(pod_patch::isolate);
+        pod_patch::normalize(&mut copy.spec);
+        copy
+    }
+
     /// True if a patch has a list of sysctls, even an empty one.
     pub fn sets_sysctls(&self) -> bool {
         self.layers.iter().any(|(_, spec)| spec["securityContext"]["sysctls"].is_array())

@@ -11,7 +11,7 @@ use tsinfra_model::inventory::control::Control;
 use tsinfra_model::inventory::history::History;
 use tsinfra_model::inventory::record::ClusterRecord as _;
 use tsinfra_model::k8s::kinds::KindPhase;
-use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::rbac::{EVENTS, PermissionRow, RuleCondition};
 use tsinfra_model::lock::StackLock;
 use tsinfra_model::stack::addresses::ResourceAddress;
@@ -19,7 +19,7 @@ use tsinfra_model::stack::{BackupAt, Cluster, Reclaim, Recycle, Stack, Tier, Tie
 
 use crate::desired::services::metrics;
 use crate::desired::unattended::object_keys;
-use crate::desired::{certificates, members, secret_settings};
+use crate::desired::{budgets, certificates, members, secret_settings, services};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RbacResource {
@@ -226,16 +226,58 @@ pub fn rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyR
 /// Returns the rules for the temporary stacks of scheduled drills.
 pub(super) fn drill_rules(stack: &Stack, namespaced: bool) -> Vec<PolicyRule> {
     let drilled = stack.backups.values().filter(|backup| backup.drill.is_some());
-    let copies = drilled.filter_map(|backup| {
-        scratch::stack(stack, backup, stack.clusters.get(&backup.cluster)?, BackupAt::Latest).ok()
-    });
-    let rules = copies.flat_map(|copy| own_rules(&copy, namespaced, AccessLevel::Full));
-    rules
-        .map(|rule| PolicyRule {
-            why: vec!["run the temporary stack of a scheduled drill"],
-            ..rule
+    let copies = drilled.flat_map(|backup| {
+        // The copy of a class with hand-made volumes is a local tier. Only the drill finds out.
+        let mut as_local = stack.clone();
+        for tier in as_local
+            .storage
+            .values_mut()
+            .filter(|tier| matches!(tier.kind, TierKind::CsiClass { .. }))
+        {
+            tier.kind = TierKind::Local(Vec::new());
+        }
+        [stack, &as_local].map(|stack| {
+            scratch::stack(stack, backup, stack.clusters.get(&backup.cluster)?, BackupAt::Latest)
+                .ok()
         })
-        .collect()
+    });
+    let rules = copies.flatten().flat_map(|copy| {
+        let rules = own_rules(&copy, namespaced, AccessLevel::Full);
+        Vec::from_iter(rules.into_iter().flat_map(|rule| rule.limit_writes(&copy)))
+    });
+    let mut distinct: Vec<PolicyRule> = Vec::new();
+    for rule in rules {
+        if !distinct.iter().any(|kept| kept.covers(&rule)) {
+            distinct.push(PolicyRule {
+                why: vec!["run the temporary stack of a scheduled drill"],
+                ..rule
+            });
+        }
+    }
+    distinct
+}
+
+/// Returns the objects of a drill's copy whose names are known in advance.
+fn objects_of_copy(copy: &Stack) -> BTreeSet<ObjectKey> {
+    let class =
+        |tier: &Tier| ObjectKey::cluster_scoped(Kind::StorageClass, copy.storage_class(tier));
+    let own_tiers =
+        copy.storage.values().filter(|tier| !matches!(tier.kind, TierKind::CsiClass { .. }));
+    let mut keys: BTreeSet<ObjectKey> = own_tiers.map(class).collect();
+    for cluster in copy.clusters.values() {
+        keys.extend(services::objects(copy, cluster).into_keys());
+        keys.extend(budgets::objects(copy, cluster).map(|(key, _)| key));
+        for pool in cluster.pools.values() {
+            let set = copy.stateful_set(&cluster.name, &pool.name);
+            for ordinal in 0..pool.nodes {
+                keys.extend(
+                    pool.storage().map(|(content, _)| copy.names.claim(&set, content, ordinal)),
+                );
+            }
+            keys.insert(set);
+        }
+    }
+    keys
 }
 
 pub(super) fn own_rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyRule> {
@@ -266,6 +308,21 @@ impl PolicyRule {
             && other.verbs.iter().all(|verb| self.verbs.contains(verb))
             && (self.names.is_empty()
                 || !other.names.is_empty() && self.names.is_superset(&other.names))
+    }
+
+    /// Limits the verbs that change or delete objects to the objects of a drill's copy, for the
+    /// kinds whose names are known in advance.
+    fn limit_writes(self, copy: &Stack) -> Vec<Self> {
+        let own =
+            objects_of_copy(copy).into_iter().filter(|key| key.kind.plural() == self.resource);
+        let names: BTreeSet<String> = own.map(|key| key.name).collect();
+        if names.is_empty() || !self.names.is_empty() {
+            return vec![self];
+        }
+        let (writes, others) =
+            self.verbs.iter().partition(|verb| matches!(**verb, "update" | "patch" | "delete"));
+        let rules = [Self { verbs: others, ..self.clone() }, Self { verbs: writes, names, ..self }];
+        rules.into_iter().filter(|rule| !rule.verbs.is_empty()).collect()
     }
 
     /// Sorts and deduplicates a rule's verbs. Moves `create` to its own rule if needed: RBAC cannot

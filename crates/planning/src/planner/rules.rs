@@ -60,6 +60,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(tiers::check_classes),
     Check::Stack(tiers::check_volumes),
     Check::Stack(static_volumes::check),
+    Check::Stack(databases::drills::check),
     Check::Pool(pod_options::check_volume_owner),
     Check::AfterFindings(node_volumes::check),
     Check::Pool(membership::spread::check),

@@ -54,6 +54,7 @@ view! {
 view! {
     ServiceView {
         service_type: Option<&'a str> = "/spec/type",
+        selector: Option<&'a Value> = "/spec/selector",
         /// Returns the `nodePort` of a Service's first port, which is the port for database
         /// clients.
         node_port: Option<i64> = "/spec/ports/0/nodePort",

@@ -16,5 +16,6 @@ pub mod release_limits;
 pub mod replication;
 
 pub mod backups;
+pub mod drills;
 pub mod backup_changes;
 pub mod restore_rules;

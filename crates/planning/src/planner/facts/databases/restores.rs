@@ -46,7 +46,7 @@ pub fn record<'a>(
 }
 
 pub fn is_closed(service: &LiveObject) -> bool {
-    service.value["spec"]["selector"].get(LABEL_RESTORED).is_some()
+    service.as_service().selector().is_some_and(|selector| selector.get(LABEL_RESTORED).is_some())
 }
 
 /// True if the cluster has neither a StatefulSet nor a PVC.
