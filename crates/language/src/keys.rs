@@ -9,6 +9,7 @@ pub(super) mod cluster;
 pub(super) mod engine;
 pub(super) mod helm;
 mod inherited;
+pub(super) mod jobs;
 mod key;
 mod lookup;
 pub(super) mod module;
@@ -163,6 +164,7 @@ pub fn stack() -> Vec<Key> {
         cluster::CLUSTER,
         backup::BACKUP,
         unattended::UNATTENDED,
+        jobs::JOBS,
         MOVED,
     ]
 }

@@ -94,7 +94,8 @@ pub(super) fn expand<'t>(
     let level = ModuleLevel { prefix: String::new(), dir: context.dir.clone(), chain: Vec::new() };
     // A stack cannot have outputs. Keep them so that the parser reports the error.
     let outputs = entries.remove_entry("outputs");
-    let others = ["stack", "target", "backup", "unattended"].map(|key| entries.remove_entry(key));
+    let others =
+        ["stack", "target", "backup", "unattended", "jobs"].map(|key| entries.remove_entry(key));
     let scope = ExpressionScope { inputs, ..ExpressionScope::default() };
     for (key, mut value) in others.into_iter().flatten() {
         expander.interpolate(&mut value, &scope);

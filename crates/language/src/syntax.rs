@@ -8,6 +8,7 @@ mod backup;
 mod cluster;
 mod image;
 mod inherited;
+mod jobs;
 mod labels;
 mod moved;
 mod network;
@@ -57,6 +58,7 @@ pub(super) fn recover_syntax<'t>(text: &'t str, findings: &ErrorLog) -> Cow<'t, 
 pub(super) fn read<'t>(entries: &'t DeTable<'t>, findings: &ErrorLog) -> Stack {
     let root = TomlTable::root(entries, keys::stack(), findings);
     let mut stack = read_header(&root.table("stack"));
+    stack.jobs = jobs::read(&root.table("jobs"));
     stack.target = read_target(&root.table("target"));
     for (name, tier) in root.read("storage", Value::named_entries) {
         stack.storage.insert(name.clone(), storage::read(name, &tier));
@@ -90,6 +92,7 @@ fn read_header(table: &TomlTable<'_>) -> Stack {
             .text("helper_image", "helper image", image::REFERENCE)
             .unwrap_or_else(|| HELPER_IMAGE.to_owned()),
         helper_pod: pod::read_identity(&table.table("helper_pod")),
+        jobs: Default::default(),
         output_hosts: Default::default(),
         target: Target::default(),
         storage: Default::default(),

@@ -9,6 +9,7 @@ pub mod moves;
 pub mod nearest;
 pub mod quantity;
 pub mod inherited;
+pub mod jobs;
 pub mod network;
 mod tls;
 pub mod pod_patch;
@@ -28,11 +29,13 @@ use db_engine::cluster::{
 use db_engine::drivers::driver;
 use db_engine::engine::{Exporter, Unsupported};
 use db_engine::secret::{SecretKey, looks_secret};
+pub use jobs::{JobNode, JobOptions};
 pub use moves::ResourceMove;
 pub use network::{AllowedSources, Discovery, Metrics, TrafficSource};
 pub use pod_patch::PodPatch;
 pub use schedule::{CronSchedule, MaintenanceWindow, local_time};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 pub use tls::TlsSource;
 pub use unattended::{Repair, Unattended};
 
@@ -59,6 +62,8 @@ pub struct Stack {
     /// Defaults to [`HELPER_IMAGE`].
     pub helper_image: String,
     pub helper_pod: PodIdentity,
+    #[serde(default, skip_serializing_if = "JobOptions::is_empty")]
+    pub jobs: JobOptions,
     /// The mirror that replaces the registry of every image: a host, with an optional port and
     /// path.
     pub registry: Option<String>,
@@ -352,6 +357,21 @@ pub struct Toleration {
     /// `NoSchedule`, `PreferNoSchedule` or `NoExecute`, or `None` to match all effects.
     pub effect: Option<String>,
     pub toleration_seconds: Option<i64>,
+}
+
+impl Toleration {
+    pub fn to_json(&self) -> Value {
+        let Self { key, operator, value, effect, toleration_seconds } = self;
+        let texts = [("key", key), ("operator", operator), ("value", value), ("effect", effect)];
+        let mut map: Map<String, Value> = texts
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.to_owned(), json!(value.as_ref()?))))
+            .collect();
+        if let Some(seconds) = toleration_seconds {
+            map.insert("tolerationSeconds".to_owned(), json!(seconds));
+        }
+        Value::Object(map)
+    }
 }
 
 /// A group of identical members, deployed as one StatefulSet.

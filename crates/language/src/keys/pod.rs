@@ -97,7 +97,7 @@ pub(crate) const POD: [Key; 10] = [
     ),
 ];
 
-const TOLERATION: [Key; 5] = [
+pub(super) const TOLERATION: [Key; 5] = [
     Key::new("key", ValueType::Text, "The taint key that the toleration matches.")
         .default("all keys, if `operator = \"Exists\"`")
         .example("\"dedicated\""),

@@ -77,7 +77,7 @@ pub(super) fn merge(cluster: &PodOptions, pool: PodOptions) -> PodOptions {
     pod
 }
 
-fn read_toleration(value: &Value<'_>) -> Toleration {
+pub(super) fn read_toleration(value: &Value<'_>) -> Toleration {
     let Some(table) = value.table() else { return Toleration::default() };
     let key = table.text("key", "taint key", TextFormat { check: names::label_key, ..LABEL_VALUE });
     let operator = table.read("operator", |operator| operator.word("operator"));

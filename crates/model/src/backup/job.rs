@@ -13,7 +13,7 @@ use crate::k8s::job::JobBuilder;
 use crate::k8s::object::{ANNOTATION_CONTAINER, Kind, LABEL_HOSTNAME, ObjectKey};
 use crate::k8s::views::PodView;
 use crate::observed::LiveObject;
-use crate::stack::{Repository, is_within};
+use crate::stack::{JobNode, JobOptions, Repository, is_within};
 
 /// The label of the Jobs and their pods. Its value is the stack's name.
 pub const LABEL_BACKUP: &str = "tsinfra.dev/backup-of";
@@ -41,6 +41,7 @@ pub struct JobSetting<'a> {
     /// See [`super::summary::site`].
     pub site: &'a str,
     pub repository: &'a Repository,
+    pub options: &'a JobOptions,
 }
 
 /// Returns a host name that no other user of the repository has. restic removes a lock of its own
@@ -86,7 +87,11 @@ pub fn inherited_spec(member: &Value) -> Value {
 /// Returns a Job that has access only to the repository. `inherited` is a result of
 /// [`inherited_spec`].
 pub fn for_repository(job: &ObjectKey, setting: JobSetting<'_>, inherited: &Value) -> Value {
-    let JobSetting { stack, site, repository } = setting;
+    build(job, setting, inherited, JobNode::Any)
+}
+
+fn build(job: &ObjectKey, setting: JobSetting<'_>, inherited: &Value, node: JobNode) -> Value {
+    let JobSetting { stack, site, repository, .. } = setting;
     let is_root = inherited["securityContext"]["runAsUser"].as_i64().unwrap_or(0) == 0
         && inherited["securityContext"]["runAsNonRoot"] != true;
     // As root, restic sets the owner of each restored file.
@@ -113,6 +118,9 @@ pub fn for_repository(job: &ObjectKey, setting: JobSetting<'_>, inherited: &Valu
     pod["hostname"] = json!(host_name(site, job));
     pod["automountServiceAccountToken"] = json!(false);
     pod["volumes"] = json!(volumes);
+    if let Some(account) = &setting.options.service_account {
+        pod["serviceAccountName"] = json!(account);
+    }
     let container = json!({
         "name": CONTAINER,
         "image": repository.image,
@@ -144,6 +152,7 @@ pub fn for_repository(job: &ObjectKey, setting: JobSetting<'_>, inherited: &Valu
     let mut manifest = builder.job(namespace, |_| job.name.clone());
     manifest["spec"]["template"]["metadata"]["annotations"][ANNOTATION_CONTAINER] =
         json!(CONTAINER);
+    setting.options.apply(&mut manifest, node);
     manifest
 }
 
@@ -180,14 +189,24 @@ impl StagingVolume {
 }
 
 /// Returns a Job that runs beside a member, and mounts its volume. The member's pod owns the Job,
-/// so the Job never keeps the volume from a member that moves or is removed.
+/// so the Job never keeps the volume from a member that moves or is removed. `process_label` is the
+/// content of `/proc/self/attr/current` in the member's container.
 pub fn for_member(
     job: &ObjectKey,
     setting: JobSetting<'_>,
     pod: &LiveObject,
     volume: &StagingVolume,
+    process_label: &str,
 ) -> Value {
-    let mut manifest = for_repository(job, setting, &inherited_spec(&pod.value));
+    let mut inherited = inherited_spec(&pod.value);
+    // Without a level, the runtime picks a new one for the Job, and relabels the volume. That would lock
+    // the member out of its files.
+    if let Some(level) = selinux_level(process_label).filter(|_| !has_selinux_level(&pod.value)) {
+        inherited["securityContext"]["seLinuxOptions"]["level"] = json!(level);
+        // The member's volume is not mounted with a level.
+        inherited["securityContext"]["seLinuxChangePolicy"] = json!("Recursive");
+    }
+    let mut manifest = build(job, setting, &inherited, JobNode::Fixed);
     let name = &pod.value["metadata"]["name"];
     manifest["metadata"]["ownerReferences"] =
         json!([{ "apiVersion": "v1", "kind": "Pod", "name": name, "uid": pod.uid() }]);
@@ -206,6 +225,18 @@ pub fn for_member(
     push(&mut container["volumeMounts"], mount);
     push(&mut container["env"], variable("STAGING", &format!("{VOLUME_MOUNT}{}", volume.relative)));
     manifest
+}
+
+fn has_selinux_level(member: &Value) -> bool {
+    inherited_spec(member)["securityContext"]["seLinuxOptions"]["level"].is_string()
+}
+
+/// Returns the level of an SELinux label, such as `s0:c1,c2`. Other security modules have no levels.
+fn selinux_level(label: &str) -> Option<&str> {
+    let level = label.trim_end_matches(['\0', '\n']).splitn(4, ':').nth(3)?;
+    let is_valid = level.starts_with('s')
+        && level.chars().all(|letter| letter.is_ascii_digit() || "sc:,.-".contains(letter));
+    is_valid.then_some(level)
 }
 
 fn push(list: &mut Value, item: Value) {

@@ -26,6 +26,9 @@ pub enum DataRequest<'a> {
     Fingerprint(&'a DatabaseScope, &'a DatabaseDefinition, TimeRange),
     /// Runs an operation on one member.
     Operate(&'a DatabaseScope, &'a MemberHandle, DataOperation<'a>),
+    /// Reads the security label of the processes in a pod's container. The response is a
+    /// [`DataResponse::Worker`], whose output is empty without a label.
+    ProcessLabel(&'a ObjectKey, &'a str),
     /// Runs a command in the pod of a backup Job.
     Worker(&'a ObjectKey, &'a WorkerCommand),
 }

@@ -13,8 +13,8 @@ use crate::k8s::object::{Kind, LABEL_STACK};
 use crate::observed::{LiveObject, Observed};
 use crate::stack::addresses::ResourceAddress;
 use crate::stack::{
-    AllowedSources, BackupAt, BackupSpec, Cluster, LocalVolume, PodOptions, Pool, PrepareMode,
-    Stack, Tier, TierKind, TlsSource,
+    AllowedSources, BackupAt, BackupSpec, Cluster, JobOptions, LocalVolume, PodOptions, Pool,
+    PrepareMode, Stack, Tier, TierKind, TlsSource,
 };
 
 /// Holds the name of a local tier that the cluster uses.
@@ -71,7 +71,11 @@ pub fn stack(
         network_policy: cluster.network_policy.as_ref().map(|_| AllowedSources::default()),
         restore: Some(backup.source(&original.name, at)),
         inherited: Default::default(),
-        pools: cluster.pools.iter().map(|(name, pool)| (name.clone(), isolate(pool))).collect(),
+        pools: cluster
+            .pools
+            .iter()
+            .map(|(name, pool)| (name.clone(), isolate(pool, &original.jobs)))
+            .collect(),
         ..cluster.clone()
     };
     Ok(Stack {
@@ -103,9 +107,9 @@ pub fn consents(consents: &[String], original: &str, copy: &Stack) -> Vec<String
 }
 
 /// Returns a pool whose pods get no traffic of the original, and never take its place on a node.
-fn isolate(pool: &Pool) -> Pool {
+fn isolate(pool: &Pool, jobs: &JobOptions) -> Pool {
     let pod = PodOptions {
-        labels: BTreeMap::new(),
+        labels: jobs.labels.clone(),
         priority_class: None,
         patch: pool.pod.patch.isolated(),
         ..pool.pod.clone()

@@ -9,7 +9,9 @@ use serde_json::Value;
 use super::contents::BackupLookup;
 use super::summary::BackupSummary;
 use crate::observed::DatabaseScope;
-use crate::stack::{DatabaseRestore, Repository, RestorePurpose, RestoreSource, Retention};
+use crate::stack::{
+    DatabaseRestore, JobOptions, Repository, RestorePurpose, RestoreSource, Retention,
+};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -17,6 +19,8 @@ pub struct BackupAction {
     pub database: DatabaseScope,
     pub repository: Repository,
     pub task: BackupTask,
+    #[serde(default, skip_serializing_if = "JobOptions::is_empty")]
+    pub jobs: JobOptions,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -23,7 +23,7 @@ pub struct JobBuilder<'a> {
 
 impl JobBuilder<'_> {
     /// Returns a Job. `name` can derive the Job's name from the manifest. That manifest lacks the
-    /// opt-out from sidecars, which does not affect the Job's task.
+    /// opt-outs of [`undisturbed`], which do not affect the Job's task.
     pub fn job(self, namespace: &str, name: impl FnOnce(&Value) -> String) -> Value {
         let mut job = json!({
             "apiVersion": Kind::Job.api_version(),
@@ -32,12 +32,12 @@ impl JobBuilder<'_> {
         });
         job["spec"] = self.spec();
         job["metadata"]["name"] = json!(name(&job));
-        without_sidecars(job)
+        undisturbed(job)
     }
 
     /// Returns the `jobTemplate` of a CronJob.
     pub fn template(self) -> Value {
-        without_sidecars(json!({ "spec": self.spec() }))
+        undisturbed(json!({ "spec": self.spec() }))
     }
 
     fn spec(self) -> Value {
@@ -73,10 +73,13 @@ impl JobBuilder<'_> {
     }
 }
 
-/// An injected sidecar would keep the Job from completing.
-fn without_sidecars(mut job: Value) -> Value {
+/// Opts out of injected sidecars, which would keep the Job from completing, and of the evictions of
+/// node autoscalers.
+fn undisturbed(mut job: Value) -> Value {
     let pod = &mut job["spec"]["template"]["metadata"];
     pod["labels"]["sidecar.istio.io/inject"] = json!("false");
     pod["annotations"]["linkerd.io/inject"] = json!("disabled");
+    pod["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] = json!("false");
+    pod["annotations"]["karpenter.sh/do-not-disrupt"] = json!("true");
     job
 }

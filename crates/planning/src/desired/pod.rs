@@ -87,7 +87,7 @@ fn place(spec: &mut Value, cluster: &Cluster, pool: &Pool) {
         spec["nodeSelector"] = json!(pool.pod.node_selector);
     }
     if !pool.pod.tolerations.is_empty() {
-        spec["tolerations"] = pool.pod.tolerations.iter().map(toleration).collect();
+        spec["tolerations"] = pool.pod.tolerations.iter().map(Toleration::to_json).collect();
     }
     if let Some(class) = &pool.pod.priority_class {
         spec["priorityClassName"] = json!(class);
@@ -95,19 +95,6 @@ fn place(spec: &mut Value, cluster: &Cluster, pool: &Pool) {
     if let Some(account) = &pool.pod.identity.service_account {
         spec["serviceAccountName"] = json!(account);
     }
-}
-
-fn toleration(toleration: &Toleration) -> Value {
-    let Toleration { key, operator, value, effect, toleration_seconds } = toleration;
-    let texts = [("key", key), ("operator", operator), ("value", value), ("effect", effect)];
-    let mut map: Map<String, Value> = texts
-        .into_iter()
-        .filter_map(|(name, value)| Some((name.to_owned(), json!(value.as_ref()?))))
-        .collect();
-    if let Some(seconds) = toleration_seconds {
-        map.insert("tolerationSeconds".to_owned(), json!(seconds));
-    }
-    Value::Object(map)
 }
 
 fn pod_security(workload: &Workload, pod: &PodOptions) -> Value {

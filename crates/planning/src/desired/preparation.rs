@@ -12,7 +12,7 @@ use tsinfra_model::k8s::views::VolumeView;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::job::{NodeDirectory, TASK_PREPARE, TASK_SCRUB};
-use tsinfra_model::stack::{PrepareMode, Stack, Tier};
+use tsinfra_model::stack::{JobNode, PrepareMode, Stack, Tier};
 
 use super::labels;
 use super::pod::registry;
@@ -69,7 +69,7 @@ const CAP_FOWNER: &str = "FOWNER";
 #[derive(Clone, Debug, PartialEq)]
 pub struct PreparationJob {
     /// The Job's namespace and name. The name contains a hash of the manifest, so a leftover Job
-    /// with this name is identical.
+    /// with this name does the same work.
     pub job: ObjectKey,
     pub manifest: Value,
     pub directory: NodeDirectory,
@@ -152,12 +152,13 @@ impl HelperTask<'_> {
             container: self.container(stack),
         };
         let mut name = String::new();
-        let manifest = builder.job(&stack.namespace, |manifest| {
+        let mut manifest = builder.job(&stack.namespace, |manifest| {
             let hash =
                 &hex(&Sha256::digest(format!("{manifest}{}", self.hash_salt)))[..HASH_LENGTH];
             name = names::job_name(self.task, &tier.name, &directory.node, NAME_MAX, hash);
             name.clone()
         });
+        stack.jobs.apply(&mut manifest, JobNode::Fixed);
         (ObjectKey::namespaced(Kind::Job, &stack.namespace, name), manifest)
     }
 

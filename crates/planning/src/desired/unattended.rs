@@ -19,7 +19,7 @@ use tsinfra_model::k8s::object::{
     ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, ANNOTATION_WINDOW, Kind, ObjectKey,
 };
 use tsinfra_model::observed::{LiveObject, Observed};
-use tsinfra_model::stack::{Repair, Stack, Unattended};
+use tsinfra_model::stack::{JobNode, Repair, Stack, Unattended};
 use tsinfra_model::wording::seconds;
 
 use self::object_keys::RBAC_GROUP;
@@ -116,6 +116,8 @@ fn cron_job(
         pod: json!({ "serviceAccountName": account, "securityContext": security }),
         container,
     };
+    let mut template = job.template();
+    stack.jobs.apply(&mut template, JobNode::Any);
     let packed = packed.map_or_else(|| compression::compress(&text), str::to_owned);
     let mut annotations = approval_annotations(stack, unattended);
     annotations.extend([
@@ -132,7 +134,7 @@ fn cron_job(
             "concurrencyPolicy": "Forbid",
             "successfulJobsHistoryLimit": 1,
             "failedJobsHistoryLimit": 1,
-            "jobTemplate": job.template(),
+            "jobTemplate": template,
         },
     })
 }

@@ -96,6 +96,30 @@ fn write_stack(stack: &Stack, page: &mut TextBuffer) {
         let image = pod::images::resolve(stack, &stack.helper_image);
         page.line(1, &format!("helper Jobs: {image}, {}", runs_as(None, &stack.helper_pod)));
     }
+    let jobs = &stack.jobs;
+    for (what, pairs) in [
+        ("labels", &jobs.labels),
+        ("annotations", &jobs.annotations),
+        ("node selector", &jobs.node_selector),
+    ] {
+        page.pairs(1, &format!("Job {what}:"), pairs);
+    }
+    for (what, amounts) in [("Job requests:", &jobs.requests), ("Job limits:", &jobs.limits)] {
+        page.pairs(
+            1,
+            what,
+            &amounts.iter().map(|(name, amount)| (name.clone(), amount.to_string())).collect(),
+        );
+    }
+    jobs.tolerations
+        .iter()
+        .for_each(|toleration| page.line(1, &format!("Jobs tolerate {}", taint(toleration))));
+    jobs.priority_class
+        .iter()
+        .for_each(|class| page.line(1, &format!("Job priority class: `{class}`")));
+    jobs.service_account
+        .iter()
+        .for_each(|name| page.line(1, &format!("service account of restic: `{name}`")));
     for moved in &stack.moved {
         page.line(1, &format!("`{}` was renamed from `{}`", moved.to, moved.from));
     }

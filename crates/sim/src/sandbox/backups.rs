@@ -11,6 +11,7 @@ mod restic;
 use std::slice;
 use std::time::Duration;
 
+use db_engine::engine::CommandOutput;
 use tsinfra_model::backup::request::{DataRequest, DataResponse};
 use tsinfra_model::observed::ReadScope;
 use tsinfra_model::world::World;
@@ -54,6 +55,14 @@ impl Sandbox {
         let response = match *request {
             DataRequest::Worker(pod, command) => {
                 restic::run(&mut cluster, pod, command).map(DataResponse::Worker)
+            }
+            DataRequest::ProcessLabel(..) => {
+                let stdout = cluster.backups.process_label.clone();
+                Ok(DataResponse::Worker(CommandOutput {
+                    exit_code: 0,
+                    stdout,
+                    stderr: String::new(),
+                }))
             }
             DataRequest::Query(scope, _)
             | DataRequest::Command(scope, ..)

@@ -109,6 +109,13 @@ pub(crate) async fn access(
         DataRequest::Operate(scope, member, operation) => {
             operate(api, scope, member, operation).await?
         }
+        DataRequest::ProcessLabel(pod, container) => {
+            let argv = ["cat", "/proc/self/attr/current"].map(str::to_owned);
+            DataResponse::Worker(
+                detached::request(api, ExecTarget::new(pod, container), &argv, "", MEMBER_TIMEOUT)
+                    .await?,
+            )
+        }
         DataRequest::Worker(pod, command) => {
             DataResponse::Worker(run_worker(api, pod, command).await?)
         }

@@ -62,9 +62,9 @@ pub(super) async fn create_all(
     placement: &JobPlacement,
     workers: &mut Vec<Worker>,
 ) -> Result<(), StepOutcome> {
-    let BackupAction { database, repository, .. } = run.action;
+    let BackupAction { database, repository, jobs: options, .. } = run.action;
     let (stack, namespace) = (&run.context.plan.stack, &database.namespace);
-    let setting = JobSetting { stack, site, repository };
+    let setting = JobSetting { stack, site, repository, options };
     match placement {
         JobPlacement::Anywhere(spec) => {
             let key = job::key(namespace, &format!("{}-repository", database.cluster));
@@ -90,7 +90,14 @@ pub(super) async fn create_all(
             check_claims(run, &claims, nodes.len()).await?;
             for JobHost { pod, process, volume } in members {
                 let key = job::key(namespace, &process.pod.name);
-                let manifest = job::for_member(&key, setting, pod, &volume);
+                let label = DataRequest::ProcessLabel(&process.pod, &process.container);
+                let label = run.context.world.access_data(&label).await;
+                let DataResponse::Worker(label) =
+                    label.map_err(|why| failed(format!("{}: {why}", process.pod.name)))?
+                else {
+                    return Err(out_of_order());
+                };
+                let manifest = job::for_member(&key, setting, pod, &volume, &label.stdout);
                 workers.push(create(run, key, manifest, Some(process)).await?);
             }
         }

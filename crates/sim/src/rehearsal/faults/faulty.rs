@@ -501,6 +501,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
         DataRequest::Worker(_, WorkerCommand::Heartbeat)
         | DataRequest::Query(..)
         | DataRequest::Command(..)
+        | DataRequest::ProcessLabel(..)
         | DataRequest::TimeBounds(..)
         | DataRequest::Fingerprint(..) => None,
         DataRequest::Definitions(scope, _) => {

@@ -81,6 +81,7 @@ pub(super) fn serve(
         DataRequest::Definitions(..)
         | DataRequest::Query(..)
         | DataRequest::Command(..)
+        | DataRequest::ProcessLabel(..)
         | DataRequest::Worker(..) => {
             let names = &listed(topology)
                 | &stored.into_iter().flat_map(|databases| databases.keys()).collect();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tsinfra_model::backup::job::{DEADLINE_SECONDS, inherited_spec};
 use tsinfra_model::backup::task::{BackupAction, BackupTask, JobPlacement};
 use tsinfra_model::plan::step::{Action, Risk, Step, StepId, StepName};
-use tsinfra_model::stack::Repository;
+use tsinfra_model::stack::{JobOptions, Repository};
 use tsinfra_model::wording::summarize_names;
 
 use crate::desired::pod::images;
@@ -18,6 +18,7 @@ pub struct TaskChain<'a> {
     address: String,
     cluster: &'a ClusterModel<'a>,
     repository: Repository,
+    jobs: JobOptions,
     after: BTreeSet<StepId>,
 }
 
@@ -30,7 +31,13 @@ impl<'a> TaskChain<'a> {
         after: BTreeSet<StepId>,
     ) -> Self {
         let image = images::resolve(input.stack, &repository.image);
-        Self { address, cluster, repository: Repository { image, ..repository.clone() }, after }
+        Self {
+            address,
+            cluster,
+            repository: Repository { image, ..repository.clone() },
+            jobs: input.stack.jobs.clone(),
+            after,
+        }
     }
 
     /// Adds the step that starts the Jobs: one beside each of `members`, or a single one if there
@@ -78,6 +85,7 @@ impl<'a> TaskChain<'a> {
             database: self.cluster.database.clone(),
             repository: self.repository.clone(),
             task,
+            jobs: self.jobs.clone(),
         };
         let step = Step::immediate(
             Action::Backup(Box::new(action)),
