@@ -8,6 +8,7 @@ use db_engine::statement::HIDDEN;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
 
+use crate::k8s::object::ANNOTATION_STORED_STACK;
 use crate::wording::strip_url_credentials;
 
 const SENSITIVE_WORDS: [&str; 10] = [
@@ -102,7 +103,10 @@ fn redact_value(value: &mut Value, is_in_secret: bool) {
                 names.into_iter().any(|name| is_secret(name) || looks_secret(name, HIDDEN));
             for (name, value) in fields {
                 let is_content = ["data", "stringData", "annotations"].contains(&name.as_str());
-                let has_secret_name = is_secret(name) || is_secret_pair && name == "value";
+                // The stored stack may have literal passwords.
+                let has_secret_name = is_secret(name)
+                    || name == ANNOTATION_STORED_STACK
+                    || is_secret_pair && name == "value";
                 let is_scalar = !value.is_object() && !value.is_array();
                 let is_command = COMMAND_FIELDS.contains(&name.as_str());
                 if is_in_secret && is_content || has_secret_name && is_scalar || is_command {

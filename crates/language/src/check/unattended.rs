@@ -2,6 +2,7 @@
 //! silently ignored.
 
 use db_engine::cluster::VolumeContent;
+use tsinfra_model::inventory::compression;
 use tsinfra_model::stack::unattended::Repair;
 use tsinfra_model::stack::{Stack, Storage, TierKind};
 
@@ -11,9 +12,11 @@ use crate::findings::ErrorLog;
 /// The longest stack name. A CronJob's name has at most 52 characters, and starts with `tsinfra-`.
 const STACK_NAME_MAX: usize = 44;
 
-/// The largest stack that a CronJob stores, in bytes of JSON. Compressed, it must fit in 256 KiB of
-/// annotations.
+/// The largest stack that a CronJob stores, in bytes of JSON.
 const STORED_BYTES_MAX: usize = 1024 * 1024;
+
+/// The limit after compression and Base64. All annotations of an object must fit in 256 KiB.
+const PACKED_BYTES_MAX: usize = 240 * 1024;
 
 pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for backup in stack.backups.values() {
@@ -68,11 +71,14 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
         );
         report(&["unattended"], &message, "use a shorter name, or remove `[unattended]`", findings);
     }
-    let bytes = stack.to_stored().len();
-    if bytes > STORED_BYTES_MAX {
+    let text = stack.to_stored();
+    let (what, bytes, limit) = match text.len() {
+        bytes if bytes > STORED_BYTES_MAX => ("expanded", bytes, STORED_BYTES_MAX),
+        _ => ("compressed", compression::compress(&text).len(), PACKED_BYTES_MAX),
+    };
+    if bytes > limit {
         let message = format!(
-            "the expanded stack is too large for a CronJob: {bytes} bytes (the limit is \
-             {STORED_BYTES_MAX})"
+            "the {what} stack is too large for a CronJob: {bytes} bytes (the limit is {limit})"
         );
         report(&["unattended"], &message, "split the stack into several stacks", findings);
     }

@@ -50,6 +50,7 @@ impl Control {
 
 impl ClusterRecord for Control {
     const NAME: &'static str = "unattended";
+    const BELONGS_TO_CRON_JOB: bool = true;
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -131,9 +131,24 @@ impl History {
         }
         run.id = self.last_id().saturating_add(1);
         self.runs.push(run);
-        self.runs.drain(..self.runs.len().saturating_sub(RUNS_MAX));
-        let mut bytes = 0;
-        for run in self.runs.iter_mut().rev() {
+        // The plan of a person's last, unfinished apply is the approval for its remaining steps.
+        let is_apply = |run: &&RunEntry| {
+            run.repair.is_none()
+                && matches!(run.command_kind(), CommandKind::Apply | CommandKind::Replace)
+        };
+        let approval =
+            self.runs.iter().rfind(is_apply).filter(|run| run.result != RunResult::Complete);
+        let (approval, mut bytes) = (
+            approval.map(|run| run.id),
+            approval.and_then(|run| run.plan.as_ref()).map_or(0, String::len),
+        );
+        let mut surplus = self.runs.len().saturating_sub(RUNS_MAX);
+        self.runs.retain(|run| {
+            let is_dropped = surplus > 0 && Some(run.id) != approval;
+            surplus -= usize::from(is_dropped);
+            !is_dropped
+        });
+        for run in self.runs.iter_mut().rev().filter(|run| Some(run.id) != approval) {
             bytes += run.plan.as_ref().map_or(0, String::len);
             run.plan.take_if(|_| bytes > PLAN_BYTES_MAX);
         }

@@ -26,6 +26,9 @@ pub trait ClusterRecord: Default + Serialize + DeserializeOwned {
     /// The last part of the ConfigMap's name.
     const NAME: &'static str;
 
+    /// True if the record also belongs to the CronJob, and so outlasts a deletion of the state.
+    const BELONGS_TO_CRON_JOB: bool = false;
+
     fn key(namespace: &str, stack: &str) -> ObjectKey {
         let state = Inventory::key(namespace, stack).name;
         ObjectKey::namespaced(Kind::ConfigMap, namespace, format!("{state}.{}", Self::NAME))
@@ -63,6 +66,10 @@ pub trait ClusterRecord: Default + Serialize + DeserializeOwned {
 
 /// Returns a reference to the ConfigMap that holds a stack's state.
 pub fn owner_reference(state: &Value) -> Value {
-    let metadata = &state["metadata"];
-    json!({ "apiVersion": "v1", "kind": "ConfigMap", "name": metadata["name"], "uid": metadata["uid"] })
+    reference_to(Kind::ConfigMap, state)
+}
+
+pub fn reference_to(kind: Kind, object: &Value) -> Value {
+    let metadata = &object["metadata"];
+    json!({ "apiVersion": kind.api_version(), "kind": kind.as_str(), "name": metadata["name"], "uid": metadata["uid"] })
 }

@@ -152,6 +152,7 @@ kinds! {
         HasHelpers.to("run Jobs that prepare or wipe directories")
             .apply(&["get", "watch", "create", "patch", "delete"]),
         HasBackups.to("run restic").apply(&["get", "create", "delete"]),
+        IsUnattended.to("delete the Job of an unattended run that cannot start").apply(&["delete"]),
     ]
     /// A volume. tsinfra creates volumes only for local tiers. All volumes are listed, because
     /// provisioned volumes lack the stack's label, and any volume may already use a node's

@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 use super::{ReadError, World, WriteError};
 use crate::backup::cache::{self, BackupCache};
 use crate::inventory::Inventory;
-use crate::inventory::record::{ClusterRecord, UnreadableRecord, owner_reference};
-use crate::k8s::object::ObjectKey;
+use crate::inventory::record::{ClusterRecord, UnreadableRecord, owner_reference, reference_to};
+use crate::k8s::object::{Kind, ObjectKey};
+use crate::names::unattended_name;
 use crate::observed::{LiveObject, ReadScope};
 use crate::stack::Repository;
 use crate::wording::truncate;
@@ -50,7 +51,16 @@ impl StackRecords<'_> {
         change: impl Fn(&mut T) -> R,
     ) -> Result<Option<R>, RecordError> {
         let key = T::key(self.namespace, self.stack);
-        let mut result = None;
+        let (mut result, mut cron_job) = (None, None);
+        if T::BELONGS_TO_CRON_JOB {
+            [cron_job] = self
+                .get([ObjectKey::namespaced(
+                    Kind::CronJob,
+                    self.namespace,
+                    unattended_name(self.stack),
+                )])
+                .await?;
+        }
         self.swap(&key, |live, state| {
             let Some(state) = state else {
                 result = None;
@@ -58,7 +68,11 @@ impl StackRecords<'_> {
             };
             let mut record = T::from_config_map(live.map(|live| &*live.value))?;
             result = Some(change(&mut record));
-            Ok(Some(record.to_config_map(&key, &state.value)))
+            let mut manifest = record.to_config_map(&key, &state.value);
+            if let Some(owners) = manifest["metadata"]["ownerReferences"].as_array_mut() {
+                owners.extend(cron_job.iter().map(|live| reference_to(Kind::CronJob, &live.value)));
+            }
+            Ok(Some(manifest))
         })
         .await?;
         Ok(result)

@@ -53,13 +53,14 @@ use crate::planner::steps::storage::{
 };
 use crate::planner::steps::teardown::delete_objects;
 use crate::planner::steps::waits::join_steps;
-use crate::planner::steps::{pool, waits};
+use crate::planner::steps::{pool, stuck_runs, waits};
 
 fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let clusters = || input.model.clusters.iter();
     let closed: Vec<Vec<StepId>> =
         clusters().map(|cluster| client_access::close(input, plan, cluster)).collect();
     pool::supporting_objects(input, plan);
+    stuck_runs::steps(input, plan);
     // An interrupted scale-in comes first: a new one reuses its steps for the members that have
     // already stopped.
     let kept_members = leftover_claims::clean_up(input, plan);

@@ -83,6 +83,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(admission::check),
     Check::Diff(claim_expansion::compute),
     Check::AfterChanges(login::warn_cached_login),
+    Check::AfterChanges(databases::backup_changes::note_time_zone),
     Check::AfterChanges(removals::warn_permanent_members),
     Check::AfterChanges(tiers::warn_shared_nodes),
     Check::Stack(membership::spread::warn_crowded),

@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod repairs;
+pub mod stuck_runs;
 pub mod waits;
 pub mod stateful_set;
 pub mod provision;

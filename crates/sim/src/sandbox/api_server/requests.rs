@@ -16,7 +16,7 @@ use tsinfra_model::plan::actions::update::PlannedUpdate;
 use crate::sandbox::api_server::{SimApiError, defaults, services, validation};
 use crate::sandbox::cluster::{SimCluster, fields_set_by, tracks_managers, transfer_ownership};
 use crate::sandbox::values::{
-    at, ensure_object, is_terminating, owner_uid, put, remove_field, text, uid,
+    at, ensure_object, is_terminating, list, put, remove_field, text, uid,
 };
 
 /// The metadata fields that only the server writes. They are dropped from requests.
@@ -241,10 +241,25 @@ pub(crate) fn begin_deletion(cluster: &mut SimCluster, key: &ObjectKey) {
         key.kind,
         Kind::Namespace | Kind::Pod | Kind::PersistentVolumeClaim | Kind::PersistentVolume
     );
-    if key.kind == Kind::ConfigMap {
-        // The garbage collector deletes the lists of backups together with the stack's state.
+    if matches!(key.kind, Kind::ConfigMap | Kind::CronJob) {
+        // The garbage collector deletes a record together with its last owner.
         let owner = cluster.get(key).map(uid);
-        let is_owned = |_: &ObjectKey, config_map: &Value| Some(owner_uid(config_map)) == owner;
+        let remains = |reference: &Value| {
+            let kind = if reference["kind"] == Kind::CronJob.as_str() {
+                Kind::CronJob
+            } else {
+                Kind::ConfigMap
+            };
+            let other =
+                ObjectKey { kind, name: text(reference, "/name").to_owned(), ..key.clone() };
+            other != *key
+                && cluster.get(&other).is_some_and(|live| uid(live) == text(reference, "/uid"))
+        };
+        let is_owned = |_: &ObjectKey, config_map: &Value| {
+            let references = list(config_map, "/metadata/ownerReferences");
+            references.iter().any(|reference| Some(text(reference, "/uid")) == owner)
+                && !references.iter().any(remains)
+        };
         cluster
             .keys_where(Kind::ConfigMap, is_owned)
             .iter()

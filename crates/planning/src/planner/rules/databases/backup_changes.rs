@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::cache::KnownBackups;
-use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::object::{ANNOTATION_SCHEDULES, ObjectKey};
 use tsinfra_model::plan::policy::STORED_KEY;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{ChangeOperation, Plan};
@@ -12,7 +12,7 @@ use tsinfra_model::wording::count;
 
 use crate::desired::unattended::cron_job_key;
 use crate::model::cluster::ClusterModel;
-use crate::planner::findings::{Findings, RefusalDraft};
+use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
 /// Returns the IDs of the backups that the next backup deletes.
@@ -103,6 +103,28 @@ pub fn check_removed(
                 Rule::Backup,
                 RefusalDraft::new(reason, help),
             );
+        }
+    }
+    found
+}
+
+/// Notes that the schedules of a new CronJob are not in the time zone of a backed-up cluster.
+pub fn note_time_zone(input: &PlanInput<'_>, changes: &Changes) -> Findings {
+    let mut found = Findings::default();
+    let Some(settings) = &input.stack.unattended else { return found };
+    let change = changes.get(&cron_job_key(&input.stack.namespace, &input.stack.name));
+    let mut fields = change.into_iter().flat_map(|change| &change.fields);
+    let is_new = fields.any(|field| field.annotation() == Some(ANNOTATION_SCHEDULES));
+    for backup in input.stack.backups.values().filter(|backup| is_new && backup.schedule.is_some())
+    {
+        let zone =
+            input.stack.clusters.get(&backup.cluster).and_then(|cluster| cluster.timezone.as_ref());
+        if let Some(zone) = zone.filter(|zone| **zone != settings.timezone) {
+            found.note(format!(
+                "The schedule of {} is in {}, but its cluster uses {zone}. To change the schedule's time zone, set `unattended.timezone`.",
+                backup.address(),
+                settings.timezone
+            ));
         }
     }
     found

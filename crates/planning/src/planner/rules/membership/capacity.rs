@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::k8s::scheduling;
+use tsinfra_model::k8s::views::JobView;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{Pool, Stack};
 use tsinfra_model::wording::bytes;
 
+use crate::desired::unattended::cron_job_key;
 use crate::desired::{Desired, spread};
 use crate::planner::facts::databases::regions;
 use crate::planner::findings::Findings;
@@ -39,6 +41,8 @@ pub fn needs_node_list(
             || observed.of_kind(Kind::StatefulSet).any(|(key, live)| {
                 live.is_rolling() && desired.pending_restarts(observed, key).is_empty()
             })
+            || stack.unattended.is_some()
+                && !observed.objects.contains_key(&cron_job_key(&stack.namespace, &stack.name))
             || spread::report::needs_nodes(desired, observed)
             || desired
                 .clusters
@@ -70,6 +74,22 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
                 ),
             );
         }
+    }
+    found.merge(warn_unattended(input));
+    found
+}
+
+fn warn_unattended(input: &PlanInput<'_>) -> Findings {
+    let (mut found, key) =
+        (Findings::default(), cron_job_key(&input.stack.namespace, &input.stack.name));
+    let Some(cron_job) = input.desired.objects.get(&key) else { return found };
+    let template = JobView(&cron_job.manifest["spec"]["jobTemplate"]).template();
+    let mut nodes = input.observed.of_kind(Kind::Node).peekable();
+    if nodes.peek().is_some()
+        && nodes.all(|(_, node)| scheduling::rejection(template, &node.value).is_some())
+    {
+        let warning = "Warning: no Kubernetes node accepts the pods of unattended runs, so no backups are taken and no repairs are made. Set `tolerations` or `node_selector` in `[jobs]`.";
+        found.note_for([&key], warning.to_owned());
     }
     found
 }
