@@ -116,10 +116,7 @@ fn imported_clusters_survive_faults() {
     assert!(summary.trials > 2000, "{}", summary.trials);
 }
 
-/// The applies re-create the StatefulSet, take over the new ConfigNode, remove it, and then restart the others. Each
-/// one makes progress, but a trial allows only three.
 #[test]
-#[ignore = "known failure: this takeover needs four applies"]
 fn takeover_converges_after_a_deleted_stateful_set_and_a_new_config_node() {
     let deleted =
         (first("take over PersistentVolumeClaim/tsdb/data-datanode-2"), Fault::SetDeleted);

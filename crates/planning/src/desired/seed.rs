@@ -6,7 +6,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, host};
 use serde_json::{Value, json};
 use tsinfra_model::inventory::Inventory;
-use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::views::{StatefulSetView, main_env_mut};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, Pool, Stack};
@@ -89,8 +89,16 @@ pub fn temporary_seed_address(
             (host(seed_address) != host(&first)).then(|| seed_address.to_owned())
         }
         None => {
-            let voters = topology?.voters.iter();
-            let mut others = voters.filter(|(address, _)| !own.contains(*address));
+            let topology = topology?;
+            // A member above the declared size of this pool will be removed.
+            let is_surplus = |address: &str| {
+                let pod = ObjectKey::namespaced(Kind::Pod, &stack.namespace, host(address));
+                topology.members.contains_key(&first)
+                    && stack.names.set_of(&pod).as_ref() == Some(set)
+            };
+            let voters = topology.voters.iter();
+            let mut others =
+                voters.filter(|(address, _)| !own.contains(*address) && !is_surplus(address));
             others
                 .find(|(_, voter)| voter.state == MemberState::Running)
                 .map(|(address, _)| address.clone())
