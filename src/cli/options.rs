@@ -35,8 +35,11 @@ Confirm a change that is otherwise refused. Can be repeated.
 - cluster.NAME.database.NAME.replicas: keep fewer replicas
 - cluster.NAME.database.NAME.overwrite: restore over a database
 - cluster.NAME.incomplete-restore: admit clients anyway
+- cluster.NAME[.database.NAME].restart-restore: drop what an
+  unfinished restore has loaded
 - helm/RELEASE, operator/NAME: take over an imported cluster
 - backup.NAME: skip the backup before a risky step
+- backup.NAME.expire: apply `keep` although it is suspended
 - cluster.NAME.unclean-stop: move replicas after an unclean stop
 - cluster.NAME.same-node: place replicas on fewer nodes
 - cluster.NAME.same-zone: place replicas in fewer zones";

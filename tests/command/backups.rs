@@ -1,5 +1,7 @@
 //! `backup`, `backups`, `restore` and `drill` in the sandbox, as a user runs them.
 
+mod safety;
+
 use std::fs;
 use std::time::Duration;
 
@@ -157,7 +159,7 @@ fn output_matches_golden_files() {
     );
     site.expect(
         "restore demo --database lod1 --auto-approve",
-        3,
+        4,
         "has no database `lod1`. It has load1, root.load0",
     );
 }
@@ -169,11 +171,11 @@ fn repository_faults_are_reported() {
     site.run("sandbox fail repository", 0);
     site.expect("backup --auto-approve", 3, "cannot open PVC backups");
     site.expect("sandbox recover repository", 0, "repository has recovered");
-    site.expect("drill --auto-approve --at 2026", 1, "the repository has no backup 2026");
+    site.expect("drill --auto-approve --at 2026", 1, "backup 2026 does not exist");
     site.run("drill --auto-approve", 0);
     site.run("sandbox fail repository-data", 0);
     site.expect("drill --auto-approve", 3, "as verified. The cause: ");
-    site.expect("status", 0, "age of the newest verified: none");
+    site.expect("status --detailed-exitcode", 2, "may not restore");
     assert!(site.backups()[0]["verified"].is_null());
     site.expect("sandbox recover", 0, "All failures are cleared");
     site.expect("drill --auto-approve", 0, "Drill complete!");
@@ -190,7 +192,7 @@ fn empty_replacement_cluster_is_not_restored_by_default() {
         site.run(command, 0);
     }
     site.edit("\nengine ", "\nrestore = { from = \"backup.nightly\" }\nengine ");
-    site.expect("apply --auto-approve", 3, "has 0 values, but backup");
+    site.expect("apply --auto-approve", 4, "has 0 values, but backup");
     site.edit("from = ", &format!("at = {}, from = ", full["id"]));
     site.expect("apply --auto-approve", 0, &format!("of {} values match", full["values"]));
 }
@@ -202,7 +204,7 @@ fn older_release_does_not_restore_a_backup() {
     site.run("destroy --consent cluster.demo --auto-approve", 0);
     site.edit("\nengine ", "\nrestore = { from = \"backup.nightly\" }\nengine ");
     site.edit("\"2.0.12\"", "\"1.3.5\"");
-    site.expect("apply --auto-approve", 3, "which version 1.3.5 may be unable to read");
+    site.expect("apply --auto-approve", 4, "which version 1.3.5 may be unable to read");
 }
 
 #[test]

@@ -150,7 +150,8 @@ fn create_plan(stack: &Stack, observed: &Observed, purpose: PlanPurpose) -> Plan
     let previews: BTreeMap<ObjectKey, Previewed> =
         drafts.into_iter().map(|draft| (draft.object, stored(draft.manifest))).collect();
     let plan = planner::plan(&PlanInput {
-        moved: &Default::default(), lookups: None,
+        moved: &Default::default(),
+        lookups: None,
         stack,
         naming: &naming,
         desired: &desired,

@@ -11,8 +11,10 @@ use std::time::{Duration, Instant};
 use db_engine::engine::CommandOutput;
 use serde_json::Value;
 use tempfile::TempDir;
+use tsinfra::backup::job::host_name;
 use tsinfra::backup::restic;
-use tsinfra::backup::worker::{LOCKED, NO_REPOSITORY, SCRIPT, WorkerCommand};
+use tsinfra::backup::worker::{LOCKED, NO_REPOSITORY, SCRIPT, WorkerCommand, is_damage};
+use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::stack::Repository;
 
 use crate::bed;
@@ -78,6 +80,24 @@ impl Worker {
         output.stdout
     }
 
+    fn largest_pack(&self) -> PathBuf {
+        let directories = fs::read_dir(self.path("repository/data")).unwrap().flatten();
+        let packs = directories.flat_map(|it| fs::read_dir(it.path()).unwrap().flatten());
+        packs.max_by_key(|it| it.metadata().unwrap().len()).unwrap().path()
+    }
+
+    /// Puts a script between the Job's script and restic. `$real` is restic.
+    fn wrap(&self, script: &str) {
+        fs::create_dir_all(self.path("wrappers")).unwrap();
+        let wrapper = format!(
+            "#!/bin/sh\nreal={}\n{script}\nexec $real \"$@\"\n",
+            self.path("bin/restic").display()
+        );
+        fs::write(self.path("wrappers/restic"), wrapper).unwrap();
+        fs::set_permissions(self.path("wrappers/restic"), fs::Permissions::from_mode(0o755))
+            .unwrap();
+    }
+
     /// Hard-links three data files into the staging directory, and uploads them.
     fn upload(&self) -> String {
         let script = "mkdir -p data staging/files/1; for n in 1 2 3; do [ -e data/$n ] || head -c 100000 /dev/urandom >data/$n; ln data/$n staging/files/1/; done";
@@ -109,11 +129,7 @@ fn only_a_missing_repository_is_initialized() {
 #[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
 fn file_that_vanishes_fails_the_upload() {
     let worker = Worker::initialized();
-    fs::create_dir(worker.path("wrappers")).unwrap();
-    let wrapper =
-        format!("#!/bin/sh\nrm files/1/2\nexec {} \"$@\"\n", worker.path("bin/restic").display());
-    fs::write(worker.path("wrappers/restic"), wrapper).unwrap();
-    fs::set_permissions(worker.path("wrappers/restic"), fs::Permissions::from_mode(0o755)).unwrap();
+    worker.wrap("rm files/1/2");
     assert_eq!(
         restic::uploaded(&worker.upload()).unwrap_err().to_string(),
         "restic uploaded 2 of 3 files"
@@ -194,11 +210,7 @@ fn check_and_download_find_a_flipped_byte() {
         fs::read(worker.path("staging/files/1/3")).unwrap(),
         fs::read(worker.path("data/3")).unwrap()
     );
-    let packs = fs::read_dir(worker.path("repository/data"))
-        .unwrap()
-        .flatten()
-        .flat_map(|it| fs::read_dir(it.path()).unwrap().flatten());
-    let pack = packs.max_by_key(|it| it.metadata().unwrap().len()).unwrap().path();
+    let pack = worker.largest_pack();
     let mut bytes = fs::read(&pack).unwrap();
     bytes[1000] ^= 1;
     fs::write(pack, bytes).unwrap();
@@ -209,5 +221,143 @@ fn check_and_download_find_a_flipped_byte() {
             output.exit_code != 0 && message.contains("ciphertext verification failed"),
             "{message}"
         );
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn missing_or_truncated_pack_is_damage() {
+    for is_deleted in [true, false] {
+        let worker = Worker::initialized();
+        let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
+        let pack = worker.largest_pack();
+        if is_deleted { fs::remove_file(pack) } else { fs::write(pack, "short") }.unwrap();
+        for command in
+            [WorkerCommand::Check, WorkerCommand::Download { snapshot, directory: "1".to_owned() }]
+        {
+            let output = worker.run(&command);
+            assert!(is_damage(&output), "{command:?}: {output:?}");
+        }
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn check_that_overlaps_a_prune_is_repeated() {
+    let worker = Worker::initialized();
+    let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
+    // The first check fails, as it does if a prune removes the packs that it has listed.
+    worker.wrap(&format!(
+        r#"case "$*" in *" check "*) [ -e pruned ] || {{ : >pruned; $real forget --prune {snapshot}; exit 1; }} ;; esac"#
+    ));
+    worker.succeed(&WorkerCommand::Check);
+    assert!(worker.path("pruned").exists());
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn repository_of_the_old_key_opens_and_gets_the_documented_password() {
+    let worker = Worker::new();
+    let run = |command: WorkerCommand, variables: [(&str, &str); 2]| {
+        // Each Job starts with an empty /tmp.
+        drop(fs::remove_file(worker.path("needs-old-key")));
+        let exit_code = |command: &WorkerCommand| {
+            let mut shell = worker.shell(SCRIPT);
+            shell
+                .envs(variables)
+                .args(command.arguments().0)
+                .stdin(Stdio::null())
+                .output()
+                .unwrap()
+                .status
+                .code()
+                .unwrap()
+        };
+        let opened = exit_code(&WorkerCommand::Open { create: true });
+        if opened == 0 { exit_code(&command) } else { opened }
+    };
+    let keys = |documented, old| [("RESTIC_PASSWORD", documented), ("password", old)];
+    assert_eq!(
+        run(WorkerCommand::Snapshots, keys("", "old")),
+        20,
+        "only RESTIC_PASSWORD creates a repository"
+    );
+    assert_eq!(run(WorkerCommand::Snapshots, keys("old", "ignored")), 0);
+    assert_eq!(run(WorkerCommand::Snapshots, keys("", "old")), 0);
+    assert_eq!(run(WorkerCommand::Snapshots, keys("saved", "rotated")), 12);
+    worker.wrap(r#"case "$*" in *" backup "*) exit 0 ;; esac"#);
+    assert_eq!(
+        run(
+            WorkerCommand::Write { tags: vec!["a=b".to_owned()], document: String::new() },
+            keys("saved", "old")
+        ),
+        0
+    );
+    assert_eq!(run(WorkerCommand::Snapshots, keys("saved", "rotated")), 0);
+}
+
+/// Each site has its own host name and process table, as a pod has. `TSINFRA_ROUNDS` repeats the race.
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn prune_of_one_site_spares_the_upload_of_another() {
+    let (east, west) = (Worker::initialized(), Worker::new());
+    let west = Worker { repository: east.repository.clone(), ..west };
+    fs::set_permissions(&east.root, fs::Permissions::from_mode(0o755)).unwrap();
+    let job = ObjectKey::namespaced(Kind::Job, "plant", "restic-db-data-0");
+    let in_pod = |worker: &Worker, site: &str, command: &WorkerCommand| {
+        // Different process IDs make a live lock look stale to a pod with the same host name.
+        let skip = if site == "east" { 200 } else { 0 };
+        let start = format!(
+            "hostname {}; for _ in $(seq {skip}); do /bin/true; done; setpriv --reuid {USER} --clear-groups busybox sh -c \"$SCRIPT\" restic \"$@\"; exit $?",
+            host_name(site, &job)
+        );
+        let mut pod = Command::new("unshare");
+        pod.args(["--uts", "--pid", "--fork", "--mount-proc", "bash", "-c", &start, "bash"])
+            .args(command.arguments().0);
+        let shell = worker.shell("");
+        pod.envs(shell.get_envs().filter_map(|(name, value)| Some((name, value?))))
+            .env("SCRIPT", SCRIPT)
+            .current_dir(&worker.root);
+        pod.stdout(Stdio::piped()).stderr(Stdio::piped());
+        pod
+    };
+    let packs = || {
+        let directories = fs::read_dir(east.path("repository/data")).unwrap().flatten();
+        directories
+            .flat_map(|it| fs::read_dir(it.path()).unwrap().flatten())
+            .filter(|it| it.file_name().len() == 64)
+            .count()
+    };
+    let mut uploads = Vec::new();
+    for _ in 0..std::env::var("TSINFRA_ROUNDS").map_or(1, |text| text.parse().unwrap()) {
+        let old = restic::uploaded(&west.upload()).unwrap().snapshot;
+        let fill = "mkdir -p staging/files/1; head -c 40000000 /dev/urandom >staging/files/1/data; sha256sum <staging/files/1/data";
+        let (sum, before) = (east.shell(fill).output().unwrap().stdout, packs());
+        let upload =
+            WorkerCommand::Upload { host: "east".to_owned(), tags: vec!["a=b".to_owned()] };
+        let slow = "--limit-upload 3000 --pack-size 4 ";
+        let mut upload = in_pod(&east, "east", &upload).env("OPTIONS", slow).spawn().unwrap();
+        while packs() == before {
+            assert!(upload.try_wait().unwrap().is_none(), "{:?}", upload.wait_with_output());
+            pause(Duration::from_millis(50));
+        }
+        assert!(
+            in_pod(&west, "west", &WorkerCommand::Open { create: false })
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+        assert!(upload.try_wait().unwrap().is_none(), "the upload has ended before the race");
+        for command in [WorkerCommand::Forget { snapshots: vec![old] }, WorkerCommand::Prune] {
+            let output = in_pod(&west, "west", &command).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+        }
+        let output = String::from_utf8(upload.wait_with_output().unwrap().stdout).unwrap();
+        uploads.push((restic::uploaded(&output).unwrap().snapshot, sum));
+    }
+    for (snapshot, sum) in uploads {
+        east.succeed(&WorkerCommand::Download { snapshot, directory: "1".to_owned() });
+        assert_eq!(east.shell("sha256sum <staging/files/1/data").output().unwrap().stdout, sum);
     }
 }

@@ -170,8 +170,8 @@ fn keys_are_found_by_name_or_address() {
         assert_eq!(found(text), [pool], "{text}");
     }
     assert_eq!(found("[storage.ssd.reclaim]"), ["storage.TIER.reclaim"]);
-    assert_eq!(found("tolerationSeconds").len(), 2);
-    assert_eq!(found("nodeSelector").len(), 2);
+    assert_eq!(found("tolerationSeconds").len(), 3);
+    assert_eq!(found("nodeSelector").len(), 3);
     assert!(found("history").is_empty() && found("").is_empty());
 }
 

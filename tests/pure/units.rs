@@ -5,6 +5,8 @@ mod k8s;
 mod leaders;
 mod observed;
 mod render;
+mod backup_choice;
+mod backup_jobs;
 mod manifests;
 mod retention;
 mod records;

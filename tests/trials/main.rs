@@ -6,6 +6,7 @@ mod dnodes;
 mod imports;
 #[path = "../layouts/install.rs"]
 mod layouts;
+mod ledger;
 mod maintenance;
 mod mistaken;
 mod named_requests;

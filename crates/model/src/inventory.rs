@@ -89,7 +89,11 @@ impl InventoryItem {
     /// then reverted or never started.
     pub fn update_from_live(&mut self, uid: &str, is_terminating: bool) {
         if self.uid != uid {
-            *self = Self { uid: uid.to_owned(), ..Self::default() };
+            *self = Self {
+                uid: uid.to_owned(),
+                opens_repository: self.opens_repository,
+                ..Self::default()
+            };
         }
         self.is_deleting &= is_terminating;
     }

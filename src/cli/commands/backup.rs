@@ -54,8 +54,8 @@ Examples:
   # Also try the stack's pending change, such as an upgrade, on the restored copy
   tsinfra drill stack.toml --with-plan
 
-The copy has the size of the original, and runs in the same namespace. A successful drill is
-recorded in the repository. A drill never changes the original cluster.";
+The copy has the size of the original, and runs in the same namespace. After a failed drill,
+`tsinfra status` needs attention until a drill passes. A drill never changes the original cluster.";
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupOptions {

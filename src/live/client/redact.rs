@@ -213,6 +213,12 @@ mod tests {
     }
 
     #[test]
+    fn stored_stack_is_hidden() {
+        let cron_job = json!({ "kind": "CronJob", "metadata": { "annotations": { ANNOTATION_STORED_STACK: "H4sIAAAA" } } });
+        assert!(!redacted(&cron_job).contains("H4sIAAAA"));
+    }
+
+    #[test]
     fn values_are_redacted_by_location_or_name() {
         let applied = json!({ "kind": "Secret", "data": { "a": "swordfish" } }).to_string();
         let secret = json!({ "metadata": { "name": "root", "annotations": { "last": applied } },

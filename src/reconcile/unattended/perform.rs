@@ -59,7 +59,10 @@ impl UnattendedRun<'_> {
         };
         let (invocation, sources) = (&Invocation::default(), &BTreeMap::new());
         let request = ReconcileRequest { planning, selection, invocation, sources };
-        let (policy, window) = (Some(situation.policy(&[repair])), situation.window(repair));
+        // A replacement may start with a safety backup.
+        let kinds =
+            if repair == Repair::ReplaceMember { &[repair, Repair::Backup][..] } else { &[repair] };
+        let (policy, window) = (Some(situation.policy(kinds)), situation.window(repair));
         let limits = &RunLimits { policy, window, repair: Some(repair), is_part: false };
         let (mut key, mut first_step) = (Control::schedule_key(repair, name), String::new());
         if repair != Repair::Drill {

@@ -5,7 +5,6 @@ mod every_operation;
 mod restores;
 mod safeguards;
 
-use tsinfra::stack::BackupAt;
 use std::cell::{Cell, RefCell};
 
 use tsinfra::apply::event::StepEventKind;
@@ -18,7 +17,7 @@ use tsinfra::plan::step::Action;
 use tsinfra::reconcile::drill::DrillRequest;
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use tsinfra::sandbox::{Load, SimCluster};
-use tsinfra::stack::BackupRequest;
+use tsinfra::stack::{BackupAt, BackupRequest};
 
 use super::*;
 
@@ -114,7 +113,8 @@ fn drill(world: &Sandbox, stack: &Stack, with_plan: bool) -> (ReconcileEnd, Vec<
         invocation: &Default::default(),
         sources: &BTreeMap::new(),
     };
-    let request = DrillRequest { backup: &stack.backups["nightly"], at: BackupAt::Latest, with_plan };
+    let request =
+        DrillRequest { backup: &stack.backups["nightly"], at: BackupAt::Latest, with_plan };
     (block_on(reconciler.drill(&original, &request, &|_| ())).unwrap(), plans.take())
 }
 

@@ -68,7 +68,8 @@ fn plan_with(
     let StackSurvey { stack, naming, desired, mut observed } = survey;
     change(&mut observed);
     planner::plan(&PlanInput {
-        moved: &Default::default(), lookups: None,
+        moved: &Default::default(),
+        lookups: None,
         stack: &stack,
         naming: &naming,
         desired: &desired,

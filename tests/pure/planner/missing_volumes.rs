@@ -450,7 +450,8 @@ fn spare_pool_enables_replacement() {
     let with_spare_pool = stack(&format!("{few}{tiers}"));
     assert!(help.contains("--exclude cluster.history.pool.data"), "{help}");
     let selection = Selection {
-        ..Selection::default()
+        moved: Default::default(),
+        lookups: None,
         targets: Vec::new(),
         excludes: vec!["cluster.history.pool.data".parse().unwrap()],
     };

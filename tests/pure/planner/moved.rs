@@ -354,7 +354,8 @@ fn partial_plan_keeps_excluded_renames() {
         + &moved("cluster.alpha.pool.warm", "cluster.alpha.pool.mild");
     let renamed = stack_with_pools("alpha", &["glow", "mild"], &blocks);
     let selection = Selection {
-        ..Selection::default()
+        moved: Default::default(),
+        lookups: None,
         targets: vec!["cluster.alpha.pool.glow".parse().unwrap()],
         excludes: Vec::new(),
     };

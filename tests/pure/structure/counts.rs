@@ -91,8 +91,9 @@ const OTHER_HYPHENS: &[(&str, &str)] = &[
     ("crates/presentation/src/render/sections/steps", "{first}-{last}"),
     ("crates/language/src/syntax/cluster", "split_once('-')"),
     ("crates/sim/src/rehearsal/fix", "{}-{number}"),
-    // The IDs of backups and of commands in pods, and the directories of a drill.
-    ("crates/model/src/backup/catalog", "{}-{}"),
+    // The IDs of sites, backups and commands in pods, and the directories of a drill.
+    ("crates/model/src/backup/summary", "{namespace}-{}"),
+    ("crates/model/src/backup/summary", "{}-{}"),
     ("src/live/exec/detached", "{}-{}"),
     ("crates/model/src/backup/scratch", "{path}/{name}-{}"),
     ("crates/model/src/backup/scratch", "{directory}-{at}"),

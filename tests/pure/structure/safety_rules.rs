@@ -195,7 +195,7 @@ const RULES: &[Rule] = &[
     Rule(17, "Upgrading tsinfra does not restart running members.", &[
         ("`desired::pending_restart`", &["released::tsinfra_upgrade_restarts_only_on_request"]),
     ], &[]),
-    Rule(18, "An unattended run takes only allowed steps, gives no consent, and deletes no data.", &[
+    Rule(18, "An unattended run takes only allowed steps, gives no consent, and deletes no data but expired backups.", &[
         ("`Policy::unapproved`", &["unattended::allow_applies_the_whole_plan_or_nothing",
             "restraint::unapproved_change_waits_and_does_not_hold_up_a_repair", "month::planted_mistakes_are_caught"]),
         ("no deletion of data", &["restraint::approved_deletion_of_data_is_left_to_a_person"]),
@@ -203,8 +203,39 @@ const RULES: &[Rule] = &[
         ("the database must respond", &["restraint::silent_database_is_no_reason_to_act"]),
         ("conditions of a replacement", &["restraint::replacement_needs_healthy_survivors_that_were_in_sync"]),
         ("two attempts", &["restraint::repair_without_effect_stops_until_resume"]),
-        ("the Role", &["unattended::installed_role_allows_its_repairs_and_no_others"]),
+                ("the Role", &["unattended::installed_role_allows_its_repairs_and_no_others"]),
     ], &[]),
+    Rule(19, "Deleting a backup counts as deleting data, and retention never removes the only way to recover.", &[
+        ("the plan lists the backups", &["safety::shorter_keep_lists_its_backups_and_needs_a_person"]),
+        ("the last resorts", &["retention::previous_version_and_last_backup_of_all_members_stay",
+            "retention::safety_backup_stays_for_its_period_even_after_one_wrong_clock"]),
+        ("suspension", &["retention::suspect_backup_suspends_retention_until_it_is_reviewed"]),
+        ("the repository's Secret", &["safety::secret_of_a_repository_outlasts_its_cluster_and_its_table"]),
+    ], &[]),
+    Rule(20, "A backup belongs to one cluster at one site, and a plan names the backup that it uses.", &[
+        ("restic's host name", &["restic::prune_of_one_site_spares_the_upload_of_another"]),
+        ("the choice", &["backup_choice::only_an_id_selects_the_backup_of_another_cluster"]),
+        ("the lookup before the plan", &["safety::restore_is_refused_before_its_first_step"]),
+    ], &[]),
+    Rule(21, "A restore deletes only what it loaded, and a requested restore is never skipped silently.", &[
+        ("rows of clients", &["ledger::backups_keep_the_safety_rules"]),
+        ("lost volumes", &["safety::every_engine_is_restored_after_the_loss_of_its_volumes"]),
+    ], &[]),
+    Rule(22, "A drill takes no traffic, volume or place on a node from production.", &[
+        ("the copy's pods", &["safety::copy_has_the_real_sizes_and_nothing_of_the_node"]),
+        ("Services", &["safety::drill_is_refused_if_a_service_would_select_its_copy"]),
+        ("spare volumes", &["safety::drill_leaves_spare_volumes_alone"]),
+        ("the Role", &["safety::scheduled_drill_may_delete_only_its_own_objects"]),
+    ], &[]),
+    Rule(23, "Evidence against a backup changes `status` at once.", &[
+        ("a lost repository", &["safety::lost_repository_is_reported_until_a_drill_passes"]),
+        ("damage", &["restic::missing_or_truncated_pack_is_damage", "restic::check_that_overlaps_a_prune_is_repeated"]),
+    ], &[]),
+    Rule(24, "Backups continue while members are down, if all data is available.", &[
+        ("a member is down", &["safety::every_engine_is_backed_up_while_a_member_is_down"]),
+        ("stalled replication", &["every_operation::stalled_replication_blocks_no_backup"]),
+    ], &[]),
+
 ];
 
 fn exists(test: &str) -> bool {

@@ -198,6 +198,27 @@ fn filling_volume_is_expanded_up_to_its_ceiling() {
 }
 
 #[test]
+fn replacement_takes_its_safety_backup_or_asks_for_a_person() {
+    for allow in [&[ReplaceMember, Backup][..], &[ReplaceMember]] {
+        let text = stack_text("iotdb", "local", allow);
+        let mut site =
+            Site::new(text.replace("drill_path", "before_risky_steps = true\ndrill_path"));
+        site.runs(1);
+        site.cluster.delete(&site.node_of("db-data-3"));
+        let actions = site.runs(5);
+        let position = |start: &str| actions.iter().position(|action| action.starts_with(start));
+        let (backup, deletion) =
+            (position("Create Job/"), position("Delete PersistentVolumeClaim/"));
+        if allow.contains(&Backup) {
+            assert!(backup.is_some() && backup < deletion, "{}", site.log.join("\n"));
+        } else {
+            assert_eq!(actions, [""; 0]);
+            assert!(site.messages().concat().contains("start restic"), "{:?}", site.messages());
+        }
+    }
+}
+
+#[test]
 fn member_of_a_deleted_node_is_replaced_after_the_waiting_time() {
     for engine in ENGINES {
         let (mut site, actions) = repaired(

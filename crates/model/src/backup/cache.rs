@@ -176,17 +176,19 @@ impl KnownBackups {
         self.all.iter().filter(|backup| self.series.includes(&backup.series))
     }
 
-    /// Returns the cluster's newest backup that is not damaged, and whose time is plausible.
+    /// Returns the cluster's backups whose time is plausible, oldest first.
+    pub fn past(&self) -> impl DoubleEndedIterator<Item = &BackupSummary> {
+        self.own().filter(|backup| !backup.is_in_future(self.now))
+    }
+
+    /// Returns the cluster's newest backup that is not damaged.
     pub fn newest(&self) -> Option<&BackupSummary> {
-        self.own()
-            .rfind(|backup| !backup.has(BackupFlag::Damaged) && !backup.is_in_future(self.now))
+        self.past().rfind(|backup| !backup.has(BackupFlag::Damaged))
     }
 
     /// Returns the cluster's newest verified backup, unless there is evidence against the backups.
     pub fn newest_verified(&self) -> Option<&BackupSummary> {
-        let verified =
-            self.own().rfind(|backup| backup.verified.is_some() && !backup.is_in_future(self.now));
-        verified.filter(|_| self.problem.is_none())
+        self.past().rfind(|backup| backup.verified.is_some()).filter(|_| self.problem.is_none())
     }
 
     pub fn age_seconds(&self, backup: &BackupSummary) -> u64 {

@@ -73,6 +73,12 @@ impl SnapshotKind {
     }
 }
 
+impl BackupFlag {
+    pub fn tag(self) -> String {
+        format!("flag={}", self.word())
+    }
+}
+
 impl BackupSummary {
     /// Returns the tags of one of the backup's snapshots.
     pub fn tags(&self, kind: SnapshotKind) -> Vec<String> {
@@ -91,7 +97,7 @@ impl BackupSummary {
             (SnapshotKind::Manifest, _) => {
                 tags.extend([format!("bytes={bytes}"), format!("values={values}")]);
                 tags.push(format!("version={}", version.replace(',', "_")));
-                tags.extend(flags.iter().map(|flag| format!("flag={}", flag.word())));
+                tags.extend(flags.iter().map(|flag| flag.tag()));
             }
             (SnapshotKind::Drill, Some(Verification { time, restore_seconds })) => {
                 tags.extend([
@@ -133,8 +139,9 @@ impl Catalog {
                 flags.entry(id).or_default().push(BackupFlag::Damaged);
             }
         }
-        for id in self.of_kind(SnapshotKind::Review).filter_map(|review| review.tag("backup")) {
-            flags.entry(id).or_default().push(BackupFlag::Reviewed);
+        for review in self.of_kind(SnapshotKind::Review) {
+            let id = review.tag("backup").unwrap_or_default();
+            flags.entry(id).or_default().extend(review.flags().chain([BackupFlag::Reviewed]));
         }
         let summary = |manifest: &ResticSnapshot| {
             let id = manifest.tag("backup")?;

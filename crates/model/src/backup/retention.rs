@@ -15,10 +15,11 @@ const GAP_FACTOR: i64 = 10;
 /// Returns the flags that a `new` backup gets from its comparison with the earlier `backups`, which
 /// are ordered oldest first.
 pub fn anomalies(backups: &[BackupSummary], new: &BackupSummary) -> BTreeSet<BackupFlag> {
-    let mut earlier = backups
-        .iter()
-        .rev()
-        .filter(|backup| new.series.includes(&backup.series) && backup.time < new.time);
+    let mut earlier = backups.iter().rev().filter(|backup| {
+        new.series.includes(&backup.series)
+            && backup.time < new.time
+            && !backup.has(BackupFlag::Misdated)
+    });
     let mut flags = BTreeSet::new();
     let complete = earlier.clone().find(|backup| !backup.has(BackupFlag::Incomplete));
     if !new.has(BackupFlag::Incomplete) && complete.is_some_and(|last| new.values < last.values / 2)

@@ -109,6 +109,8 @@ pub enum BackupFlag {
     TimeGap,
     /// A person has confirmed that the backup's size and time are no reason to suspend retention.
     Reviewed,
+    /// The backup's time was in the future when a person reviewed it.
+    Misdated,
     BeforeRiskyStep,
     /// A flag of a later release.
     #[serde(other)]
@@ -124,6 +126,7 @@ impl BackupFlag {
             Self::Shrunk => "shrunk",
             Self::TimeGap => "time-gap",
             Self::Reviewed => "reviewed",
+            Self::Misdated => "misdated",
             Self::BeforeRiskyStep => "before-risky-step",
             Self::Unknown => "unknown",
         }
@@ -135,8 +138,9 @@ impl BackupSummary {
         self.flags.contains(&flag)
     }
 
+    /// True if the backup's time is later than the time at which it can have been taken.
     pub fn is_in_future(&self, now: i64) -> bool {
-        self.time > now.saturating_add(CLOCK_SKEW_SECONDS)
+        self.time > now.saturating_add(CLOCK_SKEW_SECONDS) || self.has(BackupFlag::Misdated)
     }
 
     /// True if nothing indicates that the backup lacks rows of the time that it claims.

@@ -113,6 +113,9 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     }
     note_online_settings(input, plan, &mut inventory);
     store_database_ids(input, &mut inventory);
+    for (key, item) in inventory.items.iter_mut().filter(|(key, _)| key.kind == Kind::Secret) {
+        item.opens_repository |= input.stack.opens_repository(&key.name);
+    }
     inventory
 }
 
@@ -281,8 +284,7 @@ fn refresh_items(
             (item.recreated || item.uid != live.uid()) && awaits_replacement(input, key);
         item.update_from_live(live.uid(), live.is_terminating());
         item.recreated = is_recreated;
-        item.opens_repository |=
-            key.kind == Kind::Secret && input.stack.opens_repository(&key.name);
+
         if let Some(object) = input.desired.objects.get(key)
             && object.changed_fields(live).is_empty()
         {

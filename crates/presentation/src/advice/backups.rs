@@ -58,7 +58,7 @@ fn unreliable(backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
         "The backups in {} may not restore, which risks data loss: {problem}. Fix the cause. Only a successful drill ends this report.",
         backup.address()
     );
-    Some(match known.own().next_back() {
+    Some(match known.past().next_back() {
         Some(newest) if !newest.has(BackupFlag::Damaged) => {
             Advice { why, command: format!("drill STACK {name}") }
         }

@@ -1,6 +1,7 @@
 //! The status of a stack's unattended runs, and the next command if they are not running or need a
 //! person.
 
+use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::unix_seconds;
 use tsinfra_model::inventory::control::{Attention, Control};
 use tsinfra_model::inventory::history::History;
@@ -81,6 +82,10 @@ impl UnattendedStatus {
                 )?;
                 Some((repair, backup.clone(), at))
             });
+            let was_drilled = stack.backups.values().any(|backup| {
+                let known = KnownBackups::read(stack, observed, backup);
+                known.own().filter_map(|backup| backup.verified).any(|drill| drill.time > last)
+            });
             Self {
                 every_seconds: settings.every_seconds,
                 next_run: settings
@@ -88,10 +93,11 @@ impl UnattendedStatus {
                     .and_then(|schedule| schedule.next_after(now, "UTC"))
                     .filter(|_| control.pause.is_none()),
                 scheduled: scheduled.collect(),
-                is_outdated: history
-                    .runs
-                    .iter()
-                    .any(|run| run.id > checked_after && run.repair.is_none() && run.steps > 0),
+                is_outdated: was_drilled
+                    || history
+                        .runs
+                        .iter()
+                        .any(|run| run.id > checked_after && run.repair.is_none() && run.steps > 0),
                 silent_seconds: Some(silent).filter(|seconds| {
                     !is_running && *seconds > 2 * settings.every_seconds + START_SECONDS
                 }),

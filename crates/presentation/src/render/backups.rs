@@ -166,9 +166,11 @@ pub fn table(stack: &Stack, backup: &BackupSpec, known: &KnownBackups) -> String
         } else if !known.series.includes(&summary.series) {
             notes.push("earlier cluster".to_owned());
         }
-        let verified = summary.verified.map_or("no".to_owned(), |drill| {
-            format!("{} (restore: {})", format_time(drill.time), seconds(drill.restore_seconds))
-        });
+        notes.extend(
+            summary.verified.map(|drill| format!("restore: {}", seconds(drill.restore_seconds))),
+        );
+        let day = |time: i64| format_time(time).split('T').take(1).collect();
+        let verified = summary.verified.map_or("no".to_owned(), |drill| day(drill.time));
         let version = if summary.version.is_empty() { "-" } else { &summary.version };
         let cells = [
             summary.id.clone(),

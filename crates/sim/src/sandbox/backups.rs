@@ -56,14 +56,12 @@ impl Sandbox {
             DataRequest::Worker(pod, command) => {
                 restic::run(&mut cluster, pod, command).map(DataResponse::Worker)
             }
-            DataRequest::ProcessLabel(..) => {
-                let stdout = cluster.backups.process_label.clone();
-                Ok(DataResponse::Worker(CommandOutput {
-                    exit_code: 0,
-                    stdout,
-                    stderr: String::new(),
-                }))
-            }
+            // The simulated nodes have no SELinux.
+            DataRequest::ProcessLabel(..) => Ok(DataResponse::Worker(CommandOutput {
+                exit_code: 1,
+                stdout: String::new(),
+                stderr: String::new(),
+            })),
             DataRequest::Query(scope, _)
             | DataRequest::Command(scope, ..)
             | DataRequest::Definitions(scope, _)

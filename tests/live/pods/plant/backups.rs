@@ -1,6 +1,7 @@
 //! Backups of a real IoTDB, with real restic and a real S3 server on the nodes' network.
 
 mod failures;
+mod recovery;
 mod speed;
 pub(super) mod store;
 mod unattended;
@@ -119,7 +120,7 @@ fn real_database_is_restored_from_its_backup() {
     plant.add_backup_table().install_unattended().watch_backup_and_restored_service();
     plant.stack.truncate(plant.stack.find("schedule = ").expect("a schedule"));
     plant.apply("unattended runs removed");
-    store.flip_a_byte();
+    store.flip_a_byte(&[]);
     let drill = plant.fail(
         "a flipped byte found",
         &["drill", "--auto-approve"],

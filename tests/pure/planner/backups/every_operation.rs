@@ -1,6 +1,5 @@
 //! Runs every operation against every safeguard of the planner.
 
-use tsinfra::stack::BackupAt;
 use std::collections::BTreeSet;
 
 use serde_json::json;
@@ -11,7 +10,7 @@ use tsinfra::plan::rule::Rule;
 use tsinfra::plan::saved;
 use tsinfra::plan::step::{Step, StepId};
 use tsinfra::sealed;
-use tsinfra::stack::DatabaseRestore;
+use tsinfra::stack::{BackupAt, DatabaseRestore, RestorePurpose};
 
 use super::super::injected_faults::within;
 use super::*;
@@ -40,7 +39,10 @@ impl Scene {
     fn restore(&self, id: Option<String>) -> Task {
         let database = "load1".to_owned();
         let part = DatabaseRestore { target: database.clone(), database, from: None, to: None };
-        let source = Box::new(self.stack.backups["nightly"].source(&self.stack.name, id.map_or(BackupAt::Latest, BackupAt::Id)));
+        let source = Box::new(
+            self.stack.backups["nightly"]
+                .source(&self.stack.name, id.map_or(BackupAt::Latest, BackupAt::Id)),
+        );
         requested(
             &self.stack,
             BackupRequest::Restore { cluster: "history".to_owned(), source, part },
@@ -77,6 +79,16 @@ impl Scene {
             task(Operation::EndDrill { command }),
             task(Operation::Expand([(claim, "30Gi".to_owned())].into())),
             requested(stack, BackupRequest::Compare),
+            requested(
+                stack,
+                BackupRequest::Describe {
+                    cluster: "history".to_owned(),
+                    source: Box::new(
+                        stack.backups["nightly"].source(&stack.name, BackupAt::Latest),
+                    ),
+                    purpose: RestorePurpose::Drill,
+                },
+            ),
         ]
     }
 
@@ -116,6 +128,7 @@ fn number(operation: &Operation) -> usize {
         Operation::EndDrill { .. } => 18,
         Operation::Expand(_) => 19,
         Operation::Backup { request: BackupRequest::Compare, .. } => 20,
+        Operation::Backup { request: BackupRequest::Describe { .. }, .. } => 21,
     }
 }
 
@@ -144,7 +157,7 @@ fn task_of(step: &Step) -> Option<&BackupTask> {
 fn every_operation_passes_every_safeguard() {
     let scene = Scene::new();
     let numbers = scene.tasks().into_iter().map(|task| number(&task.operation));
-    assert!(numbers.eq(0..21));
+    assert!(numbers.eq(0..22));
     let (mut backed_up, mut unstalled) = (0, 0);
     for (name, plan) in scene.plans(&[OVERWRITE, "cluster.typo"]) {
         let is_risky = |step: &Step| {
@@ -156,7 +169,9 @@ fn every_operation_passes_every_safeguard() {
         backed_up += usize::from(assert_protected(&name, &plan, is_risky, commits));
 
         let clears_stall = |id: &StepId, step: &Step| step.clears_stall(id);
-        let waits = |step: &Step| step.waits_for_replicas() && step.repair.is_none();
+        // A requested backup restarts nothing. It copies every replica of a stalled group.
+        let is_backup = name.contains("request: Create(");
+        let waits = |step: &Step| step.waits_for_replicas() && step.repair.is_none() && !is_backup;
         unstalled += usize::from(assert_protected(&name, &plan, waits, clears_stall));
 
         // Only an eject removes the cluster from the state.
@@ -195,8 +210,28 @@ fn stalled_replication_blocks_no_backup() {
 fn overwriting_restore_never_selects_its_own_safety_backup() {
     let scene = Scene::new();
     let (world, id, consents) = (&scene.world, &scene.backup_id, [OVERWRITE.to_owned()]);
-    let newest = plan_for(world, &scene.restore(None), PlanPurpose::Apply, &consents);
-    assert!(newest.refusals[0].help.contains(&format!("`--at {id}`")), "{:#?}", newest.refusals);
+    for has_cache in [true, false] {
+        let world = Sandbox::from_snapshot(world.snapshot());
+        if !has_cache {
+            let key =
+                tsinfra::backup::cache::key(&scene.stack.namespace, &scene.stack.name, "nightly");
+            world.modify_cluster(|cluster| assert!(cluster.objects.remove(&key).is_some()));
+        }
+        let newest = plan_for(&world, &scene.restore(None), PlanPurpose::Apply, &consents);
+        complete(&world, &newest);
+        let source = newest.steps.values().find_map(|step| match task_of(step)? {
+            BackupTask::Select { source, .. } => Some(source),
+            _ => None,
+        });
+        let all = listed(&world);
+        let chosen = tsinfra::backup::choice::choose(
+            &all,
+            source.unwrap(),
+            RestorePurpose::Restore,
+            i64::MAX / 2,
+        );
+        assert_eq!((&chosen.unwrap().backup.id, all.len()), (id, 2));
+    }
 
     let named = plan_for(world, &scene.restore(Some(id.clone())), PlanPurpose::Apply, &consents);
     assert!(named.notes.iter().all(|note| !note.contains("has no effect")), "{:#?}", named.notes);

@@ -1,8 +1,7 @@
 //! The `restore` key and `tsinfra restore`.
 
-use tsinfra::stack::BackupAt;
 use tsinfra::plan::rule::Rule;
-use tsinfra::stack::DatabaseRestore;
+use tsinfra::stack::{BackupAt, DatabaseRestore};
 
 use super::*;
 
@@ -161,7 +160,11 @@ fn removing_the_key_during_a_restore_needs_consent() {
     complete(&world, &plan_for(&world, &stack, PlanPurpose::Apply, &refusal.consents));
     assert!(is_open(&world) && !has_copy(&world));
     assert_settled(&world, &stack);
-    assert_settled(&world, &restoring);
+    let with_key = plan(&world, &restoring);
+    assert!(
+        with_key.is_empty()
+            && with_key.notes.iter().any(|note| note.contains("`restore` has no effect"))
+    );
 }
 
 #[test]

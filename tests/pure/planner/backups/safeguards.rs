@@ -81,7 +81,8 @@ fn partial_plan_includes_the_backup() {
     let (world, smaller) =
         (running(&stack(&text)), stack(&text.replace("nodes     = 3", "nodes = 2")));
     let selection = Selection {
-        ..Selection::default()
+        moved: Default::default(),
+        lookups: None,
         targets: vec!["cluster.history.pool.data".parse().unwrap()],
         excludes: Vec::new(),
     };
@@ -96,9 +97,11 @@ fn partial_plan_includes_the_backup() {
 fn unhealthy_cluster_needs_consent() {
     let stack = stack(&with_backup(CSI, "before_risky_steps = true"));
     let world = running(&stack);
-    world.modify_cluster(|it| {
-        it.crash(&"Pod/tsdb/history-data-1".parse().unwrap(), Duration::from_secs(3600))
-    });
+    for pod in ["Pod/tsdb/history-data-0", "Pod/tsdb/history-data-1"] {
+        world.modify_cluster(|cluster| {
+            cluster.crash(&pod.parse().unwrap(), Duration::from_secs(3600))
+        });
+    }
     rest(&world, 120);
     let refusal = destroy_plan(&world, &stack).refusals.remove(0);
     assert_eq!(

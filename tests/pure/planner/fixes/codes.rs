@@ -59,7 +59,7 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
             let backup = "[backup.nightly]\ncluster = \"history\"\nrepository = \"s3:https://s3.example/b\"\n\
                           secret = \"login\"\nbefore_risky_steps = true\n";
             user.write_stack(&format!("{CSI}{backup}")).apply();
-            user.inject(|world, _| crash(world, "history-data-0", 3600)).wait();
+            user.inject(|world, _| (0..3).for_each(|at| crash(world, &format!("history-data-{at}"), 3600))).wait();
             user.set_command(PlanPurpose::Destroy, &[]).expect_fix("confirm with --consent").consents();
             user.apply().inject(heal).set_command(PlanPurpose::Apply, &[])
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
 use tsinfra_model::backup::retention;
-use tsinfra_model::backup::summary::BackupSeries;
+use tsinfra_model::backup::summary::{BackupFlag, BackupSeries};
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::worker::WorkerCommand;
 use tsinfra_model::stack::Retention;
@@ -27,7 +27,11 @@ pub(super) async fn run(
     reviewed: &BTreeSet<String>,
 ) -> Result<Option<BackupResult>, StepOutcome> {
     for backup in catalog.backups().iter().filter(|backup| reviewed.contains(&backup.id)) {
-        write_record(run, catalog, backup.tags(SnapshotKind::Review)).await?;
+        let mut tags = backup.tags(SnapshotKind::Review);
+        tags.extend(
+            backup.is_in_future(run.context.world.now()).then(|| BackupFlag::Misdated.tag()),
+        );
+        write_record(run, catalog, tags).await?;
     }
     if !approved.is_empty() {
         *catalog = list(run).await?;

@@ -123,8 +123,8 @@ fn execute(
     worker: &SimWorker,
     command: &WorkerCommand,
 ) -> Result<String, SimResticError> {
-    // Every command uses up a UID, which becomes the ID of a new snapshot.
-    let id = &hex(&Sha256::digest(cluster.next_uid()));
+    // The ID of a new snapshot. A copy of the sandbox repeats the UIDs, but not the host name.
+    let id = &hex(&Sha256::digest(cluster.next_uid() + &worker.host));
     let (now, backups) = (cluster.clock_ms, &mut *cluster.backups);
     let key = worker.staging.clone().unwrap_or_default();
     let mut staging = backups.staging.get(&key).cloned().unwrap_or_default();

@@ -35,9 +35,6 @@ pub struct SimBackups {
     /// The tables that every database reports as not exportable. Tables are not simulated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omitted_rows: Vec<OmittedRows>,
-    /// The SELinux label of the members' processes.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub process_label: String,
 }
 
 /// A series with one value per second.

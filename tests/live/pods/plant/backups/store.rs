@@ -100,9 +100,16 @@ impl Store {
         );
     }
 
-    /// Changes one byte of the largest pack. It is written through S3, so the server's own checksums stay valid.
-    pub(in crate::pods::plant) fn flip_a_byte(&self) {
-        let packs = self.directory.path().join("backups/plant/data");
+    pub(in crate::pods::plant) fn packs(&self) -> Vec<PathBuf> {
+        let files = files_under(&self.directory.path().join("backups/plant/data")).into_iter();
+        files
+            .filter(|it| it.ends_with("xl.meta"))
+            .filter_map(|it| Some(it.parent()?.to_owned()))
+            .collect()
+    }
+
+    /// Changes one byte of the largest pack that is not `spared`. It is written through S3, so the server's own checksums stay valid.
+    pub(in crate::pods::plant) fn flip_a_byte(&self, spared: &[PathBuf]) {
         let size = |pack: &PathBuf| {
             files_under(pack)
                 .iter()
@@ -110,10 +117,7 @@ impl Store {
                 .map(|it| it.len())
                 .sum::<u64>()
         };
-        let all = files_under(&packs)
-            .into_iter()
-            .filter(|it| it.ends_with("xl.meta"))
-            .filter_map(|it| Some(it.parent()?.to_owned()));
+        let all = self.packs().into_iter().filter(|pack| !spared.contains(pack));
         let pack = all.max_by_key(size).expect("a pack");
         let url = format!(
             "http://{ADDRESS}/{}",

@@ -12,6 +12,7 @@ use tsinfra_model::stack::BackupSpec;
 use tsinfra_model::wording::approximate_duration;
 
 use crate::model::cluster::ClusterModel;
+use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::release_limits;
@@ -27,8 +28,8 @@ pub(super) enum BackupObstacle {
     NoStorageMembers,
     #[error("the cluster's restore is not complete")]
     RestoreIncomplete,
-    #[error("`tsinfra forget` has released the cluster")]
-    Forgotten,
+    #[error("the stack does not manage the cluster's StatefulSets")]
+    NotManaged,
     #[error("{operation}")]
     Busy { operation: String },
 }
@@ -72,8 +73,9 @@ fn exporting_members(
     cluster: &ClusterModel<'_>,
 ) -> Result<StorageMembers, BackupObstacle> {
     // The CronJob of unattended runs keeps its stack until the next apply.
-    if cluster.sets().any(|set| input.state_item(set).is_some_and(|item| item.released)) {
-        return Err(BackupObstacle::Forgotten);
+    let mut sets = cluster.sets().filter_map(|set| input.observed.objects.get_key_value(set));
+    if sets.any(|(key, live)| !ownership::is_managed(input.stack, input.observed, key, live)) {
+        return Err(BackupObstacle::NotManaged);
     }
     let members = storage_members(input, cluster)?;
     if cluster.state.is_some_and(|state| state.restoring.contains("")) {
@@ -102,7 +104,7 @@ pub fn check_backup(
 ) -> Checked<StorageMembers> {
     let members = exporting_members(input, cluster).map_err(|why| {
         let help = match why {
-            BackupObstacle::Forgotten => "remove the backup from the stack, and apply",
+            BackupObstacle::NotManaged => "after `tsinfra forget`, remove the backup from the stack, and apply. Otherwise, run `tsinfra adopt STACK`",
             _ => SEE_STATUS,
         };
         RefusalDraft::new(format!("{} cannot be backed up now: {why}", cluster.address), help)

@@ -5,7 +5,7 @@ use tsinfra_model::plan::rule::Rule;
 
 use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::versions;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
 fn check_backups(cluster: &ClusterModel<'_>, version: &str) -> Result<(), Unsupported> {
@@ -24,6 +24,12 @@ pub fn check_cluster_restore(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) 
         found.refuse(&cluster.address, Rule::Backup, unsupported.into());
     }
     found
+}
+
+/// Refuses to read a backup for a cluster whose running release cannot restore it.
+pub fn check_lookup(cluster: &ClusterModel<'_>) -> Checked<()> {
+    let supported = check_running(cluster).map_err(RefusalDraft::from);
+    Findings::default().conclude(&cluster.address, Rule::Backup, supported)
 }
 
 /// Warns before an upgrade to a release without backups, and while the stack declares backups of

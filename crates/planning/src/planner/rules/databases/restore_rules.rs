@@ -160,14 +160,23 @@ fn pin_backup(
             describe(found, cluster, &chosen);
             source.id = Some(chosen.backup.id);
         }
-        None if source.id.is_none() => found.note_for(
-            cluster.sets(),
-            format!(
-                "The backup for {} is not known yet, because this plan has not read {}.",
-                cluster.address,
-                source.repository.title()
-            ),
-        ),
+        None if source.id.is_none() => {
+            found.note_for(
+                cluster.sets(),
+                format!(
+                    "The backup for {} is not known yet, because this plan has not read {}.",
+                    cluster.address,
+                    source.repository.title()
+                ),
+            );
+            // The plan can take a backup before it overwrites a database.
+            if part.is_some()
+                && matches!(target, RestoreTarget::Existing | RestoreTarget::Restarted)
+            {
+                let earlier = input.observed.time - 1;
+                source.before = Some(source.before.map_or(earlier, |time| time.min(earlier)));
+            }
+        }
         None => {}
     }
     let Some(started) = started.filter(|id| source.id.as_ref().is_some_and(|chosen| chosen != id))

@@ -104,14 +104,20 @@ fn engine_keys(engine: EngineKind, now: EngineKind) -> String {
     }
 }
 
-/// Refuses to restore a cluster whose destroy retained only part of its data. Returns whether a
+/// Refuses to restore a cluster that has only part of its data. Returns whether a
 /// refusal was added.
 fn refuse_partial_data(
     input: &PlanInput<'_>,
     found: &mut Findings,
     cluster: &ClusterModel<'_>,
 ) -> bool {
-    let deleted = deleted_members::missing_members(input, cluster);
+    let (deleted, how) = match deleted_members::missing_members(input, cluster) {
+        deleted if deleted.is_empty() => (
+            deleted_members::lost_majority(input, cluster),
+            "deleted, so the other members have no quorum",
+        ),
+        deleted => (deleted, "deleted when the cluster was destroyed"),
+    };
     if deleted.is_empty() {
         return false;
     }
@@ -121,8 +127,7 @@ fn refuse_partial_data(
         &cluster.address,
         Rule::KeptClaims,
         format!(
-            "the cluster's retained data is incomplete. The data of {} was deleted when the \
-             cluster was destroyed",
+            "the cluster's retained data is incomplete. The data of {} was {how}",
             summarize_names(&deleted)
         ),
         format!(

@@ -9,7 +9,7 @@ use serde_json::json;
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::ChangeOperation;
-use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
+use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 
 use crate::desired::services;
 use crate::model::cluster::ClusterModel;
@@ -45,13 +45,9 @@ fn close_service(input: &PlanInput<'_>, plan: &mut PlanDraft, key: &ObjectKey) -
     let because = "clients must not reach the cluster until its restore is verified";
     let step = |title: String, manifest: serde_json::Value, before: &serde_json::Value, after| {
         let (uid, digest) = (live.uid().to_owned(), fields::digest(&manifest, before));
-        let expects = vec![Expect::Unchanged {
-            object: key.clone(),
-            uid: uid.clone(),
-            digest: digest.clone(),
-        }];
+
         let action = Action::Update { object: key.clone(), uid, digest, manifest, force: false };
-        Step { expects, ..Step::immediate(action, title, because, after, API_TIMEOUT_SECONDS) }
+        Step::immediate(action, title, because, after, API_TIMEOUT_SECONDS)
     };
     let closing = step(format!("close {key} to clients"), closed, &live.value, BTreeSet::new());
     let closing = plan.add_step(StepName::Stopped(key), closing);

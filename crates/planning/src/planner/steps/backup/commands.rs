@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::task::BackupTask;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::StepId;
 use tsinfra_model::stack::{BackupRequest, RestorePurpose, RestoreSource};
 
@@ -93,8 +92,8 @@ fn describe(
     source: &RestoreSource,
     purpose: RestorePurpose,
 ) {
-    if let Err(unsupported) = release_limits::check_running(cluster) {
-        return plan.findings.refuse(&cluster.address, Rule::Backup, unsupported.into());
+    if plan.findings.merge_checked(release_limits::check_lookup(cluster)).is_none() {
+        return;
     }
     let address = cluster.address.to_string();
     let mut chain = TaskChain::new(input, address, cluster, &source.repository, BTreeSet::new());

@@ -65,7 +65,8 @@ fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, 
         let claim = live.and_then(|live| live.claim_ref());
         let set = input.stack.names.set_of(claim.as_ref().unwrap_or(key));
         let declared = set.and_then(|set| input.desired.pool_of(&set)).map(|(name, ..)| name);
-        declared.or(live?.label(LABEL_CLUSTER))
+        let claim = claim.and_then(|claim| input.observed.objects.get(&claim));
+        declared.or(claim.or(live)?.label(LABEL_CLUSTER))
     };
     let mut all: BTreeMap<&str, ClusterSteps> = BTreeMap::new();
     for (id, step) in plan.steps.all() {
