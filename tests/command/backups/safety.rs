@@ -209,6 +209,7 @@ fn every_engine_is_restored_after_the_loss_of_its_volumes() {
         let (values, service) =
             (site.backups()[0]["values"].clone(), site.object("Service/plant/db"));
         site.delete(&["StatefulSet/", "PersistentVolumeClaim/"]);
+        site.expect("plan", 0, "starts empty, although backup.nightly has backups");
         site.edit("[cluster.db]", RESTORE_KEY);
         site.expect(
             "apply --auto-approve",

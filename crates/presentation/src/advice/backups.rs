@@ -55,15 +55,16 @@ pub fn problems(survey: &StackSurvey, invocation: &Invocation) -> Vec<Advice> {
 fn unreliable(backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
     let (problem, name) = (known.problem.as_ref()?, &backup.name);
     let why = format!(
-        "The backups in {} may not restore, which risks data loss: {problem}. Fix the cause. Only a successful drill ends this report.",
+        "The backups in {} may not restore, which risks data loss. Cause: {problem}. First fix that cause.",
         backup.address()
     );
     Some(match known.past().next_back() {
-        Some(newest) if !newest.has(BackupFlag::Damaged) => {
-            Advice { why, command: format!("drill STACK {name}") }
-        }
+        Some(newest) if !newest.has(BackupFlag::Damaged) => Advice {
+            why: format!("{why} Then verify the newest backup:"),
+            command: format!("drill STACK {name}"),
+        },
         _ => Advice {
-            why: format!("{why} First take a new backup:"),
+            why: format!("{why} Then take a new backup, and verify it with a drill:"),
             command: format!("backup STACK {name}"),
         },
     })

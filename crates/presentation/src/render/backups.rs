@@ -224,16 +224,22 @@ pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> Strin
     let line = |backup: &BackupSpec| {
         let known = KnownBackups::read(stack, observed, backup);
         let age = |summary: &BackupSummary| approximate_duration(known.age_seconds(summary));
-        let verified = known.newest_verified().map_or_else(|| "none".to_owned(), age);
-        let mut ages = known.newest().map_or("none".to_owned(), |newest| {
+        let verified = known.newest_verified().map_or_else(
+            || "no verified backup".to_owned(),
+            |verified| format!("age of the newest verified: {}", age(verified)),
+        );
+        let none = match known.all.len() {
+            0 => "none".to_owned(),
+            others => format!(
+                "none usable; `tsinfra backups` lists {others} damaged or from other clusters"
+            ),
+        };
+        let mut ages = known.newest().map_or(none, |newest| {
             let flaws = [BackupFlag::Incomplete, BackupFlag::Degraded]
                 .into_iter()
                 .filter(|flag| newest.has(*flag));
             let flaws: String = flaws.map(|flag| format!(" ({})", flag.word())).collect();
-            format!(
-                "age of the newest: {}{flaws}; age of the newest verified: {verified}",
-                age(newest)
-            )
+            format!("age of the newest: {}{flaws}; {verified}", age(newest))
         });
         if scratch::leftovers(stack, observed, &backup.name).next().is_some() {
             ages += &format!(

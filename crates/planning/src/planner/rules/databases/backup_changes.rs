@@ -34,19 +34,17 @@ pub fn report(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
             ));
         } else if before.keep != backup.keep {
             let ids = Vec::from_iter(expiring(input, backup));
-            let effect = if ids.is_empty() {
-                "The next backup deletes no backup.".to_owned()
+            let change =
+                format!("`keep` of {address} changes from ({}) to ({}).", before.keep, backup.keep);
+            found.note(if ids.is_empty() {
+                format!("{change} The next backup deletes no backup.")
             } else {
                 format!(
-                    "Warning: data loss. The next backup deletes {}: {}.",
+                    "Warning: data loss. {change} The next backup deletes {}: {}.",
                     count(ids.len(), "backup"),
                     ids.join(", ")
                 )
-            };
-            found.note(format!(
-                "`keep` of {address} changes from ({}) to ({}). {effect}",
-                before.keep, backup.keep
-            ));
+            });
         }
     }
     found

@@ -36,7 +36,7 @@ pub(super) enum BackupObstacle {
 
 pub(super) const SEE_STATUS: &str = "run `tsinfra status STACK` for the next step";
 
-/// The pods of the members that store data.
+/// The pods of the storage members.
 #[derive(Default)]
 pub struct StorageMembers {
     pub running: Vec<String>,

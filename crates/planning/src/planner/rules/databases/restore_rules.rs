@@ -83,7 +83,26 @@ pub fn check_key(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings 
                 ));
             }
         }
-        ClusterRestore::None | ClusterRestore::Due(..) => {}
+        ClusterRestore::None => found.merge(warn_empty_start(input, cluster)),
+        ClusterRestore::Due(..) => {}
+    }
+    found
+}
+
+/// Warns if a cluster starts without data, although an earlier cluster of its name has backups.
+fn warn_empty_start(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let is_empty = input.observed.sets_of(cluster.name).next().is_none()
+        && cluster.sets().all(|set| input.observed.claims_of(set).next().is_none());
+    for backup in
+        input.stack.backups.values().filter(|backup| is_empty && backup.cluster == cluster.name)
+    {
+        if let Some(newest) = KnownBackups::read(input.stack, input.observed, backup).all.last() {
+            let (address, name) = (&cluster.address, backup.address());
+            found.note_for(cluster.sets(), format!(
+                "Warning: {address} starts empty, although {name} has backups, such as {}. To restore one, add `restore = {{ from = \"{name}\" }}` to the cluster.", newest.id
+            ));
+        }
     }
     found
 }
@@ -346,7 +365,9 @@ fn target(
     {
         return Ok(RestoreTarget::Resumed);
     }
-    let mut help = if can_rename(cluster, part) {
+    let mut help = if part.database != part.target {
+        "choose a different name for --as"
+    } else if can_rename(cluster, part) {
         "add `--as NAME` to restore beside it"
     } else {
         NEW_CLUSTER_HELP
