@@ -9,12 +9,13 @@ mod definitions;
 pub mod fingerprint;
 pub mod ranges;
 
+pub(crate) use answers::gather;
 pub use answers::{AnswerTable, Answers, QueryResult, Unanswered};
 pub use definitions::{
     ColumnShape, DatabaseDefinition, Definition, DefinitionPart, Definitions, OmittedRows,
     RestoreStage, TableShape, ValueKind,
 };
-pub use fingerprint::{Fingerprint, SeriesDigest};
+pub use fingerprint::{Fingerprint, FingerprintMethod, SeriesDigest};
 pub use ranges::TimeRange;
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +66,25 @@ pub trait Backups: Sync {
         range: TimeRange,
         answers: &Answers,
     ) -> QueryResult<Fingerprint>;
+
+    /// The method of the fingerprints in a new backup.
+    fn fingerprint_method(&self) -> FingerprintMethod {
+        FingerprintMethod::Values
+    }
+
+    /// Like [`Self::fingerprint`], for an engine that has several methods.
+    fn fingerprint_by(
+        &self,
+        _method: FingerprintMethod,
+        database: &DatabaseDefinition,
+        range: TimeRange,
+        answers: &Answers,
+    ) -> QueryResult<Fingerprint> {
+        self.fingerprint(database, range, answers)
+    }
+
+    /// Removes the TTLs from the definitions of a database.
+    fn remove_ttls(&self, database: &mut DatabaseDefinition);
 
     /// Divides the data into units, each of which one member exports. Equal clusters must give
     /// equal units, so that restic skips unchanged files. With `every_replica`, an engine that

@@ -159,6 +159,7 @@ impl DrillRun<'_> {
             cluster: original_names.cluster.clone(),
             source,
             purpose: RestorePurpose::Drill,
+            part: None,
         };
         let contents = match self.read_repository(describe).await? {
             QuietRun { lookup: Some(BackupLookup::Found(contents)), .. } => contents,

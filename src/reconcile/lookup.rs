@@ -39,13 +39,14 @@ impl Reconciler<'_> {
             return Ok(plan);
         }
         for (_, action) in plan.backup_actions() {
-            let BackupTask::Select { source, .. } = &action.task else { continue };
+            let BackupTask::Select { source, part, .. } = &action.task else { continue };
             (self.on_event)(ReconcileEvent::ReadingRepository(&source.repository.title()));
             let cluster = action.database.cluster.clone();
             let describe = BackupRequest::Describe {
                 cluster: cluster.clone(),
                 source: source.clone(),
                 purpose: RestorePurpose::Restore,
+                part: part.clone(),
             };
             let QuietRun { lookup, problems, .. } =
                 self.read_repository(request, describe, &|_| ()).await?;

@@ -26,6 +26,14 @@ impl KillHandle {
         }
     }
 
+    /// Returns the peak of the process's resident memory as Linux prints it, or `None` after its exit.
+    pub(crate) fn peak_memory(&self) -> Option<String> {
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", self.child().as_ref()?.id()))
+                .ok()?;
+        Some(status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?.trim().to_owned())
+    }
+
     fn child(&self) -> std::sync::MutexGuard<'_, Option<Child>> {
         self.child.lock().unwrap_or_else(PoisonError::into_inner)
     }

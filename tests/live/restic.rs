@@ -23,6 +23,9 @@ use crate::process::pause;
 /// Every test runs restic as a user without an account or a home directory.
 const USER: u32 = 54_321;
 
+const CHECK: WorkerCommand =
+    WorkerCommand::Check(tsinfra::backup::catalog::CheckedPart { number: 1, count: 1 });
+
 struct Worker {
     root: TempDir,
     repository: String,
@@ -104,6 +107,7 @@ impl Worker {
         assert!(self.shell(script).status().unwrap().success());
         self.succeed(&WorkerCommand::Upload {
             host: "db-data-0".to_owned(),
+            limit: None,
             tags: vec!["a=b".to_owned()],
         })
     }
@@ -203,7 +207,7 @@ fn check_and_download_find_a_flipped_byte() {
     let worker = Worker::initialized();
     let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
     let download = WorkerCommand::Download { snapshot, directory: "1".to_owned() };
-    for command in [&WorkerCommand::Check, &download] {
+    for command in [&CHECK, &download] {
         worker.succeed(command);
     }
     assert_eq!(
@@ -214,7 +218,7 @@ fn check_and_download_find_a_flipped_byte() {
     let mut bytes = fs::read(&pack).unwrap();
     bytes[1000] ^= 1;
     fs::write(pack, bytes).unwrap();
-    for command in [&WorkerCommand::Check, &download] {
+    for command in [&CHECK, &download] {
         let output = worker.run(command);
         let message = command.explain(&output, &Repository::default());
         assert!(
@@ -232,13 +236,24 @@ fn missing_or_truncated_pack_is_damage() {
         let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
         let pack = worker.largest_pack();
         if is_deleted { fs::remove_file(pack) } else { fs::write(pack, "short") }.unwrap();
-        for command in
-            [WorkerCommand::Check, WorkerCommand::Download { snapshot, directory: "1".to_owned() }]
-        {
+        for command in [CHECK, WorkerCommand::Download { snapshot, directory: "1".to_owned() }] {
             let output = worker.run(&command);
             assert!(is_damage(&output), "{command:?}: {output:?}");
         }
     }
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn restic_accepts_the_upload_limit() {
+    let worker = Worker::initialized();
+    worker.wrap(r#"echo "$*" >>"$TMPDIR/arguments""#);
+    worker.succeed(&WorkerCommand::Upload {
+        host: "east".to_owned(),
+        tags: vec!["a=b".to_owned()],
+        limit: Some(50 << 20),
+    });
+    assert!(fs::read_to_string(worker.path("arguments")).unwrap().contains("--limit-upload 51200"));
 }
 
 #[test]
@@ -250,7 +265,7 @@ fn check_that_overlaps_a_prune_is_repeated() {
     worker.wrap(&format!(
         r#"case "$*" in *" check "*) [ -e pruned ] || {{ : >pruned; $real forget --prune {snapshot}; exit 1; }} ;; esac"#
     ));
-    worker.succeed(&WorkerCommand::Check);
+    worker.succeed(&CHECK);
     assert!(worker.path("pruned").exists());
 }
 
@@ -333,8 +348,11 @@ fn prune_of_one_site_spares_the_upload_of_another() {
         let old = restic::uploaded(&west.upload()).unwrap().snapshot;
         let fill = "mkdir -p staging/files/1; head -c 40000000 /dev/urandom >staging/files/1/data; sha256sum <staging/files/1/data";
         let (sum, before) = (east.shell(fill).output().unwrap().stdout, packs());
-        let upload =
-            WorkerCommand::Upload { host: "east".to_owned(), tags: vec!["a=b".to_owned()] };
+        let upload = WorkerCommand::Upload {
+            host: "east".to_owned(),
+            limit: None,
+            tags: vec!["a=b".to_owned()],
+        };
         let slow = "--limit-upload 3000 --pack-size 4 ";
         let mut upload = in_pod(&east, "east", &upload).env("OPTIONS", slow).spawn().unwrap();
         while packs() == before {

@@ -7,6 +7,8 @@ use serde_json::Value;
 
 use crate::statement::{Answer, ResultTable, Statement, format_code};
 
+const QUERY_BYTES_SHOWN: usize = 200;
+
 #[derive(Clone, Debug, Default)]
 pub struct Answers(pub BTreeMap<Statement, Answer>);
 
@@ -35,19 +37,39 @@ impl Answers {
 
     /// Returns the result of a query. A rejected query fails the read.
     pub fn table(&self, query: &Statement) -> QueryResult<AnswerTable<'_>> {
-        let text = &query.text;
+        // A long query would hide the cause.
+        let text = || {
+            let (start, rest) =
+                query.text.split_at(query.text.floor_char_boundary(QUERY_BYTES_SHOWN));
+            format!("{start}{}", if rest.is_empty() { "" } else { "..." })
+        };
         match self.0.get_key_value(query) {
             None => Err(Unanswered::Queries(vec![query.clone()])),
             Some((query, Answer::ResultTable(table))) => Ok(AnswerTable { query, table }),
             Some((_, Answer::Accepted)) => {
-                Err(Unanswered::Failed(format!("`{text}` returned no table")))
+                Err(Unanswered::Failed(format!("`{}` returned no table", text())))
             }
             Some((_, Answer::Refused { code, message })) => Err(Unanswered::Failed(format!(
-                "the database rejected `{text}` with code {}: {message}",
+                "the database rejected `{}` with code {}: {message}",
+                text(),
                 format_code(*code)
             ))),
         }
     }
+}
+
+/// Collects the results of independent reads. Unlike `collect`, it requests the missing queries of
+/// all reads in one round.
+pub(crate) fn gather<T>(reads: impl IntoIterator<Item = QueryResult<T>>) -> QueryResult<Vec<T>> {
+    let (mut results, mut missing) = (Vec::new(), Vec::new());
+    for read in reads {
+        match read {
+            Ok(result) => results.push(result),
+            Err(Unanswered::Queries(queries)) => missing.extend(queries),
+            Err(failure) => return Err(failure),
+        }
+    }
+    if missing.is_empty() { Ok(results) } else { Err(Unanswered::Queries(missing)) }
 }
 
 /// The result of a query, with access by column name.

@@ -59,6 +59,9 @@ pub struct ColumnShape {
 #[serde(rename_all = "lowercase")]
 pub enum ValueKind {
     Number,
+    /// A number that IoTDB's encoding may round.
+    Float,
+
     Boolean,
     Text,
     /// Timestamps that KaiwuDB's `IMPORT` would corrupt.

@@ -13,15 +13,40 @@ const TOLERANCE: f64 = 1e-6;
 /// database.
 pub type Fingerprint = BTreeMap<String, SeriesDigest>;
 
+/// How the aggregates of a fingerprint are computed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FingerprintMethod {
+    /// The engine's own aggregates, which read every value.
+    #[default]
+    Values,
+    /// The mean, the minimum and the maximum, from the statistics that the database stored when it
+    /// wrote each file.
+    Statistics,
+    /// The same aggregates, from the values. They differ if a file was damaged after it was written.
+    Decoded,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SeriesDigest {
     pub count: u64,
-    /// Aggregates that read every value. `None` stands for a result that is not a finite number.
+    /// The aggregates of the values. `None` stands for a result that is not a finite number.
     ///
     /// Rounding errors must stay small relative to the largest aggregate. A sum alone does not
     /// qualify, because its terms can cancel.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aggregates: Vec<Option<f64>>,
+    /// The most by which a lossy encoding may have changed each value after the statistics were
+    /// computed.
+    #[serde(skip)]
+    pub rounding: f64,
+}
+
+/// Adds the fingerprint of a different time range. Neither may be from [`FingerprintMethod::Values`].
+pub fn merge(all: &mut Fingerprint, part: Fingerprint) {
+    for (name, digest) in part {
+        all.entry(name).and_modify(|known| known.merge(&digest)).or_insert(digest);
+    }
 }
 
 /// Reads an aggregate from a response, in which it can be a number or text.
@@ -30,14 +55,32 @@ pub fn aggregate(value: &Value) -> Option<f64> {
 }
 
 impl SeriesDigest {
+    pub fn new(count: u64, aggregates: Vec<Option<f64>>) -> Self {
+        Self { count, aggregates, rounding: 0.0 }
+    }
+
+    fn merge(&mut self, other: &Self) {
+        self.count = self.count.saturating_add(other.count);
+        let share = other.count as f64 / self.count.max(1) as f64;
+        let mean = |own: f64, other: f64| own * (1.0 - share) + other * share;
+        let combinations: [&dyn Fn(f64, f64) -> f64; 3] = [&mean, &f64::min, &f64::max];
+        for ((own, other), combine) in
+            self.aggregates.iter_mut().zip(&other.aggregates).zip(combinations)
+        {
+            *own = own.zip(*other).map(|(own, other)| combine(own, other));
+        }
+        self.rounding = self.rounding.max(other.rounding);
+    }
+
     pub fn matches(&self, other: &Self) -> bool {
         // A result near zero is mostly the rounding error of larger terms, so those set a lower
         // bound for the tolerance.
         let largest =
             self.aggregates.iter().flatten().fold(0.0, |max, aggregate| aggregate.abs().max(max));
+        let rounding = self.rounding.max(other.rounding);
         let is_close = |pair: (&Option<f64>, &Option<f64>)| match pair {
             (Some(one), Some(other)) => {
-                (one - other).abs() <= TOLERANCE * one.abs().max(largest * TOLERANCE)
+                (one - other).abs() <= TOLERANCE * one.abs().max(largest * TOLERANCE) + rounding
             }
             (one, other) => one == other,
         };

@@ -25,6 +25,17 @@ pub struct TimeRange {
 }
 
 impl TimeRange {
+    /// Divides the range into at most `count` adjacent parts of equal length.
+    pub fn split(self, count: u64) -> Vec<Self> {
+        let length = self.end.abs_diff(self.start).div_ceil(count.max(1));
+        let next = |start: &i64| {
+            Some(start.saturating_add_unsigned(length))
+                .filter(|next| next > start && *next < self.end)
+        };
+        let part = |start: i64| Self { start, end: next(&start).unwrap_or(self.end) };
+        std::iter::successors(Some(self.start), next).map(part).collect()
+    }
+
     /// Returns the parts of this range before and after `other`.
     pub fn without(self, other: Self) -> Vec<Self> {
         let parts = [
@@ -36,7 +47,7 @@ impl TimeRange {
 }
 
 /// Returns the timestamp below which rows may have expired at `now`, which is in Unix seconds.
-fn expiry_horizon(database: &DatabaseDefinition, now: i64) -> Option<i64> {
+pub fn expiry_horizon(database: &DatabaseDefinition, now: i64) -> Option<i64> {
     let retention = i64::try_from(database.retention_seconds?).unwrap_or(i64::MAX);
     Some(now.saturating_sub(retention).saturating_mul(database.ticks_per_second))
 }

@@ -6,6 +6,7 @@
 mod access;
 mod aggregates;
 mod dropped;
+mod pages;
 pub(super) mod sql;
 mod tables;
 mod tree;
@@ -17,8 +18,8 @@ use super::databases::is_tree_model;
 use super::regions::has_tables;
 use super::repair::load_statement;
 use crate::backup::{
-    Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, Instruction,
-    QueryResult, TimeRange, Unanswered, Unexportable, UnsupportedName,
+    Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, FingerprintMethod,
+    Instruction, QueryResult, TimeRange, Unanswered, Unexportable, UnsupportedName,
 };
 use crate::engine::Topology;
 use crate::placement::layout::RegionKind;
@@ -80,7 +81,25 @@ impl Backups for Iotdb {
         range: TimeRange,
         answers: &Answers,
     ) -> QueryResult<Fingerprint> {
-        aggregates::fingerprint(database, range, answers)
+        self.fingerprint_by(FingerprintMethod::Values, database, range, answers)
+    }
+
+    fn fingerprint_method(&self) -> FingerprintMethod {
+        FingerprintMethod::Statistics
+    }
+
+    fn fingerprint_by(
+        &self,
+        method: FingerprintMethod,
+        database: &DatabaseDefinition,
+        range: TimeRange,
+        answers: &Answers,
+    ) -> QueryResult<Fingerprint> {
+        aggregates::fingerprint(method, database, range, answers)
+    }
+
+    fn remove_ttls(&self, database: &mut DatabaseDefinition) {
+        database.definitions.retain(|definition| !definition.key.starts_with("TTL "));
     }
 
     fn units(

@@ -32,8 +32,7 @@ const ANY_DATABASE: &str = "information_schema";
 /// low, because that dialect cannot split `SHOW REGIONS` into pages.
 pub(super) const TABLE_ROWS_MAX: u32 = 1_000_000;
 
-/// The tree-dialect queries that get the same row limit. Their rows have no stable order, so
-/// `OFFSET` cannot split them into pages.
+/// The tree-dialect queries that get the same row limit.
 const LONG_LISTS: [&str; 2] = ["SHOW DEVICES", "SHOW TIMESERIES"];
 
 /// The error for a query sent to the non-query endpoint, or vice versa (both recorded).

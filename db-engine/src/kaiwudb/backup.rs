@@ -84,6 +84,10 @@ impl Backups for KwdbBackups {
         digests::fingerprint(database, range, answers)
     }
 
+    fn remove_ttls(&self, database: &mut DatabaseDefinition) {
+        database.definitions.iter_mut().for_each(schema::remove_retention);
+    }
+
     fn units(
         &self,
         topology: &Topology,

@@ -80,6 +80,10 @@ impl Backups for TdengineBackups {
         digest::fingerprint(database, range, answers)
     }
 
+    fn remove_ttls(&self, database: &mut DatabaseDefinition) {
+        database.definitions.retain(|definition| definition.key != "keep");
+    }
+
     /// taosdump is a client, so `every_replica` has no effect.
     fn units(
         &self,

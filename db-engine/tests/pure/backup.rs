@@ -2,6 +2,7 @@
 
 mod dropped;
 mod iotdb;
+mod scale;
 
 use db_engine::backup::fingerprint::{StableFingerprint, Strictness};
 use db_engine::backup::{
@@ -19,7 +20,7 @@ const NOW: i64 = 1_800_000_000;
 fn digest(values: &[f64]) -> SeriesDigest {
     let mean = values.iter().sum::<f64>() / values.len() as f64;
     let variance = values.iter().map(|it| (it - mean).powi(2)).sum::<f64>() / values.len() as f64;
-    SeriesDigest { count: values.len() as u64, aggregates: vec![Some(mean), Some(variance.sqrt())] }
+    SeriesDigest::new(values.len() as u64, vec![Some(mean), Some(variance.sqrt())])
 }
 
 fn fingerprint(series: &[(&str, &[f64])]) -> Fingerprint {

@@ -223,6 +223,35 @@ fn every_engine_is_restored_after_the_loss_of_its_volumes() {
 }
 
 #[test]
+fn plans_estimate_their_duration_and_warn_of_the_limit() {
+    let site =
+        Site::backed_up(STACK, &format!("schedule = \"0 2 * * *\"\n{}", unattended("\"backup\"")));
+    site.run("drill --auto-approve", 0);
+    site.modify(|cluster| {
+        let snapshots = cluster
+            .backups
+            .repositories
+            .values_mut()
+            .flat_map(|repository| repository.snapshots.values_mut());
+        for tag in snapshots.flat_map(|snapshot| &mut snapshot.tags) {
+            match tag.split_once('=') {
+                Some(("seconds", _)) => *tag = "seconds=108000".to_owned(),
+                Some(("restore-seconds", _)) => *tag = "restore-seconds=7200".to_owned(),
+                _ => {}
+            }
+        }
+    });
+    site.backups();
+    site.expect("status", 0, "its restore took 2h");
+    site.expect(
+        "restore db --database load1 --as copy --auto-approve",
+        0,
+        "takes about 2 hours, as estimated from the last drill",
+    );
+    site.expect("backup --auto-approve", 0, "An unattended run ends after");
+}
+
+#[test]
 fn minority_of_volumes_is_refused_until_it_is_deleted() {
     let pool = STACK.lines().find(|line| line.starts_with("pool.config")).expect("a pool");
     let site = Site::backed_up(

@@ -1,7 +1,8 @@
 //! The choice of a backup, and the copy of a repository's list.
 
 use tsinfra::backup::cache::{self, BackupCache};
-use tsinfra::backup::choice::choose;
+use tsinfra::backup::catalog::{Catalog, ResticSnapshot, SnapshotKind};
+use tsinfra::backup::choice::{choose, covering};
 use tsinfra::backup::summary::{BackupFlag, BackupSeries, BackupSummary, Verification};
 use tsinfra::inventory::history::{CommandKind, History, RUNS_MAX, RunEntry, RunResult};
 use tsinfra::observed::LiveObject;
@@ -116,4 +117,36 @@ fn scheduled_backups_do_not_displace_a_postponed_apply() {
         });
     }
     assert_eq!((history.runs.len(), &history.runs[0]), (RUNS_MAX, &RunEntry { id: 1, ..run }));
+}
+
+#[test]
+fn time_range_selects_the_newest_backup_that_has_its_start() {
+    let mut all = Vec::from([100, 130, 160, 190, 220].map(|time| backup(time, "east", "a")));
+    all.insert(2, backup(140, "west", "a"));
+    let time = |all: &[BackupSummary], from, ttl| {
+        covering(all, &all[5], from, ttl).map(|backup| backup.time)
+    };
+    assert_eq!(time(&all, 95, 50), Some(130));
+    assert_eq!(time(&all, 170, 50), None);
+    // No backup has the start.
+    assert_eq!([time(&all, 10, 50), time(&all, 135, 10)], [Some(100), Some(160)]);
+    all[1].flags.insert(BackupFlag::Damaged);
+    assert_eq!(time(&all, 95, 50), Some(100));
+}
+
+#[test]
+fn checks_read_each_part_of_a_large_repository_in_turn() {
+    let large = BackupSummary { bytes: 25 << 30, ..backup(100, "east", "a") };
+    let snapshot = |tags| ResticSnapshot { id: String::new(), tags };
+    let mut catalog = Catalog { snapshots: vec![snapshot(large.tags(SnapshotKind::Manifest))] };
+    let mut parts = Vec::new();
+    for _ in 0..4 {
+        let (part, mut tags) = (catalog.next_part(), large.tags(SnapshotKind::Drill));
+        parts.push(format!("{}/{}", part.number, part.count));
+        tags.push(format!("check={}", catalog.next_check()));
+        // Retention keeps only the newest drill.
+        catalog.snapshots.truncate(1);
+        catalog.snapshots.push(snapshot(tags));
+    }
+    assert_eq!(parts, ["1/3", "2/3", "3/3", "1/3"]);
 }

@@ -19,18 +19,32 @@ fn reopen(manifest: &BackupManifest) -> Result<BackupManifest, String> {
 #[test]
 fn stored_backup_is_listed_and_its_manifest_opens_whole() {
     let manifest = reopen(&stored()).expect("a valid manifest");
-    assert_eq!(json!(manifest), serde_json::from_str::<Value>(MANIFEST).expect("JSON"));
+    let mut expected: Value = serde_json::from_str(MANIFEST).expect("JSON");
+    expected["method"] = json!("values");
+    assert_eq!(json!(manifest), expected);
     let catalog = restic::catalog(include_str!("../../released/backup/snapshots.json"));
     assert_eq!(catalog.expect("a list of snapshots").backups(), [manifest.backup]);
 }
 
 #[test]
+fn manifest_with_statistics_opens_whole() {
+    let stored: Value =
+        serde_json::from_str(include_str!("../../released/backup/manifest-2.0.json"))
+            .expect("JSON");
+    let manifest = reopen(&serde_json::from_value(stored.clone()).expect("format 2.0 is readable"));
+    assert_eq!(
+        (json!(manifest.expect("a valid manifest")), &stored["method"]),
+        (stored.clone(), &json!("statistics"))
+    );
+}
+
+#[test]
 fn newer_major_format_asks_for_an_upgrade() {
     let newer = |major, minor| BackupManifest { format: Format { major, minor }, ..stored() };
-    assert_eq!(reopen(&newer(1, 9)).map(|it| it.counts()), Ok((759, 0)));
+    assert_eq!(reopen(&newer(2, 9)).map(|it| it.counts()), Ok((759, 0)));
     assert_eq!(
-        reopen(&newer(2, 0)).expect_err("a newer format"),
-        "the backup's manifest has format 2.0. Upgrade tsinfra to restore this backup"
+        reopen(&newer(3, 0)).expect_err("a newer format"),
+        "the backup's manifest has format 3.0. Upgrade tsinfra to restore this backup"
     );
 }
 

@@ -16,7 +16,9 @@ mod restore_progress;
 mod client_rows;
 mod define;
 mod select;
+mod parts;
 mod load;
+mod compare;
 mod verify;
 
 use std::collections::BTreeMap;
@@ -164,8 +166,9 @@ impl Handover<'_> {
                 let backups = listing::backups_of(run, catalog, name);
                 return Ok(Some(BackupResult::Listed { name: name.clone(), backups }));
             }
-            (BackupTask::Describe { source, purpose }, _) => {
-                let lookup = select::describe(run, catalog, source, *purpose).await?;
+            (BackupTask::Describe { source, purpose, part }, _) => {
+                let lookup =
+                    select::describe(run, catalog, source, *purpose, part.as_ref()).await?;
                 return Ok(Some(BackupResult::Described { lookup }));
             }
             (BackupTask::Select { source, part, target, attempt }, _) => {
@@ -182,7 +185,7 @@ impl Handover<'_> {
             (BackupTask::Compare, TaskOutput::Selected(restore)) => {
                 return verify::compare_again(run, restore).await.map(Some);
             }
-            (BackupTask::Check, _) => repository::check(run).await?,
+            (BackupTask::Check, _) => repository::check(run, catalog.next_part()).await?,
             (BackupTask::Record { id, seconds }, _) => {
                 let result = repository::record(run, catalog, id, *seconds).await?;
                 listing.verified = Some(id.clone());

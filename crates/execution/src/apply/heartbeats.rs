@@ -56,8 +56,11 @@ impl Heartbeats {
         let bytes_done: u64 = jobs.iter().map(|job| job.bytes_done).sum();
         let total: u64 = jobs.iter().map(|job| job.total_bytes).sum();
         let rate: u64 = jobs.iter().map(|job| job.bytes_done / job.seconds_elapsed.max(1)).sum();
-        let transfer = (total > 0)
-            .then(|| format!("{} of {} at {}/s", bytes(bytes_done), bytes(total), bytes(rate)));
+        let left = total.saturating_sub(bytes_done).checked_div(rate);
+        let left = left.map(|left| format!(", {} left", seconds(left))).unwrap_or_default();
+        let transfer = (total > 0).then(|| {
+            format!("{} of {} at {}/s{left}", bytes(bytes_done), bytes(total), bytes(rate))
+        });
         let error = jobs.iter().find(|job| !job.error.is_empty()).map(|job| cause(&job.error));
         let why = [Some(activity.to_owned()), transfer, error.clone()].into_iter().flatten();
         report(StepEventKind::Waiting {

@@ -56,7 +56,7 @@ pub(crate) const CLAIM_KEYS: [Key; 1] =
         .required()
         .error_example("\"backups\"")];
 
-const KEYS: [Key; 11] = [
+const KEYS: [Key; 12] = [
     Key::new("cluster", ValueType::Text, "The name of the cluster to back up.")
         .required()
         .example("\"history\""),
@@ -105,7 +105,8 @@ const KEYS: [Key; 11] = [
         "The directory on each node in which `tsinfra drill` creates its temporary local volumes. \
          A drill requires the key if the cluster uses a local tier.",
     )
-    .example("\"/mnt/iotdb/drill\""),
+        .example("\"/mnt/iotdb/drill\""),
+    Key::new("upload_limit", ValueType::Bytes, "The most bytes per second that each member uploads.").default("no limit").example("\"50Mi\""),
     OPTIONS,
     IMAGE,
 ];

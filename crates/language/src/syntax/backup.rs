@@ -29,7 +29,10 @@ pub(super) fn read(name: String, table: &TomlTable<'_>) -> BackupSpec {
             Ok(ResourceAddress::Cluster(name)) => name,
             _ => cluster,
         },
-        repository: read_repository(table),
+        repository: Repository {
+            upload_limit: table.read("upload_limit", read_upload_limit),
+            ..read_repository(table)
+        },
         keep: table.read("keep", read_retention),
         max_age_seconds: table.read("max_age", Value::seconds),
         before_risky_steps: table.flag("before_risky_steps"),
@@ -37,6 +40,18 @@ pub(super) fn read(name: String, table: &TomlTable<'_>) -> BackupSpec {
         schedule: table.read("schedule", read_schedule),
         drill: table.read("drill", read_schedule),
     }
+}
+
+fn read_upload_limit(value: &Value<'_>) -> Option<u64> {
+    let bytes = value.quantity()?.bytes();
+    if bytes < 1 << 16 {
+        value.report_invalid(
+            "the upload limit is below 64Ki",
+            "too low",
+            "use bytes per second with a unit, such as `50Mi`",
+        );
+    }
+    Some(bytes)
 }
 
 fn read_schedule(value: &Value<'_>) -> Option<CronSchedule> {
@@ -83,6 +98,7 @@ fn read_repository(table: &TomlTable<'_>) -> Repository {
         image: table
             .text("image", "image", image::REFERENCE)
             .unwrap_or_else(|| RESTIC_IMAGE.to_owned()),
+        upload_limit: None,
     }
 }
 

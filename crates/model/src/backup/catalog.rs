@@ -11,6 +11,22 @@ use super::summary::{BackupFlag, BackupSeries, BackupSummary, Verification};
 /// upload them again.
 const ORPHAN_SECONDS: i64 = 7 * 86_400;
 
+/// The amount of data that the check after a drill reads, in bytes.
+const CHECKED_BYTES: u64 = 10 << 30;
+
+/// The most parts into which restic divides a repository.
+const PARTS_MAX: u64 = 256;
+
+/// The tag with the number of a repository's check.
+pub const CHECK: &str = "check";
+
+/// One of the equal parts of a repository's data. `number` starts at 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CheckedPart {
+    pub number: u64,
+    pub count: u64,
+}
+
 /// A snapshot as `restic snapshots --json` lists it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResticSnapshot {
@@ -96,6 +112,7 @@ impl BackupSummary {
         match (kind, self.verified) {
             (SnapshotKind::Manifest, _) => {
                 tags.extend([format!("bytes={bytes}"), format!("values={values}")]);
+                tags.extend(self.seconds.map(|seconds| format!("seconds={seconds}")));
                 tags.push(format!("version={}", version.replace(',', "_")));
                 tags.extend(flags.iter().map(|flag| flag.tag()));
             }
@@ -151,6 +168,7 @@ impl Catalog {
                 time: manifest.number("time")?,
                 bytes: manifest.number("bytes")?,
                 values: manifest.number("values")?,
+                seconds: manifest.number("seconds"),
                 verified: drills.get(id).copied(),
                 version: manifest.tag("version").unwrap_or_default().to_owned(),
                 flags: manifest
@@ -164,6 +182,20 @@ impl Catalog {
         backups.sort_by(|one, other| (one.time, &one.id).cmp(&(other.time, &other.id)));
         backups.dedup_by(|one, other| one.id == other.id);
         backups
+    }
+
+    /// Returns the number of the next check. Each drill record has the number of its own.
+    pub fn next_check(&self) -> u64 {
+        let numbers =
+            self.of_kind(SnapshotKind::Drill).filter_map(|drill| drill.number::<u64>(CHECK));
+        numbers.max().map_or(0, |last| last.saturating_add(1))
+    }
+
+    /// Returns the part that the next check reads. The largest backup stands for the repository's size.
+    pub fn next_part(&self) -> CheckedPart {
+        let bytes = self.backups().iter().map(|backup| backup.bytes).max().unwrap_or(0);
+        let count = bytes.div_ceil(CHECKED_BYTES).clamp(1, PARTS_MAX);
+        CheckedPart { number: self.next_check() % count + 1, count }
     }
 
     /// Returns the ID of the snapshot that holds a backup's manifest.

@@ -85,6 +85,24 @@ pub fn choose(
     })
 }
 
+/// Returns the newest backup that still has the rows from the time `from`, given their TTL in seconds.
+/// Without one, returns the backup that has the earliest rows after that time. Returns `None` if the
+/// result is `newest`.
+pub fn covering<'a>(
+    backups: &'a [BackupSummary],
+    newest: &BackupSummary,
+    from: i64,
+    ttl: u64,
+) -> Option<&'a BackupSummary> {
+    let mut later = backups.iter().filter(|backup| {
+        newest.series.includes(&backup.series)
+            && (from..=newest.time).contains(&backup.time)
+            && backup.is_sound(newest.time)
+    });
+    let has_start = |backup: &&BackupSummary| backup.time <= from.saturating_add_unsigned(ttl);
+    later.clone().rfind(has_start).or_else(|| later.next()).filter(|backup| backup.id != newest.id)
+}
+
 fn drop_unless_all(backups: &mut Vec<&BackupSummary>, is_dropped: impl Fn(&BackupSummary) -> bool) {
     if !backups.iter().all(|backup| is_dropped(backup)) {
         backups.retain(|backup| !is_dropped(backup));

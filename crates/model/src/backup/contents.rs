@@ -34,6 +34,8 @@ pub struct BackupContents {
     pub engine: EngineKind,
     /// The Unix seconds in which each database can have rows.
     pub databases: BTreeMap<String, Range<i64>>,
+    /// The shortest TTL of each database that has one, in seconds.
+    pub ttls: BTreeMap<String, u64>,
 }
 
 /// The reason that a backup does not fit a restore.
@@ -84,7 +86,17 @@ impl BackupContents {
             let last = rows.end.saturating_sub(1).div_euclid(ticks);
             (database.name.clone(), rows.start.div_euclid(ticks)..last.saturating_add(1))
         });
-        Self { chosen, engine: manifest.engine, databases: databases.collect() }
+        let ttls = manifest
+            .definitions
+            .databases
+            .iter()
+            .filter_map(|database| Some((database.name.clone(), database.retention_seconds?)));
+        Self {
+            chosen,
+            engine: manifest.engine,
+            databases: databases.collect(),
+            ttls: ttls.collect(),
+        }
     }
 
     /// Checks that a cluster can restore the backup, or this `part` of it.

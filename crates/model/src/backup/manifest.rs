@@ -7,7 +7,9 @@ use std::io::Read as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use db_engine::backup::fingerprint::StableFingerprint;
-use db_engine::backup::{DatabaseDefinition, Definitions, ExportUnit, TimeRange};
+use db_engine::backup::{
+    DatabaseDefinition, Definitions, ExportUnit, FingerprintMethod, TimeRange,
+};
 use db_engine::cluster::EngineKind;
 use flate2::Compression;
 use flate2::read::{GzDecoder, GzEncoder};
@@ -16,9 +18,9 @@ use serde::{Deserialize, Serialize};
 use super::summary::BackupSummary;
 use crate::sealed::Format;
 
-/// A manifest with a different major version is rejected. Unknown fields of a later minor version
-/// are ignored.
-pub const MANIFEST_FORMAT: Format = Format { major: 1, minor: 2 };
+/// A manifest with a later major version is rejected. Unknown fields of a later minor version are
+/// ignored.
+pub const MANIFEST_FORMAT: Format = Format { major: 2, minor: 0 };
 
 /// The limit for an uncompressed manifest. A series takes about 700 bytes, including its
 /// fingerprints.
@@ -40,6 +42,9 @@ pub struct BackupManifest {
     pub members: BTreeMap<String, MemberFiles>,
     /// The fingerprints of each database. The end of the last range is the database's cut-off time.
     pub fingerprints: BTreeMap<String, Vec<RangeFingerprint>>,
+    /// Format 1 has only [`FingerprintMethod::Values`].
+    #[serde(default)]
+    pub method: FingerprintMethod,
     /// True if the replicas may have differed. The backup then has all replicas, and a restore can
     /// have more rows than the source reported.
     pub has_every_replica: bool,
@@ -68,6 +73,13 @@ pub struct RangeFingerprint {
     pub range: TimeRange,
     #[serde(flatten)]
     pub stable: StableFingerprint,
+}
+
+impl RangeFingerprint {
+    pub fn values(&self) -> u64 {
+        let (stable, changed) = self.stable.counts();
+        stable.saturating_add(changed)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -120,7 +132,7 @@ impl BackupManifest {
         read.map_err(|error| invalid(&error))?;
         let Versioned { format } =
             serde_json::from_slice(&json).map_err(|error| invalid(&error))?;
-        if format.major != MANIFEST_FORMAT.major {
+        if format.major > MANIFEST_FORMAT.major {
             return Err(ManifestError::UnsupportedFormat(format));
         }
         let manifest: Self = serde_json::from_slice(&json).map_err(|error| invalid(&error))?;

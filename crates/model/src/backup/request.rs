@@ -2,8 +2,8 @@
 //! and the pods of Jobs.
 
 use db_engine::backup::{
-    Backups, DatabaseDefinition, Definition, Definitions, ExportUnit, Fingerprint, Instruction,
-    TimeRange,
+    Backups, DatabaseDefinition, Definition, Definitions, ExportUnit, Fingerprint,
+    FingerprintMethod, Instruction, TimeRange,
 };
 use db_engine::engine::CommandOutput;
 use db_engine::statement::{Answer, Statement};
@@ -23,7 +23,7 @@ pub enum DataRequest<'a> {
     /// Reads the definitions of the cluster, or at least those that the named database needs.
     Definitions(&'a DatabaseScope, Option<&'a str>),
     TimeBounds(&'a DatabaseScope, &'a DatabaseDefinition),
-    Fingerprint(&'a DatabaseScope, &'a DatabaseDefinition, TimeRange),
+    Fingerprint(&'a DatabaseScope, &'a DatabaseDefinition, TimeRange, FingerprintMethod),
     /// Runs an operation on one member.
     Operate(&'a DatabaseScope, &'a MemberHandle, DataOperation<'a>),
     /// Reads the security label of the processes in a pod's container. The response is a

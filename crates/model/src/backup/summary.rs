@@ -79,6 +79,9 @@ pub struct BackupSummary {
     pub bytes: u64,
     /// The number of values in the fingerprints.
     pub values: u64,
+    /// How long the backup took. Unknown for the backups of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seconds: Option<u64>,
     /// The newest successful drill.
     pub verified: Option<Verification>,
     /// The database's version. Empty if only the manifest has it, as in format 1.0.

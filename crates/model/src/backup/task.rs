@@ -21,6 +21,9 @@ pub struct BackupAction {
     pub task: BackupTask,
     #[serde(default, skip_serializing_if = "JobOptions::is_empty")]
     pub jobs: JobOptions,
+    /// The duration that earlier backups or drills suggest, in seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_seconds: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -60,7 +63,7 @@ pub enum BackupTask {
     /// Returns all backups of `[backup.NAME]`.
     List { name: String },
     /// Chooses a backup, and returns what its manifest lists.
-    Describe { source: Box<RestoreSource>, purpose: RestorePurpose },
+    Describe { source: Box<RestoreSource>, purpose: RestorePurpose, part: Option<DatabaseRestore> },
     /// Reads the manifest of the backup to restore.
     Select {
         source: Box<RestoreSource>,
@@ -76,7 +79,7 @@ pub enum BackupTask {
     Verify,
     /// Compares the fingerprints of a cluster that was restored earlier, and changes nothing.
     Compare,
-    /// Reads and verifies all data in the repository.
+    /// Verifies the structure of the repository, and reads the next part of its data.
     Check,
     /// Stores in the repository that a drill has restored the backup `id` in `seconds`.
     Record { id: String, seconds: u64 },
@@ -172,6 +175,8 @@ pub enum BackupResult {
         skipped_values: u64,
         /// The values in the requested time range, if there is one.
         kept_values: Option<u64>,
+        /// The restored values that are older than the shortest TTL of their database.
+        expired_values: u64,
         /// The tables of the restored databases whose rows the backup lacks.
         omitted_rows: Vec<String>,
         /// The users, privileges and other global objects that the database rejected.

@@ -2,6 +2,7 @@
 
 use db_engine::engine::CommandOutput;
 
+use super::catalog::CheckedPart;
 use crate::stack::Repository;
 
 /// The script of the Job's container.
@@ -39,6 +40,8 @@ pub enum WorkerCommand {
     Upload {
         host: String,
         tags: Vec<String>,
+        /// The limit in bytes per second.
+        limit: Option<u64>,
     },
     /// Replaces the contents of the staging directory with one directory of a snapshot.
     Download {
@@ -58,8 +61,8 @@ pub enum WorkerCommand {
         snapshots: Vec<String>,
     },
     Prune,
-    /// Reads and verifies all data in the repository.
-    Check,
+    /// Verifies the structure of the repository, and reads a part of its data.
+    Check(CheckedPart),
     /// Prints the marks, one per line. Marks are stored on the member's volume, and let an
     /// interrupted restore continue.
     Marks,
@@ -77,7 +80,9 @@ impl WorkerCommand {
             Self::Heartbeat => words(&["heartbeat"]),
             Self::Open { create } => words(&["open", if *create { "create" } else { "existing" }]),
             Self::Snapshots => words(&["snapshots"]),
-            Self::Upload { host, tags } => words(&["upload", host, &tags.join(",")]),
+            Self::Upload { host, tags, limit } => {
+                words(&["upload", host, &tags.join(","), &(limit.unwrap_or(0) / 1024).to_string()])
+            }
             Self::Download { snapshot, directory } => words(&["download", snapshot, directory]),
             Self::Write { tags, document } => {
                 return (words(&["write", &tags.join(",")]), document);
@@ -85,7 +90,9 @@ impl WorkerCommand {
             Self::Read { snapshot } => words(&["read", snapshot]),
             Self::Forget { snapshots } => [words(&["forget", "--"]), snapshots.clone()].concat(),
             Self::Prune => words(&["prune"]),
-            Self::Check => words(&["check"]),
+            Self::Check(CheckedPart { number, count }) => {
+                words(&["check", &format!("{number}/{count}")])
+            }
             Self::Marks => words(&["marks"]),
             Self::Mark(name) => words(&["mark", name]),
             Self::Reset(name) => words(&["reset", name]),

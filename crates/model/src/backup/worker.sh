@@ -22,6 +22,8 @@ stage() {
 stored() {
     $restic list index --quiet
     $restic list snapshots --quiet
+    # BusyBox misreads an empty file of patterns.
+    echo end
 }
 
 command=$1
@@ -64,7 +66,7 @@ upload)
     : >"$tmp/progress"
     # restic omits the files that disappear, and reports success. A new hard link changes a file's ctime.
     find files -type f | wc -l
-    $restic backup --json --ignore-ctime --host "$1" --tag "$2" files >"$tmp/progress"
+    $restic backup --json --ignore-ctime --limit-upload "$3" --host "$1" --tag "$2" files >"$tmp/progress"
     tail -n 1 "$tmp/progress"
     rm "$tmp/progress"
     clean
@@ -102,11 +104,11 @@ prune)
     $restic prune --quiet
     ;;
 check)
-    # Without --read-data, restic does not notice changed bytes. A lock would keep backups out for hours.
+    # restic notices changed bytes only in the part that it reads. A lock would keep backups out for hours.
     # Without the lock, a concurrent prune looks like damage. `list` waits for the prune, which removes index files.
     for _ in 1 2 3; do
         stored >"$tmp/before"
-        ! $restic check --no-lock --read-data --quiet >"$tmp/check" 2>&1 || exit 0
+        ! $restic check --no-lock --read-data-subset "$1" --quiet >"$tmp/check" 2>&1 || exit 0
         stored >"$tmp/after"
         if ! grep -qvxFf "$tmp/after" "$tmp/before"; then
             cat "$tmp/check" >&2

@@ -175,6 +175,9 @@ pub fn is_newer_image(old: &str, new: &str) -> bool {
 }
 
 fn typical_seconds(step: &Step) -> u64 {
+    if let Some(seconds) = step.action.backup().and_then(|action| action.expected_seconds) {
+        return seconds;
+    }
     let acts = step.action != Action::Await;
     match &step.until {
         _ if step.has_effect(StepEffect::RestartsMember) => RESTART_SECONDS,

@@ -44,6 +44,9 @@ pub struct Repository {
     /// restic's `-o` options.
     pub options: BTreeMap<String, String>,
     pub image: String,
+    /// The most bytes per second that each member uploads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upload_limit: Option<u64>,
 }
 
 impl Repository {
@@ -222,7 +225,12 @@ pub enum BackupRequest {
     List(Vec<String>),
     /// Chooses the backup for a restore into `cluster`, or for a drill of it, and reads its
     /// manifest. `cluster` is the name under which the cluster was created.
-    Describe { cluster: String, source: Box<RestoreSource>, purpose: RestorePurpose },
+    Describe {
+        cluster: String,
+        source: Box<RestoreSource>,
+        purpose: RestorePurpose,
+        part: Option<DatabaseRestore>,
+    },
     Restore {
         /// The current name of the cluster that receives the database.
         cluster: String,
@@ -241,6 +249,13 @@ impl BackupRequest {
     /// True if the request needs no member, and so no volume of the cluster.
     pub fn only_uses_repository(&self) -> bool {
         matches!(self, Self::List(_) | Self::Describe { .. } | Self::Record { .. })
+    }
+}
+
+impl DatabaseRestore {
+    /// True if the restore brings back old rows beside the live database. It then sets no TTL.
+    pub fn is_archive(&self) -> bool {
+        self.database != self.target || self.from.or(self.to).is_some()
     }
 }
 

@@ -43,7 +43,7 @@ const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// The longest time of one run. A pod that never starts would otherwise block all later runs. A
 /// longer repair continues in the next run.
-const DEADLINE_SECONDS: u64 = 86_400;
+pub const DEADLINE_SECONDS: u64 = 86_400;
 
 pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, DesiredObject)> {
     let Some(unattended) = &stack.unattended else { return Vec::new() };

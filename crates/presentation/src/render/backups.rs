@@ -91,6 +91,8 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             compared_values,
             skipped_values,
             kept_values,
+            expired_values,
+
             omitted_rows,
             not_restored,
         } => {
@@ -114,7 +116,13 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 "Note: these tables keep the values that clients wrote during the restore:",
                 client_tables,
             );
-            let skipped = list(OMITTED_ROWS, omitted_rows) + &kept + &skipped;
+            let expired = format!(
+                "the restored TTLs expire up to {}. To keep old rows, run `tsinfra restore` with --as or a time range.",
+                values(*expired_values)
+            );
+            let expired =
+                if *expired_values > 0 { escaped(&expired, "Warning: ") } else { String::new() };
+            let skipped = list(OMITTED_ROWS, omitted_rows) + &expired + &kept + &skipped;
             (
                 "Restore complete!",
                 text,
@@ -203,6 +211,7 @@ pub fn summary_json(backup: &BackupSummary) -> Value {
     "version": Some(&backup.version).filter(|version| !version.is_empty()),
     "site": Some(&backup.series.site).filter(|site| !site.is_empty()),
     "flags": backup.flags,
+    "seconds": backup.seconds,
     })
 }
 
@@ -226,7 +235,13 @@ pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> Strin
         let age = |summary: &BackupSummary| approximate_duration(known.age_seconds(summary));
         let verified = known.newest_verified().map_or_else(
             || "no verified backup".to_owned(),
-            |verified| format!("age of the newest verified: {}", age(verified)),
+            |verified| {
+                format!(
+                    "age of the newest verified: {}; its restore took {}",
+                    age(verified),
+                    seconds(verified.verified.unwrap_or_default().restore_seconds)
+                )
+            },
         );
         let none = match known.all.len() {
             0 => "none".to_owned(),

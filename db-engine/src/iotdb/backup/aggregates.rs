@@ -1,21 +1,38 @@
-//! Computes fingerprints. IoTDB takes `count` and `avg` from file statistics, so only the other
-//! aggregates read the values.
+//! Computes fingerprints. IoTDB takes the count, the mean and the extremes of a plain column from the
+//! statistics in its files. Any other aggregate, or any expression, makes it decode the values.
 
 use serde_json::Value;
 
 use super::sql;
-use crate::backup::fingerprint::aggregate;
+use crate::backup::fingerprint::{aggregate, merge};
 use crate::backup::{
-    Answers, ColumnShape, DatabaseDefinition, Fingerprint, QueryResult, SeriesDigest, TableShape,
-    TimeRange, ValueKind,
+    Answers, ColumnShape, DatabaseDefinition, Fingerprint, FingerprintMethod, QueryResult,
+    SeriesDigest, TableShape, TimeRange, ValueKind, gather,
 };
 use crate::iotdb::databases::is_tree_model;
-use crate::statement::{ResultTable, Statement};
+use crate::statement::{Answer, ResultTable, Statement};
 
-/// The number of series in one query. IoTDB ends a query after `query_timeout_threshold`, which is
-/// 60 s by default.
 const SERIES_PER_QUERY: usize = 50;
 
+/// The most values that one query decodes. One CPU needs less than a second for them.
+const DECODED_VALUES_MAX: u64 = 4_000_000;
+
+/// The most parts into which one step divides a time range. Its rows may all be in one part.
+const PARTS_MAX: u64 = 16;
+
+/// The code with which IoTDB ends a query after `query_timeout_threshold`.
+const QUERY_TIMEOUT: i64 = 720;
+
+/// The code for a corrupt page (seen on 2.0.12).
+const UNDECODABLE: i64 = 724;
+
+/// The most timeouts in one read. A database that is too slow for any range must not be queried forever.
+const TIMEOUTS_MAX: usize = 30;
+
+/// The highest `float_precision` whose rounding exceeds the tolerance of a comparison.
+const DECIMALS_MAX: i32 = 12;
+
+#[derive(Clone, Copy)]
 struct Batch<'a> {
     table: &'a TableShape,
     columns: &'a [ColumnShape],
@@ -72,52 +89,144 @@ pub(super) fn time_bounds(
 }
 
 /// The count of a column, followed by the aggregates of its values.
-fn expressions(database: &DatabaseDefinition, column: &ColumnShape) -> Vec<String> {
-    let name = if is_tree_model(&database.name) {
-        column.name.clone()
-    } else {
-        sql::identifier(&column.name)
+fn expressions(
+    method: FingerprintMethod,
+    database: &DatabaseDefinition,
+    column: &ColumnShape,
+) -> Vec<String> {
+    use FingerprintMethod::{Decoded, Statistics, Values};
+    use ValueKind::{Boolean, Float, Number, Text};
+    let is_tree = is_tree_model(&database.name);
+    let name = if is_tree { column.name.clone() } else { sql::identifier(&column.name) };
+    let [min, max] = if is_tree { ["min_value", "max_value"] } else { ["min", "max"] };
+    let of = |functions: &[&str], value: &str| {
+        Vec::from_iter(functions.iter().map(|function| format!("{function}({value})")))
     };
-    let values = match column.kind {
-        ValueKind::Number => vec![format!("avg({name})"), format!("stddev_pop({name})")],
-        ValueKind::Boolean => vec![format!("sum(cast({name} AS INT32))")],
-        ValueKind::Text => vec![format!("sum(length({name}))")],
-        ValueKind::Microseconds | ValueKind::Nanoseconds | ValueKind::Other => Vec::new(),
+    let plain = match column.kind {
+        Boolean => format!("cast({name} AS INT32)"),
+        Text => format!("length({name})"),
+        _ => format!("{name} * 1.0"),
     };
-    [format!("count({name})")].into_iter().chain(values).collect()
+    match (method, column.kind) {
+        (Values, Number | Float) => of(&["count", "avg", "stddev_pop"], &name),
+        (Values, Boolean | Text) => [of(&["count"], &name), of(&["sum"], &plain)].concat(),
+        (Statistics, Number | Float) => of(&["count", "avg", min, max], &name),
+        (Decoded, Number | Float) => of(&["count", "avg", min, max], &plain),
+        (Decoded, Boolean | Text) => of(&["count"], &plain),
+        _ => of(&["count"], &name),
+    }
 }
 
 pub(super) fn fingerprint(
+    method: FingerprintMethod,
     database: &DatabaseDefinition,
     range: TimeRange,
     answers: &Answers,
 ) -> QueryResult<Fingerprint> {
-    let mut found = Fingerprint::new();
-    if range.start >= range.end {
-        return Ok(found);
+    let batches = batches(database).filter(|_| range.start < range.end);
+    let all = batches.map(|batch| {
+        let read = BatchRead { database, batch, range, answers };
+        if method == FingerprintMethod::Decoded { read.decode() } else { read.query(method) }
+    });
+    Ok(gather(all)?.into_iter().flatten().collect())
+}
+
+#[derive(Clone, Copy)]
+struct BatchRead<'a> {
+    database: &'a DatabaseDefinition,
+    batch: Batch<'a>,
+    range: TimeRange,
+    answers: &'a Answers,
+}
+
+impl BatchRead<'_> {
+    fn name(self, column: &ColumnShape) -> String {
+        [self.batch.table.name.as_str(), &column.name].join(".").trim_start_matches('.').to_owned()
     }
-    let query = |batch: &Batch<'_>| {
-        let filter = format!(" WHERE {}", sql::time_filter(batch.table, range));
-        let all = batch.columns.iter().flat_map(|column| expressions(database, column));
-        select(database, batch.table, all, &filter)
-    };
-    let queries: Vec<_> = batches(database).map(|batch| (query(&batch), batch)).collect();
-    answers.require(queries.iter().map(|(query, _)| query.clone()))?;
-    for (query, Batch { table, columns }) in &queries {
-        let (result, mut next) = (answers.table(query)?.table, 0);
-        for column in *columns {
-            let first = next;
-            next += expressions(database, column).len();
-            let count = selected(result, first).as_u64().unwrap_or_default();
-            let aggregates = (first + 1..next).map(|at| aggregate(selected(result, at))).collect();
-            let name = [table.name.as_str(), &column.name].join(".");
-            if count > 0 {
-                found.insert(
-                    name.trim_start_matches('.').to_owned(),
-                    SeriesDigest { count, aggregates },
-                );
-            }
+
+    /// Decodes the values in queries of bounded cost. The statistics show how to divide the range.
+    fn decode(self) -> QueryResult<Fingerprint> {
+        let values: u64 =
+            self.query(FingerprintMethod::Statistics)?.values().map(|digest| digest.count).sum();
+        let parts = self.range.split(values.div_ceil(DECODED_VALUES_MAX).min(PARTS_MAX));
+        match (values, parts.len()) {
+            (0, _) => Ok(Fingerprint::new()),
+            (_, 1) => self.query(FingerprintMethod::Decoded),
+            _ => self.in_parts(parts, Self::decode),
         }
     }
-    Ok(found)
+
+    fn in_parts(
+        self,
+        parts: Vec<TimeRange>,
+        read: impl Fn(Self) -> QueryResult<Fingerprint>,
+    ) -> QueryResult<Fingerprint> {
+        let mut all = Fingerprint::new();
+        for part in gather(parts.into_iter().map(|range| read(Self { range, ..self })))? {
+            merge(&mut all, part);
+        }
+        Ok(all)
+    }
+
+    /// Runs one query. If IoTDB ends it, divides the range.
+    fn query(self, method: FingerprintMethod) -> QueryResult<Fingerprint> {
+        let Self { database, batch: Batch { table, columns }, range, answers } = self;
+        let all = columns.iter().flat_map(|column| expressions(method, database, column));
+        let query =
+            select(database, table, all, &format!(" WHERE {}", sql::time_filter(table, range)));
+        if let Answer::Refused { code: QUERY_TIMEOUT, .. } = answers.answer(&query)?
+            && method != FingerprintMethod::Values
+            && timeouts(answers) < TIMEOUTS_MAX
+            && let parts @ [_, _, ..] = range.split(4).as_slice()
+        {
+            return self.in_parts(parts.to_vec(), |part| part.query(method));
+        }
+        // A series that cannot be decoded has no values, which the comparison reports by name.
+        if let Answer::Refused { code: UNDECODABLE, .. } = answers.answer(&query)?
+            && method == FingerprintMethod::Decoded
+        {
+            let singles = columns.chunks(1).filter(|_| columns.len() > 1);
+            let singles = singles
+                .map(|columns| Self { batch: Batch { table, columns }, ..self }.query(method));
+            return Ok(gather(singles)?.into_iter().flatten().collect());
+        }
+        let (result, mut next, mut found) = (answers.table(&query)?.table, 0, Fingerprint::new());
+        for column in columns {
+            let first = next;
+            next += expressions(method, database, column).len();
+            let count = selected(result, first).as_u64().unwrap_or_default();
+            let mut digest = SeriesDigest::new(
+                count,
+                (first + 1..next).map(|at| aggregate(selected(result, at))).collect(),
+            );
+            // With a NaN, the extremes depend on the order of the values.
+            if method != FingerprintMethod::Values && digest.aggregates.contains(&None) {
+                digest.aggregates.fill(None);
+            }
+            if method == FingerprintMethod::Decoded && column.kind == ValueKind::Float {
+                digest.rounding = rounding(&digest.aggregates[1..]);
+            }
+            found.extend((count > 0).then(|| (self.name(column), digest)));
+        }
+        Ok(found)
+    }
+}
+
+fn timeouts(answers: &Answers) -> usize {
+    answers
+        .0
+        .values()
+        .filter(|answer| matches!(answer, Answer::Refused { code: QUERY_TIMEOUT, .. }))
+        .count()
+}
+
+/// Returns half a unit of the last decimal that the `extremes` have. `RLE` and `TS_2DIFF` round floats to
+/// `float_precision` after the statistics are computed, and no query shows the precision of a file.
+fn rounding(extremes: &[Option<f64>]) -> f64 {
+    let mut scales = (0..=DECIMALS_MAX).map(|decimals| 10_f64.powi(decimals));
+    let is_whole =
+        |value: f64, scale: f64| ((value * scale).round() / scale) as f32 == value as f32;
+    let scale =
+        scales.find(|scale| extremes.iter().flatten().all(|value| is_whole(*value, *scale)));
+    scale.map_or(0.0, |scale| 0.5 / scale)
 }

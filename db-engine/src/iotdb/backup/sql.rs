@@ -64,7 +64,8 @@ pub(super) fn time_filter(table: &TableShape, range: TimeRange) -> String {
 
 pub(super) fn value_kind(data_type: &str) -> ValueKind {
     match data_type {
-        "INT32" | "INT64" | "FLOAT" | "DOUBLE" => ValueKind::Number,
+        "INT32" | "INT64" => ValueKind::Number,
+        "FLOAT" | "DOUBLE" => ValueKind::Float,
         "BOOLEAN" => ValueKind::Boolean,
         "TEXT" | "STRING" => ValueKind::Text,
         _ => ValueKind::Other,

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::pages;
 use super::sql::{self, identifier};
 use crate::backup::RestoreStage::{AfterRows, BeforeRows, Last};
 use crate::backup::{
     Answers, ColumnShape, DatabaseDefinition, Definition, DefinitionPart, Definitions, QueryResult,
-    RestoreStage, TableShape,
+    RestoreStage, TableShape, gather,
 };
 use crate::statement::{SqlDialect, Statement};
 
@@ -64,10 +65,8 @@ pub(super) fn add_definitions(
         for (table, ttl) in tables {
             devices.extend(add_table(answers, &mut database, table, ttl)?);
         }
-        answers.require(devices.iter().map(|list| list.query.clone()))?;
-        for list in devices {
-            database.definitions.extend(list.attribute_updates(answers)?);
-        }
+        let updates = gather(devices.iter().map(|list| list.attribute_updates(answers)))?;
+        database.definitions.extend(updates.into_iter().flatten());
         // The database's TTL is only the default of new tables, so it must follow the tables.
         let set = |ttl| {
             define(
@@ -140,12 +139,12 @@ fn add_table(
         .map(|category| of(category).map(|[name, ..]| identifier(name)).collect::<Vec<_>>());
     // `SHOW DEVICES` would also list devices without rows, which a restore does not create.
     let list = [tags.as_slice(), &attributes].concat().join(", ");
-    let query = query(format!(
-        "SELECT {list}, count(*) FROM {} GROUP BY {list}",
+    let select = format!(
+        "SELECT {list}, count(*) FROM {} GROUP BY {list} ORDER BY {list}",
         sql::source(database, &shape)
-    ));
+    );
     database.tables.push(shape);
-    Ok((!attributes.is_empty()).then_some(DeviceList { table, tags, attributes, query }))
+    Ok((!attributes.is_empty()).then_some(DeviceList { table, tags, attributes, select }))
 }
 
 /// The query for the devices of a table. Its result has the tags, followed by the attributes. All
@@ -154,7 +153,7 @@ struct DeviceList {
     table: String,
     tags: Vec<String>,
     attributes: Vec<String>,
-    query: Statement,
+    select: String,
 }
 
 impl DeviceList {
@@ -163,7 +162,10 @@ impl DeviceList {
             Some(format!("{name} = {}", sql::literal(value.as_str()?)))
         };
         let mut updates = BTreeSet::new();
-        for row in &answers.table(&self.query)?.table.rows {
+        let pages = pages::read(answers, |offset, limit| {
+            query(format!("{} OFFSET {offset} LIMIT {limit}", self.select))
+        })?;
+        for row in pages.iter().flat_map(|page| &page.table.rows) {
             let values = self.attributes.iter().zip(row.iter().skip(self.tags.len()));
             let values: Vec<String> =
                 values.filter_map(|(name, value)| equals(name, value)).collect();

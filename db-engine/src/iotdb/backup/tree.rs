@@ -6,15 +6,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::pages;
 use super::sql::{self, is_below};
 use crate::backup::RestoreStage::{BeforeRows, First, Last};
 use crate::backup::{
     Answers, ColumnShape, DatabaseDefinition, Definition, Definitions, QueryResult, TableShape,
+    Unanswered, gather,
 };
 use crate::statement::Statement;
 
-/// Above this number, a database's series are listed by device. A response holds 16 MiB, and a
-/// series takes about 150 bytes.
+/// Above this number of series, a database's devices and series are listed in pages.
 const SERIES_PER_RESPONSE: u64 = 50_000;
 
 /// The prefix of IoTDB's own databases.
@@ -43,12 +44,12 @@ pub(super) fn definitions(answers: &Answers, ticks_per_second: i64) -> QueryResu
     answers.require([&databases, &templates, &ttls, &continuous].map(Clone::clone))?;
     let names = answers.table(&databases)?.texts(["Database"])?.into_iter().flatten();
     let names: BTreeSet<String> = names.filter(|name| !name.starts_with(INTERNAL)).collect();
-    answers.require(names.iter().flat_map(|name| overview_queries(name)))?;
-    let mut devices = BTreeMap::new();
+    let listed = gather(names.iter().map(|name| SchemaRows::read(answers, name)))?;
+
     let mut all = Definitions::default();
     for name in names {
         let create = Definition::new("database", BeforeRows, format!("CREATE DATABASE {name}"));
-        devices.insert(name.clone(), read_devices(answers, &name)?);
+
         let definitions = vec![create];
         all.databases.push(DatabaseDefinition {
             name,
@@ -57,16 +58,16 @@ pub(super) fn definitions(answers: &Answers, ticks_per_second: i64) -> QueryResu
             ..Default::default()
         });
     }
-    answers.require(
-        devices.iter().flat_map(|(name, devices)| series_queries(answers, name, devices)),
-    )?;
+
     for name in answers.table(&templates)?.texts(["TemplateName"])?.into_iter().flatten() {
-        let user =
-            devices.values().flat_map(BTreeMap::values).find(|device| device.template == name);
+        let user = listed
+            .iter()
+            .flat_map(|rows| rows.devices.values())
+            .find(|device| device.template == name);
         add_template(answers, &name, user.map(|device| device.is_aligned), &mut all)?;
     }
-    for (database, devices) in all.databases.iter_mut().zip(devices.values()) {
-        add_series(answers, database, devices, &mut all.omitted)?;
+    for (database, rows) in all.databases.iter_mut().zip(listed) {
+        add_series(database, rows, &mut all.omitted);
     }
     // The names of the two columns differ between releases.
     for row in &answers.table(&ttls)?.table.rows {
@@ -80,42 +81,57 @@ pub(super) fn definitions(answers: &Answers, ticks_per_second: i64) -> QueryResu
     Ok(all)
 }
 
-/// The pattern `DATABASE.**` does not match the device that the database itself can be.
-fn overview_queries(name: &str) -> [Statement; 3] {
-    [
-        format!("COUNT TIMESERIES {name}.**"),
-        format!("SHOW DEVICES {name}"),
-        format!("SHOW DEVICES {name}.**"),
-    ]
-    .map(Statement::read)
+/// The devices and the series of one database, by path.
+struct SchemaRows {
+    devices: BTreeMap<String, Device>,
+    series: BTreeMap<String, [String; 8]>,
 }
 
-fn read_devices(answers: &Answers, name: &str) -> QueryResult<BTreeMap<String, Device>> {
-    let mut devices = BTreeMap::new();
-    for query in &overview_queries(name)[1..] {
-        for [path, aligned, template] in
-            answers.table(query)?.texts(["Device", "IsAligned", "Template"])?
-        {
-            devices.insert(path, Device { is_aligned: aligned == "true", template });
+impl SchemaRows {
+    fn read(answers: &Answers, name: &str) -> QueryResult<Self> {
+        let count = |subject: &str| {
+            let answer = answers.table(&Statement::read(format!("COUNT {subject} {name}.**")))?;
+            answer
+                .table
+                .rows
+                .first()
+                .and_then(|row| row.first()?.as_u64())
+                .ok_or_else(|| answer.invalid("count"))
+        };
+        let is_long = count("TIMESERIES")? > SERIES_PER_RESPONSE;
+        let list = |subject: &str| {
+            let query = format!("SHOW {subject} {name}.**");
+            if !is_long {
+                return Ok(vec![answers.table(&Statement::read(query))?]);
+            }
+            count(subject)?;
+            pages::read(answers, |offset, limit| {
+                Statement::read(format!("{query} LIMIT {limit} OFFSET {offset}"))
+            })
+        };
+        // The pattern `DATABASE.**` does not match the device that the database itself can be.
+        let own = answers.table(&Statement::read(format!("SHOW DEVICES {name}")))?;
+        let (device_pages, series_pages) = (list("DEVICES")?, list("TIMESERIES")?);
+        let mut rows = Self { devices: BTreeMap::new(), series: BTreeMap::new() };
+        for page in device_pages.into_iter().chain([own]) {
+            for [path, aligned, template] in page.texts(["Device", "IsAligned", "Template"])? {
+                rows.devices.insert(path, Device { is_aligned: aligned == "true", template });
+            }
         }
-    }
-    Ok(devices)
-}
-
-fn series_queries(
-    answers: &Answers,
-    name: &str,
-    devices: &BTreeMap<String, Device>,
-) -> Vec<Statement> {
-    let count = answers.table(&overview_queries(name)[0]).ok();
-    let count = count.and_then(|answer| answer.table.rows.first()?.first()?.as_u64());
-    if count.is_some_and(|count| count <= SERIES_PER_RESPONSE) {
-        vec![Statement::read(format!("SHOW TIMESERIES {name}.**"))]
-    } else {
-        devices
-            .keys()
-            .map(|device| Statement::read(format!("SHOW TIMESERIES {device}.*")))
-            .collect()
+        for page in series_pages {
+            rows.series
+                .extend(page.texts(SERIES_COLUMNS)?.into_iter().map(|row| (row[0].clone(), row)));
+        }
+        // IoTDB does not promise an order, so only the counts show that the pages have every row.
+        if is_long
+            && ((rows.devices.len() as u64) < count("DEVICES")?
+                || (rows.series.len() as u64) < count("TIMESERIES")?)
+        {
+            return Err(Unanswered::Failed(format!(
+                "the series of {name} changed while they were listed. Run the command again"
+            )));
+        }
+        Ok(rows)
     }
 }
 
@@ -162,11 +178,10 @@ fn measurement([name, data_type, encoding, compression]: [&str; 4]) -> String {
 }
 
 fn add_series(
-    answers: &Answers,
     database: &mut DatabaseDefinition,
-    devices: &BTreeMap<String, Device>,
+    SchemaRows { devices, series }: SchemaRows,
     omitted: &mut Vec<String>,
-) -> QueryResult<()> {
+) {
     let mut define = |key: String, text: String| {
         database.definitions.push(Definition::new(key, BeforeRows, text))
     };
@@ -176,13 +191,10 @@ fn add_series(
             format!("CREATE TIMESERIES USING DEVICE TEMPLATE ON {path}"),
         );
     }
-    let mut series = Vec::new();
-    for query in series_queries(answers, &database.name, devices) {
-        series.extend(answers.table(&query)?.texts(SERIES_COLUMNS)?);
-    }
-    series.sort();
     let mut columns = Vec::new();
-    for [path, alias, data_type, encoding, compression, tags, attributes, view] in series {
+    for [path, alias, data_type, encoding, compression, tags, attributes, view] in
+        series.into_values()
+    {
         let (parent, name) = sql::split_path(&path);
         if view == "VIEW" {
             omitted.push(format!("the view {path}"));
@@ -233,7 +245,6 @@ fn add_series(
             columns,
         });
     }
-    Ok(())
 }
 
 /// Converts `{"k":"v"}` to `'k'='v'`. IoTDB does not escape the keys and values, so this returns

@@ -86,7 +86,7 @@ pub(super) fn fingerprint(
             let values = aggregates(table, column).into_iter().skip(1);
             let values =
                 values.map(|name| cells.next().map(aggregate).ok_or_else(|| result.invalid(&name)));
-            let digest = SeriesDigest { count, aggregates: values.collect::<QueryResult<_>>()? };
+            let digest = SeriesDigest::new(count, values.collect::<QueryResult<_>>()?);
             if count > 0 {
                 fingerprint.insert(format!("{}.{}", table.name, quote(&column.name)), digest);
             }
@@ -100,7 +100,7 @@ fn aggregates(table: &TableShape, column: &ColumnShape) -> Vec<String> {
     let name = quote(&column.name);
     let values = match column.kind {
         // Without the cast, `abs` would overflow for the smallest integer.
-        ValueKind::Number => {
+        ValueKind::Number | ValueKind::Float => {
             vec![format!("sum(abs({name}::FLOAT8))"), format!("stddev({name}::FLOAT8)")]
         }
         ValueKind::Boolean => vec![format!("sum({name}::INT4)")],

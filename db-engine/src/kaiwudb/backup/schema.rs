@@ -191,3 +191,19 @@ fn value_kind(sql_type: &str, is_time_series: bool) -> ValueKind {
         _ => ValueKind::Text,
     }
 }
+
+/// Makes a time-series database or table keep its rows forever.
+pub(super) fn remove_retention(definition: &mut Definition) {
+    const CLAUSE: &str = " RETENTIONS ";
+    let is_database = definition.key == "database";
+    let is_table = definition.key.starts_with("table ");
+    if let Some(DefinitionPart::Text(text)) = definition.parts.last_mut()
+        && (is_database || is_table && text.contains(" PRIMARY TAGS("))
+        && let Some((before, after)) = text.rsplit_once(CLAUSE)
+        && let Some((seconds, rest)) = after.split_once('s')
+        && seconds.parse::<u64>().is_ok()
+    {
+        let clause = if is_database { String::new() } else { format!("{CLAUSE}0s") };
+        *text = format!("{before}{clause}{rest}");
+    }
+}

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{sql, tables};
 use crate::backup::{
     AnswerTable, Answers, DatabaseDefinition, Definition, DefinitionPart, Definitions, QueryResult,
-    RestoreStage,
+    RestoreStage, gather,
 };
 use crate::engine::database_option::DAY_MS;
 use crate::statement::Statement;
@@ -40,7 +40,7 @@ pub(super) fn read(answers: &Answers) -> QueryResult<Definitions> {
         omissions.objects.splice(..0, omitted_options(&database.name, &row));
         Ok((database, omissions))
     };
-    let mut all = sql::gather(user_rows.filter(|([replica], _)| !replica.is_null()).map(read_one))?;
+    let mut all = gather(user_rows.filter(|([replica], _)| !replica.is_null()).map(read_one))?;
     all.sort_by(|one, other| one.0.name.cmp(&other.0.name));
     let mut definitions = Definitions::default();
     for (database, omissions) in all {

@@ -13,7 +13,7 @@ use super::schema::{self, TaosColumn, TaosTable, TaosType};
 use super::sql;
 use crate::backup::fingerprint::aggregate;
 use crate::backup::{
-    Answers, DatabaseDefinition, Fingerprint, QueryResult, SeriesDigest, TimeRange,
+    Answers, DatabaseDefinition, Fingerprint, QueryResult, SeriesDigest, TimeRange, gather,
 };
 use crate::statement::Statement;
 
@@ -54,7 +54,7 @@ pub(super) fn time_bounds(
         let times = times.into_iter().filter(|time| !time.is_null());
         times.map(|time| time.as_i64().ok_or_else(|| response.invalid("oldest"))).collect()
     };
-    let times: Vec<Vec<i64>> = sql::gather(schema::tables(database).iter().map(bounds))?;
+    let times: Vec<Vec<i64>> = gather(schema::tables(database).iter().map(bounds))?;
     let (first, last) = (times.iter().flatten().min(), times.iter().flatten().max());
     Ok(first
         .zip(last)
@@ -77,7 +77,7 @@ pub(super) fn fingerprint(
         let chunks = fields.chunks(COLUMNS_PER_QUERY);
         reads.extend(chunks.map(|fields| digests(&table.name, &source, fields, answers)));
     }
-    Ok(sql::gather(reads)?.into_iter().flatten().collect())
+    Ok(gather(reads)?.into_iter().flatten().collect())
 }
 
 /// Returns the digests of those `fields` that have values.
@@ -108,7 +108,7 @@ fn digests(
         let aggregates = aggregates.collect::<Option<Vec<_>>>().ok_or_else(invalid)?;
         if count > 0 {
             let series = format!("{}.{name}", sql::identifier(table));
-            digests.insert(series, SeriesDigest { count, aggregates });
+            digests.insert(series, SeriesDigest::new(count, aggregates));
         }
     }
     Ok(digests)

@@ -1,7 +1,7 @@
 //! Quotes names and values from the database, and reads lists that can exceed the size limit of a
 //! response.
 
-use crate::backup::{AnswerTable, Answers, QueryResult, Unanswered};
+use crate::backup::{AnswerTable, Answers, QueryResult};
 use crate::statement::Statement;
 
 /// The size limit of a page. Half of the client's limit of 16 MiB leaves room for the response's
@@ -98,18 +98,4 @@ impl PagedList<'_> {
         let pages = self.pages(answers)?.into_iter().map(|page| page.texts(names));
         Ok(pages.collect::<QueryResult<Vec<_>>>()?.concat())
     }
-}
-
-/// Collects the results of independent reads. Unlike `collect`, it requests the missing queries of
-/// all reads in one round.
-pub(super) fn gather<T>(reads: impl IntoIterator<Item = QueryResult<T>>) -> QueryResult<Vec<T>> {
-    let (mut results, mut missing) = (Vec::new(), Vec::new());
-    for read in reads {
-        match read {
-            Ok(result) => results.push(result),
-            Err(Unanswered::Queries(queries)) => missing.extend(queries),
-            Err(failure) => return Err(failure),
-        }
-    }
-    if missing.is_empty() { Ok(results) } else { Err(Unanswered::Queries(missing)) }
 }

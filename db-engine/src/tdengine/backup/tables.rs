@@ -7,7 +7,7 @@ use super::schema::{TaosTable, TaosType};
 use super::sql::{self, NAME_BYTES, PagedList};
 use crate::backup::{
     Answers, DatabaseDefinition, Definition, DefinitionPart, OmittedRows, QueryResult,
-    RestoreStage, TableShape,
+    RestoreStage, TableShape, gather,
 };
 use crate::statement::Statement;
 
@@ -50,7 +50,7 @@ pub(super) fn read(database: &mut DatabaseDefinition, answers: &Answers) -> Quer
     };
     let (mut omitted, mut tables, mut blob_tables) = (Vec::new(), Vec::new(), Vec::new());
     let mut rows = Vec::new();
-    for (table, definitions) in sql::gather(listing.comments.iter().map(describe))? {
+    for (table, definitions) in gather(listing.comments.iter().map(describe))? {
         let Some(definitions) = definitions else {
             let path = sql::path(name, &table.name);
             let description = format!("table {path}, which has a BLOB column");

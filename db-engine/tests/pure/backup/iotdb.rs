@@ -9,11 +9,11 @@ use db_engine::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Instruction, QueryResult,
     TimeRange, Unanswered,
 };
-use db_engine::engine::Topology;
 use db_engine::iotdb::{Iotdb, rest};
 use db_engine::placement::layout::{MoveRole, RegionKind};
 use db_engine::placement::replica_map::{ReplicaMap, ReportedReplica};
 use db_engine::statement::{SqlDialect, Statement};
+use db_engine::topology::{MemberState, Topology, TopologyMember};
 use serde_json::Value;
 
 use crate::golden_file;
@@ -32,7 +32,9 @@ fn read<T>(recording: &str, evaluate: impl Fn(&Answers) -> QueryResult<T>) -> T 
         };
         for query in queries {
             let (path, body) = rest::request(&query);
-            let line = recorded.iter().find(|it| it["path"] == path && it["sql"] == query.text);
+            // The recorded device lists have no order, and fit on one page.
+            let text = query.text.split(" ORDER BY ").next().unwrap();
+            let line = recorded.iter().find(|it| it["path"] == path && it["sql"] == text);
             let line = line.unwrap_or_else(|| panic!("not recorded: {path} {body}"));
             let answer =
                 rest::parse(query.dialect, 200, line["answer"].to_string().as_bytes()).unwrap();
@@ -53,6 +55,22 @@ fn current_release_gives_these_definitions_and_fingerprints() {
         "tests/pure/golden/backup-iotdb-2.0.12.txt",
         &describe("backup-2.0.12"),
     );
+}
+
+#[test]
+fn archive_loses_only_its_ttls() {
+    for mut database in read("backup", |answers| Iotdb.definitions(answers)).databases {
+        let sets_ttl = |definition: &&db_engine::backup::Definition| {
+            let text = definition.statement("d", "").text;
+            text.starts_with("SET TTL") || text.contains("PROPERTIES TTL")
+        };
+        let others = Vec::from_iter(
+            database.definitions.iter().filter(|definition| !sets_ttl(definition)).cloned(),
+        );
+        assert!(database.retention_seconds.is_none() || others.len() < database.definitions.len());
+        Iotdb.remove_ttls(&mut database);
+        assert_eq!(database.definitions, others);
+    }
 }
 
 fn describe(recording: &str) -> String {
@@ -113,7 +131,17 @@ fn one_replica_of_each_data_region_is_exported() {
             replicas.collect(),
         )
         .unwrap();
-        let topology = Topology { replicas: Some(map.into()), ..Topology::default() };
+        let running = TopologyMember {
+            id: 1,
+            kind: String::new(),
+            state: MemberState::Running,
+            status: String::new(),
+            regions: 4,
+            regions_max: None,
+            since: None,
+        };
+        let members = ["a", "b"].map(|name| (name.to_owned(), running.clone())).into();
+        let topology = Topology { members, replicas: Some(map.into()), ..Topology::default() };
         let databases =
             vec![DatabaseDefinition { name: "root.a".to_owned(), ..Default::default() }];
         let units = Iotdb

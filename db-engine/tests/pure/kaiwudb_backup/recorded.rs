@@ -31,6 +31,19 @@ fn every_kind_of_object_has_a_definition() {
 }
 
 #[test]
+fn archive_loses_only_its_retention() {
+    let mut databases = backups().definitions(&recorded()).unwrap().databases;
+    let text = |databases: &[db_engine::backup::DatabaseDefinition]| {
+        Vec::from_iter(databases.iter().flat_map(|database| render(&database.definitions)))
+            .join("\n")
+    };
+    let before = text(&databases);
+    databases.iter_mut().for_each(|database| backups().remove_ttls(database));
+    assert_ne!(text(&databases), before);
+    assert_eq!(text(&databases), before.replace("RETENTIONS 34560000s", "RETENTIONS 0s"));
+}
+
+#[test]
 fn one_database_needs_no_query_of_another() {
     let mut answers = recorded();
     let all = backups().definitions(&answers).unwrap();

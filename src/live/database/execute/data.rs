@@ -102,9 +102,11 @@ pub(crate) async fn access(
         DataRequest::TimeBounds(scope, database) => DataResponse::TimeBounds(
             read(api, scope, |engine, answers| engine.time_bounds(database, answers)).await?,
         ),
-        DataRequest::Fingerprint(scope, database, range) => DataResponse::Fingerprint(
-            read(api, scope, |engine, answers| engine.fingerprint(database, range, answers))
-                .await?,
+        DataRequest::Fingerprint(scope, database, range, method) => DataResponse::Fingerprint(
+            read(api, scope, |engine, answers| {
+                engine.fingerprint_by(method, database, range, answers)
+            })
+            .await?,
         ),
         DataRequest::Operate(scope, member, operation) => {
             operate(api, scope, member, operation).await?

@@ -1,5 +1,6 @@
 //! Backups of a real IoTDB, with real restic and a real S3 server on the nodes' network.
 
+mod archive;
 mod failures;
 mod recovery;
 mod speed;

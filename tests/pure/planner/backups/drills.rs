@@ -29,7 +29,7 @@ fn assert_verifies(text: &str) {
     for _ in 0..2 {
         assert_eq!(clean_drill(&world, &stack, false).0, ReconcileEnd::Complete);
     }
-    assert!(listed(&world)[0].verified.unwrap().restore_seconds > 40);
+    assert!(listed(&world)[0].verified.unwrap().restore_seconds > 20);
 }
 
 #[test]

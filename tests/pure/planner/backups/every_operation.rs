@@ -87,6 +87,7 @@ impl Scene {
                         stack.backups["nightly"].source(&stack.name, BackupAt::Latest),
                     ),
                     purpose: RestorePurpose::Drill,
+                    part: None,
                 },
             ),
         ]

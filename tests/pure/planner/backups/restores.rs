@@ -34,7 +34,7 @@ fn has_copy(world: &Sandbox) -> bool {
 fn interrupt_load(world: &Sandbox, plan: &Plan) {
     let is_loading = |it: &StepEvent| {
         task(plan, it) == "load"
-            && matches!(&it.kind, StepEventKind::Waiting { why, .. } if why[0].contains("part 2"))
+            && matches!(&it.kind, StepEventKind::Waiting { why, .. } if why[0].contains("parts loaded, about"))
     };
     assert!(!run_until(world, plan, is_loading).is_complete(plan));
 }

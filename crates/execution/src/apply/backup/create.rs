@@ -84,6 +84,7 @@ pub(super) async fn survey(
         definitions,
         members: BTreeMap::new(),
         fingerprints: BTreeMap::new(),
+        method: run.engine()?.fingerprint_method(),
         has_every_replica: false,
         down_members: BTreeSet::new(),
         extents,
@@ -150,6 +151,7 @@ async fn upload_member(
     let command = WorkerCommand::Upload {
         host: format!("{}/{address}", backup.series.site),
         tags: backup.tags(SnapshotKind::Files),
+        limit: run.action.repository.upload_limit,
     };
     let output = jobs::command(run, worker, &command).await?;
     let uploaded =
@@ -200,6 +202,7 @@ pub(super) async fn commit(
 ) -> Result<BackupResult, StepOutcome> {
     let anomalies = retention::anomalies(&catalog.backups(), &manifest.backup);
     manifest.backup.flags.extend(anomalies);
+    manifest.backup.seconds = u64::try_from(run.context.world.now() - manifest.backup.time).ok();
     let tags = manifest.backup.tags(SnapshotKind::Manifest);
     catalog.snapshots.push(repository::write(run, tags, manifest.encode().map_err(failed)?).await?);
     Ok(BackupResult::Created {

@@ -1,6 +1,8 @@
 //! Typed access to the database of a backup or a restore.
 
-use db_engine::backup::{DatabaseDefinition, Definitions, Fingerprint, TimeRange};
+use db_engine::backup::{
+    DatabaseDefinition, Definitions, Fingerprint, FingerprintMethod, TimeRange,
+};
 use db_engine::engine::Topology;
 use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
 use tsinfra_model::observed::{DatabaseView, Observed, ReadScope};
@@ -97,7 +99,18 @@ pub(super) async fn fingerprint(
     database: &DatabaseDefinition,
     range: TimeRange,
 ) -> Result<Fingerprint, StepOutcome> {
-    match request(run, DataRequest::Fingerprint(&run.action.database, database, range)).await? {
+    fingerprint_by(run, run.engine()?.fingerprint_method(), database, range).await
+}
+
+pub(super) async fn fingerprint_by(
+    run: TaskRun<'_>,
+    method: FingerprintMethod,
+    database: &DatabaseDefinition,
+    range: TimeRange,
+) -> Result<Fingerprint, StepOutcome> {
+    match request(run, DataRequest::Fingerprint(&run.action.database, database, range, method))
+        .await?
+    {
         DataResponse::Fingerprint(fingerprint) => Ok(fingerprint),
         _ => Err(out_of_order()),
     }

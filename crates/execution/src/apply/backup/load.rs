@@ -1,16 +1,15 @@
-//! The first part of a restore: creates the backup's definitions, and loads its files through one
-//! member.
+//! The first part of a restore: creates the backup's definitions, and loads its files.
 
 use db_engine::backup::{DatabaseDefinition, RestoreStage};
 use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
 use tsinfra_model::backup::task::RestoreTarget;
-use tsinfra_model::backup::worker::WorkerCommand;
 
 use super::define::define;
+use super::parts::{self, Part};
 use super::restore_progress::{RestoreProgress, marks, reset_marks};
 use super::task_run::{TaskRun, failed};
-use super::{client_rows, databases, repository};
+use super::{client_rows, databases};
 use crate::apply::outcome::StepOutcome;
 
 /// Deletes what an unfinished restore has created.
@@ -30,7 +29,7 @@ async fn start_over(
     reset_marks(run, &restore.mark).await
 }
 
-/// Returns the member that runs the statements and imports.
+/// Returns the member that runs the statements.
 pub(super) async fn loader(run: TaskRun<'_>) -> Result<MemberHandle, StepOutcome> {
     let (topology, _) = databases::observe(run).await?;
     databases::member(run.first_worker()?, &topology)
@@ -71,23 +70,16 @@ pub(super) async fn run(
     let units = units.filter_map(|(files, unit)| {
         Some((files, unit, &selected.iter().find(|(source, _)| *source == unit.database)?.1))
     });
-    let units: Vec<_> = units.collect();
-    for (at, (files, unit, target)) in units.iter().enumerate() {
-        let mark = format!("{}.{at}", restore.mark);
-        if marks.contains(&mark) && existing.database(&target.name).is_some() {
-            continue;
-        }
-        let what = format!("part {} of {} ({})", at + 1, units.len(), unit.database);
-        let download = WorkerCommand::Download {
-            snapshot: files.snapshot.clone(),
-            directory: unit.directory.clone(),
-        };
-        let backup = &restore.manifest.backup;
-        repository::read(run, catalog, &format!("downloading {what}"), backup, download).await?;
-        let import = DataOperation::Import(unit, target);
-        databases::operate(run, &format!("loading {what}"), &member, import).await?;
-        repository::command(run, "recording the progress", WorkerCommand::Mark(mark)).await?;
-    }
+    let parts = units.enumerate().map(|(at, (files, unit, target))| Part {
+        mark: format!("{}.{at}", restore.mark),
+        snapshot: &files.snapshot,
+        unit,
+        target,
+    });
+    let pending = parts.filter(|part| {
+        !marks.contains(&part.mark) || existing.database(&part.target.name).is_none()
+    });
+    parts::load(run, catalog, &restore.manifest.backup, pending.collect()).await?;
     let live = restore.live_definitions(run).await?;
     for (_, wanted) in selected.iter().filter(|_| restore.target != RestoreTarget::Existing) {
         if let Some(found) = live.database(&wanted.name) {

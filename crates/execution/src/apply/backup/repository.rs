@@ -1,7 +1,9 @@
 //! Commands that concern a repository as a whole, and the records about its backups.
 
 use futures_util::future::try_join_all;
-use tsinfra_model::backup::catalog::{Catalog, FOUND, ResticSnapshot, SnapshotKind};
+use tsinfra_model::backup::catalog::{
+    CHECK, Catalog, CheckedPart, FOUND, ResticSnapshot, SnapshotKind,
+};
 use tsinfra_model::backup::restic;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSummary, Verification};
 use tsinfra_model::backup::task::BackupResult;
@@ -60,8 +62,9 @@ pub(super) async fn write_record(
     Ok(())
 }
 
-pub(super) async fn check(run: TaskRun<'_>) -> Result<(), StepOutcome> {
-    command(run, "reading all data in the repository", WorkerCommand::Check).await.map(drop)
+pub(super) async fn check(run: TaskRun<'_>, part: CheckedPart) -> Result<(), StepOutcome> {
+    let what = format!("reading part {} of {} of the repository", part.number, part.count);
+    command(run, &what, WorkerCommand::Check(part)).await.map(drop)
 }
 
 pub(super) async fn record(
@@ -76,7 +79,9 @@ pub(super) async fn record(
     let verified = Some(Verification { time: run.context.world.now(), restore_seconds });
     let mut backup = BackupSummary { verified, ..backup };
     backup.flags.remove(&BackupFlag::Damaged);
-    write_record(run, catalog, backup.tags(SnapshotKind::Drill)).await?;
+    let mut tags = backup.tags(SnapshotKind::Drill);
+    tags.push(format!("{CHECK}={}", catalog.next_check()));
+    write_record(run, catalog, tags).await?;
     Ok(BackupResult::Verified { backup })
 }
 

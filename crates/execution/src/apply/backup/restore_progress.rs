@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::backup::{DatabaseDefinition, Definitions, TimeRange};
+use db_engine::drivers::driver;
 use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::task::RestoreTarget;
 use tsinfra_model::backup::worker::WorkerCommand;
@@ -72,7 +73,16 @@ impl RestoreProgress {
                 Some(part) => part.target.clone(),
                 None => source.name.clone(),
             };
-            Some((source.name.as_str(), DatabaseDefinition { name, ..source.clone() }))
+            let mut target = DatabaseDefinition { name, ..source.clone() };
+            if let Some(engine) = driver(self.manifest.engine)
+                .info()
+                .backups
+                .filter(|_| self.part.as_ref().is_some_and(DatabaseRestore::is_archive))
+            {
+                engine.remove_ttls(&mut target);
+                target.retention_seconds = None;
+            }
+            Some((source.name.as_str(), target))
         });
         restored.collect()
     }

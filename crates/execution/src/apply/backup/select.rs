@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use sha2::{Digest as _, Sha256};
 use tsinfra_model::backup::catalog::Catalog;
-use tsinfra_model::backup::choice::choose;
+use tsinfra_model::backup::choice::{ChosenBackup, choose, covering};
 use tsinfra_model::backup::contents::{BackupContents, BackupLookup};
 use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::summary::BackupSummary;
@@ -38,12 +38,25 @@ pub(super) async fn describe(
     catalog: &mut Catalog,
     source: &RestoreSource,
     purpose: RestorePurpose,
+    part: Option<&DatabaseRestore>,
 ) -> Result<BackupLookup, StepOutcome> {
-    let chosen = match choose(&catalog.backups(), source, purpose, run.context.world.now()) {
+    let backups = catalog.backups();
+    let mut chosen = match choose(&backups, source, purpose, run.context.world.now()) {
         Ok(chosen) => chosen,
         Err(error) => return Ok(error.into()),
     };
-    let manifest = read_manifest(run, catalog, &chosen.backup).await?;
+    let mut manifest = read_manifest(run, catalog, &chosen.backup).await?;
+    if let Some(part) = part.filter(|_| source.id.is_none() && source.before.is_none())
+        && let Some(from) = part.from
+        && let Some(ttl) = manifest
+            .definitions
+            .database(&part.database)
+            .and_then(|database| database.retention_seconds)
+        && let Some(older) = covering(&backups, &chosen.backup, from, ttl)
+    {
+        chosen = ChosenBackup { backup: older.clone(), skipped: Vec::new() };
+        manifest = read_manifest(run, catalog, older).await?;
+    }
     Ok(BackupLookup::Found(Box::new(BackupContents::new(chosen, &manifest))))
 }
 

@@ -1,31 +1,21 @@
 //! The second part of a restore: compares the restored rows with the manifest, and only then sets
 //! TTLs and trims a time range.
 
-use std::time::Duration;
-
-use db_engine::backup::fingerprint::Strictness;
-use db_engine::backup::{DatabaseDefinition, Definitions, RestoreStage, TimeRange, ranges};
+use db_engine::backup::{DatabaseDefinition, RestoreStage, TimeRange};
 use tsinfra_model::backup::catalog::Catalog;
-use tsinfra_model::backup::format_time;
-use tsinfra_model::backup::manifest::RangeFingerprint;
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
 use tsinfra_model::backup::task::{BackupResult, RestoreTarget};
-use tsinfra_model::observed::ReadScope;
 use tsinfra_model::stack::DatabaseRestore;
 
+use super::compare::{Comparison, compare, expiring_values};
 use super::define::define;
 use super::restore_progress::{RestoreProgress, reset_marks};
 use super::task_run::{TaskRun, failed};
 use super::{databases, load, repository};
-use crate::apply::lock_guard::pause;
 use crate::apply::outcome::StepOutcome;
 
 /// The most mismatches that an error lists.
 const MISMATCHES_SHOWN: usize = 5;
-
-/// A mismatch is read again after this time, because a query may reach a replica that is still
-/// loading.
-const RECHECK_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(
     run: TaskRun<'_>,
@@ -68,6 +58,11 @@ pub(super) async fn run(
             kept_values = Some(trim(run, &member, &database, part, extent).await?);
         }
     }
+    let expired_values = if restore.target == RestoreTarget::Existing {
+        0
+    } else {
+        expiring_values(run, &restore).await?
+    };
     define(run, &member, &mut restore, RestoreStage::Last, live).await?;
     let RestoreProgress { manifest, not_restored, client_tables, .. } = restore;
     Ok(BackupResult::Restored {
@@ -75,6 +70,7 @@ pub(super) async fn run(
         compared_values,
         skipped_values,
         kept_values,
+        expired_values,
         omitted_rows,
         not_restored,
         client_tables,
@@ -105,64 +101,6 @@ fn summarize(mismatches: &[String]) -> String {
     let more = mismatches.len().saturating_sub(MISMATCHES_SHOWN);
     let more = if more > 0 { format!("; and {more} more") } else { String::new() };
     mismatches[..mismatches.len().min(MISMATCHES_SHOWN)].join("; ") + &more
-}
-
-#[derive(Default)]
-struct Comparison {
-    mismatches: Vec<String>,
-    compared_values: u64,
-    skipped_values: u64,
-}
-
-async fn compare(
-    run: TaskRun<'_>,
-    restore: &RestoreProgress,
-    live: &Definitions,
-) -> Result<Comparison, StepOutcome> {
-    let may_have_more =
-        restore.manifest.has_every_replica || restore.target == RestoreTarget::Existing;
-    let strictness = if may_have_more { Strictness::AtLeast } else { Strictness::Exact };
-    let mut all = Comparison::default();
-    for (source, database) in restore.databases() {
-        let retention_seconds =
-            live.database(&database.name).and_then(|found| found.retention_seconds);
-        let database = DatabaseDefinition { retention_seconds, ..database };
-        let what = format!("reading the rows of {}", database.name);
-        for RangeFingerprint { range, stable } in
-            restore.manifest.fingerprints.get(source).into_iter().flatten()
-        {
-            let read = async || {
-                let found =
-                    run.watch(&what, databases::fingerprint(run, &database, *range)).await?;
-                Ok::<_, StepOutcome>(stable.mismatches(&found, strictness))
-            };
-            let mut mismatches = read().await?;
-            if !mismatches.is_empty() && all.mismatches.is_empty() {
-                pause(run.context.world, &ReadScope::default(), RECHECK_DELAY).await;
-                mismatches = read().await?;
-            }
-            let (compared, changed) = stable.counts();
-            all.skipped_values += changed;
-            if ranges::has_expired_rows(&database, *range, run.context.world.now()) {
-                all.skipped_values += compared;
-                continue;
-            }
-            all.compared_values += compared;
-            let [start, end] = [range.start, range.end]
-                .map(|ticks| format_time(ticks / database.ticks_per_second.max(1)));
-            let when = if range.start < range.end {
-                format!(" from {start} to {end}")
-            } else {
-                String::new()
-            };
-            all.mismatches.extend(
-                mismatches
-                    .into_iter()
-                    .map(|mismatch| format!("in {}{when}, {mismatch}", database.name)),
-            );
-        }
-    }
-    Ok(all)
 }
 
 /// Deletes the restored rows outside the requested time range, and checks that they are gone.

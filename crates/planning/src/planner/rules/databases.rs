@@ -17,5 +17,6 @@ pub mod replication;
 
 pub mod backups;
 pub mod drills;
+pub mod durations;
 pub mod backup_changes;
 pub mod restore_rules;

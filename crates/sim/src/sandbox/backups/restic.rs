@@ -181,7 +181,7 @@ fn execute(
         WorkerCommand::Prune => {
             exclusive(open(backups, worker, false)?)?;
         }
-        WorkerCommand::Check => {
+        WorkerCommand::Check(_) => {
             open(backups, worker, false)?;
             if is_corrupt {
                 return Err(SimResticError::Corrupt);

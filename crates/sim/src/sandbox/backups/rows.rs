@@ -69,7 +69,7 @@ pub(super) fn serve(
             let end = rows(&database.name).map(|(_, series)| series.end * TICKS_PER_SECOND).max();
             DataResponse::TimeBounds(start.zip(end).map(|(start, end)| TimeRange { start, end }))
         }
-        DataRequest::Fingerprint(_, database, range) => {
+        DataRequest::Fingerprint(_, database, range, _) => {
             let all = rows(&database.name);
             let all = all.filter_map(|(name, series)| Some((name.clone(), digest(series, range)?)));
             DataResponse::Fingerprint(all.collect())
@@ -158,7 +158,7 @@ fn digest(series: &SimSeries, range: TimeRange) -> Option<SeriesDigest> {
     let [start, end] = seconds(range);
     let count = end.min(series.end) - start.max(series.start);
     let aggregates = vec![Some(series.value as f64)];
-    (count > 0).then(|| SeriesDigest { count: count.unsigned_abs(), aggregates })
+    (count > 0).then(|| SeriesDigest::new(count.unsigned_abs(), aggregates))
 }
 
 /// Returns the key of a running member's staging directory.

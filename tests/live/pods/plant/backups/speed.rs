@@ -1,101 +1,158 @@
-//! The benchmark of backups: their time against plain restic, the upload after 1% new data, and the client's longest wait.
+//! The benchmark of backups and restores, against plain restic and a plain `LOAD` of the same files.
+//!
+//! `TSINFRA_VALUES` and `TSINFRA_SERIES` set the size of the database.
 
-use std::time::Instant;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use super::PodFixture;
-use super::store::REPOSITORY;
+use super::store::{REPOSITORY, Store};
 use crate::parallel::print_uncaptured;
 use crate::pods::nodes::files_under;
+use crate::process::pause;
 
-/// The values in the database. Each takes about 8 bytes, because they do not compress.
-const VALUES: u64 = 40_000_000;
+const SERIES_PER_DEVICE: u64 = 20;
 
-const SERIES: u64 = 20;
+fn size(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
+}
+
+fn seconds(work: impl FnOnce()) -> f64 {
+    let started = Instant::now();
+    work();
+    started.elapsed().as_secs_f64()
+}
 
 #[test]
 #[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
 fn backup_benchmark() {
-    let (mut plant, store) = PodFixture::with_backups("speed");
-    let rows = VALUES / SERIES;
+    // Each value takes about 8 bytes, because the values do not compress.
+    let (values, series) = (size("TSINFRA_VALUES", 40_000_000), size("TSINFRA_SERIES", 20));
+    let (rows, devices) = (values / series, series / SERIES_PER_DEVICE);
+    let mut plant = PodFixture::enter("speed");
+    let store = Store::start(&plant.bed);
+    plant.become_stack("speed", 2, &store);
     // With compaction, the second backup would also upload the files that compaction has rewritten.
-    plant.sql("SET CONFIGURATION 'enable_seq_space_compaction'='false' 'enable_unseq_space_compaction'='false' 'enable_cross_space_compaction'='false'");
-    plant.fill(0..rows);
+    let settings =
+        ["seq", "unseq", "cross"].map(|kind| format!("enable_{kind}_space_compaction = false\n"));
+    plant.edit(
+        "wal_buffer_size",
+        &format!("{}query_timeout_threshold = 4000\nwal_buffer_size", settings.concat()),
+    );
+    plant.add_backup_table().apply("created");
+    plant.fill(devices, 0..rows);
+    plant.log_step("filled");
     plant.start_writing();
-    let backup = |what: &str| {
-        let (started, run) =
-            (Instant::now(), plant.start(&["backup", "--auto-approve", "--json"]).1.wait());
-        let (took, gap) = (
-            started.elapsed().as_secs_f64(),
-            plant.writer.as_ref().expect("a writer").lap().longest,
-        );
-        let mut events =
-            run.text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        let result =
-            events.find(|it| it["result"] == "created").unwrap_or_else(|| panic!("{}", run.text));
-        let [bytes, added] = [&result["backup"]["bytes"], &result["added_bytes"]]
-            .map(|it| it.as_f64().expect("a size"));
-        print_uncaptured(&format!(
-            "{what}: {took:.1} s, {bytes} bytes, {:.1}% uploaded, longest write gap {gap:.1?}",
-            100.0 * added / bytes
-        ));
-        let steps = run
-            .text
-            .lines()
-            .filter(|it| it.contains("done after"))
-            .filter_map(|it| serde_json::from_str::<Value>(it).ok());
-        steps.for_each(|it| print_uncaptured(&format!("  {}", it["@message"])));
-        took
-    };
-    let first = backup("first backup");
+    let first = plant.measure("first backup", &["backup"]);
 
-    let replica = store
-        .disks(plant.name)
-        .into_iter()
-        .map(|it| it.join("data"))
-        .flat_map(|it| files_under(&it));
-    let file = replica
-        .map(|it| it.display().to_string())
-        .find(|it| it.contains("/sequence/root.bulk/"))
-        .expect("a file");
-    let (plain, (directory, _)) =
-        (format!("{REPOSITORY}-plain"), file.split_once("root.bulk/").expect("a directory"));
-    assert!(
-        store.restic(&plain).args(["init", "--quiet"]).status().expect("restic runs").success()
-    );
-    let started = Instant::now();
-    assert!(
-        store
-            .restic(&plain)
-            .args(["backup", "--quiet", directory])
-            .status()
-            .expect("restic runs")
-            .success()
-    );
-    let restic = started.elapsed().as_secs_f64();
+    let (plain, directory) = (format!("{REPOSITORY}-plain"), bulk_directory(&store, plant.name));
+    let restic = |arguments: &[&str]| {
+        seconds(|| {
+            assert!(
+                store
+                    .restic(&plain)
+                    .arg("--quiet")
+                    .args(arguments)
+                    .status()
+                    .expect("restic runs")
+                    .success()
+            )
+        })
+    };
+    restic(&["init"]);
+    let upload = restic(&["backup", directory.to_str().expect("a path")]);
     print_uncaptured(&format!(
-        "plain restic: {restic:.1} s; tsinfra takes {:.2} times as long",
-        first / restic
+        "restic backup: {upload:.1} s; tsinfra takes {:.1} s more than 1.5 times that",
+        first - 1.5 * upload
     ));
 
-    plant.fill(rows..rows + rows / 100);
-    plant.log_step("1% more rows");
-    backup("second backup");
+    plant.fill(devices, rows..rows + rows / 100);
+    plant.measure("backup after 1% new rows", &["backup"]);
+    plant.stop_writing();
+
+    plant.sql("DELETE DATABASE root.bulk");
+    let restore = plant.measure("restore", &["restore", "db", "--database", "root.bulk"]);
+    plant.sql("DELETE DATABASE root.bulk");
+    let volume = directory.ancestors().find(|path| path.join("ext").exists()).expect("a volume");
+    let target = volume.join("ext/plain");
+    std::fs::create_dir(&target).expect("a directory that the member can read");
+    let snapshot = format!("latest:{}", directory.display());
+    let download = restic(&["restore", &snapshot, "--target", target.to_str().expect("a path")]);
+    let mut files = files_under(&target);
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "tsfile"));
+    files.sort();
+    let statement = |file: &PathBuf| {
+        format!("LOAD '/iotdb/{}'", file.strip_prefix(volume).expect("a file").display())
+    };
+    let load = seconds(|| files.iter().for_each(|file| drop(plant.sql(&statement(file)))));
+    print_uncaptured(&format!(
+        "restic restore: {download:.1} s; LOAD: {load:.1} s; tsinfra takes {:.2} times as long",
+        restore / (download + load)
+    ));
+    plant.measure("drill", &["drill"]);
+}
+
+/// Returns the directory of one replica of `root.bulk`.
+fn bulk_directory(store: &Store, stack: &str) -> PathBuf {
+    let mut files = store.disks(stack).into_iter().flat_map(|disk| files_under(&disk.join("data")));
+    let directory = |file: PathBuf| {
+        file.ancestors().find(|path| path.ends_with("sequence/root.bulk")).map(Path::to_owned)
+    };
+    files.find_map(directory).expect("a file")
 }
 
 impl PodFixture {
-    /// Writes a row of [`SERIES`] values at each of these times. The database derives most of them from one series.
-    fn fill(&self, times: std::ops::Range<u64>) {
-        for chunk in Vec::from_iter(times.clone()).chunks(20_000) {
+    /// Runs a command, and prints its figures. Returns its duration in seconds.
+    fn measure(&self, what: &str, command: &[&str]) -> f64 {
+        let started = Instant::now();
+        let (handle, process) = self.start(&[command, &["--auto-approve", "--json"]].concat());
+        let (run, peak) = std::thread::scope(|scope| {
+            let read = || handle.peak_memory().inspect(|_| pause(Duration::from_millis(50)));
+            let peak = scope.spawn(move || std::iter::from_fn(read).last().unwrap_or_default());
+            (process.wait(), peak.join().expect("a peak"))
+        });
+        let took = started.elapsed().as_secs_f64();
+        assert_eq!(run.code, Some(0), "{}", run.text);
+        let gap = self.writer.as_ref().map(|writer| writer.lap().longest);
+        print_uncaptured(&format!(
+            "{what}: {took:.1} s, peak memory {peak}, longest write gap {gap:.1?}"
+        ));
+        for event in run.text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
+            let message = event["@message"].as_str().unwrap_or_default();
+            if event["result"] == "created" {
+                print_uncaptured(&format!(
+                    "  {} bytes, {} uploaded",
+                    event["backup"]["bytes"], event["added_bytes"]
+                ));
+            } else if message.contains("done after") && !message.ends_with("ms") {
+                print_uncaptured(&format!("  {message}"));
+            }
+        }
+        took
+    }
+
+    /// Writes a row to each device at each of these times. The database derives most values from one series.
+    pub(super) fn fill(&self, devices: u64, times: Range<u64>) {
+        for chunk in Vec::from_iter(times).chunks(10_000) {
             let values: Vec<String> =
                 chunk.iter().map(|time| format!("({time}, {time}.5)")).collect();
-            self.sql(&format!("INSERT INTO root.bulk.d(time, s0) VALUES {}", values.join(",")));
+            let (start, end) = (chunk[0], chunk[chunk.len() - 1]);
+            self.sql(&format!("INSERT INTO root.source.d(time, s) VALUES {}", values.join(",")));
+            for device in 0..devices {
+                let series = (0..SERIES_PER_DEVICE).map(|at| device * SERIES_PER_DEVICE + at + 1);
+                let (values, names): (Vec<_>, Vec<_>) =
+                    series.map(|at| (format!("sin(s * {at}.1)"), format!("s{at}"))).unzip();
+                self.sql(&format!(
+                    "SELECT {} INTO ALIGNED root.bulk.d{device}({}) FROM root.source.d WHERE time >= {start} AND time <= {end}",
+                    values.join(", "),
+                    names.join(", ")
+                ));
+            }
         }
-        for series in 1..SERIES {
-            let (start, end) = (times.start, times.end);
-            self.sql(&format!("SELECT sin(s0 * {series}.1) INTO root.bulk.d(s{series}) FROM root.bulk.d WHERE time >= {start} AND time < {end}"));
-        }
+        self.sql("DELETE DATABASE root.source");
         self.flush();
     }
 }

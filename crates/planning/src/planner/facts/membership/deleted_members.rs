@@ -9,9 +9,8 @@ use tsinfra_model::plan::step::{Action, Expect, Step};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 
 use crate::model::cluster::ClusterModel;
-use crate::model::pool::PoolModel;
 use crate::planner::facts::objects::ownership;
-use crate::planner::facts::storage::{claims, retained_data};
+use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 
 /// Returns, by cluster, the members whose data a plan deletes. Includes only deleted clusters in
@@ -76,29 +75,4 @@ pub fn missing_members<'a>(input: &PlanInput<'_>, cluster: &ClusterModel<'a>) ->
     let deleted =
         cluster.state.into_iter().flat_map(|state| &state.deleted_members).map(String::as_str);
     deleted.filter(|member| !has_claim(member)).collect()
-}
-
-/// Returns the members that have lost their data while their cluster was stopped, if the others are
-/// no majority. In an engine whose members all vote, such a cluster never starts.
-pub fn lost_majority<'a>(input: &PlanInput<'a>, cluster: &ClusterModel<'_>) -> Vec<&'a str> {
-    let is_running = |pool: &PoolModel<'_>| {
-        pool.live.is_some() || input.observed.pods_of(&pool.stateful_set).next().is_some()
-    };
-    if cluster.engine.info().bootstrap_statement.is_none() || cluster.pools.iter().any(is_running) {
-        return Vec::new();
-    }
-    let (names, mut kept, mut lost) = (&input.stack.names, BTreeSet::new(), BTreeSet::new());
-    for (claim, item) in input.observed.inventory.iter().flat_map(|inventory| &inventory.items) {
-        let is_own = |set: ObjectKey| cluster.storage_pools().any(|pool| pool.stateful_set == set);
-        if claim.kind != Kind::PersistentVolumeClaim
-            || !names.set_of_claim(claim).is_some_and(is_own)
-        {
-            continue;
-        }
-        let has_data = input.observed.objects.contains_key(claim)
-            || retained_data::stays_in_state(input, claim, item);
-        if has_data { &mut kept } else { &mut lost }.extend(names.member_of_claim(claim));
-    }
-    let lost = Vec::from_iter(lost.difference(&kept).copied());
-    if kept.is_empty() || lost.len() < kept.len() { Vec::new() } else { lost }
 }

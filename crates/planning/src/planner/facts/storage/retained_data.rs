@@ -1,11 +1,15 @@
 //! Volumes that still hold the data of deleted PVCs.
 
+use std::collections::BTreeSet;
+
 use tsinfra_model::inventory::InventoryItem;
-use tsinfra_model::k8s::object::{LABEL_TIER, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_TIER, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 
 use crate::desired::DesiredPool;
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::deleted_members;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::recycling;
@@ -84,4 +88,29 @@ pub fn previous_volume<'a>(input: &PlanInput<'a>, claim: &ObjectKey) -> Option<&
 pub fn has_reserved_volume(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     let mut volumes = input.observed.objects.volumes_for(claim);
     volumes.any(|(_, live)| live.as_volume().claim_uid().is_none())
+}
+
+/// Returns the members that have lost their data while their cluster was stopped, if the others are
+/// no majority. In an engine whose members all vote, such a cluster never starts.
+pub fn lost_majority<'a>(input: &PlanInput<'a>, cluster: &ClusterModel<'_>) -> Vec<&'a str> {
+    let is_running = |pool: &PoolModel<'_>| {
+        pool.live.is_some() || input.observed.pods_of(&pool.stateful_set).next().is_some()
+    };
+    if cluster.engine.info().bootstrap_statement.is_none() || cluster.pools.iter().any(is_running) {
+        return Vec::new();
+    }
+    let (names, mut kept, mut lost) = (&input.stack.names, BTreeSet::new(), BTreeSet::new());
+    for (claim, item) in input.observed.inventory.iter().flat_map(|inventory| &inventory.items) {
+        let is_own = |set: ObjectKey| cluster.storage_pools().any(|pool| pool.stateful_set == set);
+        if claim.kind != Kind::PersistentVolumeClaim
+            || !names.set_of_claim(claim).is_some_and(is_own)
+        {
+            continue;
+        }
+        let has_data =
+            input.observed.objects.contains_key(claim) || stays_in_state(input, claim, item);
+        if has_data { &mut kept } else { &mut lost }.extend(names.member_of_claim(claim));
+    }
+    let lost = Vec::from_iter(lost.difference(&kept).copied());
+    if kept.is_empty() || lost.len() < kept.len() { Vec::new() } else { lost }
 }

@@ -9,7 +9,7 @@ use tsinfra_model::backup::summary::{BackupFlag, BackupSummary};
 use tsinfra_model::backup::task::RestoreTarget;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::{Cluster, DatabaseRestore, RestorePurpose, RestoreSource};
-use tsinfra_model::wording::{bytes, summarize_names};
+use tsinfra_model::wording::{approximate_duration, bytes, summarize_names};
 
 use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::restores::{
@@ -27,8 +27,8 @@ pub struct RestoreRequest<'a> {
     /// The database to restore, or `None` for the whole cluster.
     pub part: Option<&'a DatabaseRestore>,
     pub target: RestoreTarget,
-    /// The pod that loads the data.
-    pub loader: String,
+    /// The pods that can load the data. The first one stores the progress.
+    pub loaders: Vec<String>,
 }
 
 /// Reports a `restore` key that has no effect, and refuses to admit clients to a cluster whose
@@ -142,10 +142,10 @@ pub fn check_database<'a>(
     part: &'a DatabaseRestore,
 ) -> Checked<RestoreRequest<'a>> {
     let mut found = Findings::default();
-    let request = loader(input, cluster, part).and_then(|loader| {
+    let request = loaders(input, cluster, part).and_then(|loaders| {
         let target = target(input, &mut found, cluster, part)?;
         let mut request =
-            RestoreRequest { source: source.clone(), part: Some(part), target, loader };
+            RestoreRequest { source: source.clone(), part: Some(part), target, loaders };
         pin_backup(input, &mut found, cluster, &mut request).map(|()| request)
     });
     // A refused restore may need its consent later.
@@ -177,6 +177,8 @@ fn pin_backup(
     match chosen_backup(input, cluster, source, *part)? {
         Some(chosen) => {
             describe(found, cluster, &chosen);
+            found.merge(describe_archive(input, cluster, *part));
+
             source.id = Some(chosen.backup.id);
         }
         None if source.id.is_none() => {
@@ -283,14 +285,36 @@ fn describe(
     }
 }
 
+/// Notes that a restore sets no TTL, and warns if the backup has only a part of the time range.
+fn describe_archive(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    part: Option<&DatabaseRestore>,
+) -> Findings {
+    let mut found = Findings::default();
+    if let Some(part) = part.filter(|part| part.is_archive())
+        && let Some(BackupLookup::Found(contents)) =
+            input.lookups.and_then(|lookups| lookups.get(cluster.name))
+        && let Some(ttl) = contents.ttls.get(&part.database)
+    {
+        let BackupSummary { id, time, .. } = &contents.chosen.backup;
+        found.note(format!("The restore sets no TTL on `{}`, so its rows do not expire. The TTL in the backup is {}.", part.target, approximate_duration(*ttl)));
+        let start = time.saturating_sub_unsigned(*ttl);
+        if part.from.is_some_and(|from| from < start || part.to.is_none_or(|to| to > *time)) {
+            found.note(format!("Warning: backup {id} has only the rows from {} to {}. Other backups may have the rest of the time range. Choose one with --at.", format_time(start), format_time(*time)));
+        }
+    }
+    found
+}
+
 const NEW_CLUSTER_HELP: &str = "restore the backup into a new cluster with the `restore` key. The manual's page on backups describes how to copy the rows from there";
 
-/// Returns the member that loads one database.
-fn loader(
+/// Returns the members that can load one database.
+fn loaders(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
     part: &DatabaseRestore,
-) -> Result<String, RefusalDraft> {
+) -> Result<Vec<String>, RefusalDraft> {
     let engine = cluster.engine.info().backups.filter(|_| cluster.database.url.is_none());
     let engine = engine.ok_or_else(|| {
         RefusalDraft::new(
@@ -314,16 +338,12 @@ fn loader(
     if let Some(pod) = members.down.first() {
         return Err(RefusalDraft::new(format!("{pod} is not running"), SEE_STATUS));
     }
-    let is_declared = |pod: &&String| {
+    let is_declared = |pod: &String| {
         cluster.pools.iter().flat_map(|pool| &pool.addresses).any(|address| host(address) == *pod)
     };
-    Ok(members
-        .running
-        .iter()
-        .find(is_declared)
-        .or(members.running.first())
-        .cloned()
-        .unwrap_or_default())
+    let mut running = members.running;
+    running.sort_by_key(|pod| !is_declared(pod));
+    Ok(running)
 }
 
 fn can_rename(cluster: &ClusterModel<'_>, part: &DatabaseRestore) -> bool {

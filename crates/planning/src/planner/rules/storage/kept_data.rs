@@ -113,7 +113,7 @@ fn refuse_partial_data(
 ) -> bool {
     let (deleted, how) = match deleted_members::missing_members(input, cluster) {
         deleted if deleted.is_empty() => (
-            deleted_members::lost_majority(input, cluster),
+            facts::storage::retained_data::lost_majority(input, cluster),
             "deleted, so the other members have no quorum",
         ),
         deleted => (deleted, "deleted when the cluster was destroyed"),

@@ -20,6 +20,7 @@ pub struct TaskChain<'a> {
     repository: Repository,
     jobs: JobOptions,
     after: BTreeSet<StepId>,
+    expected_seconds: Option<u64>,
 }
 
 impl<'a> TaskChain<'a> {
@@ -36,6 +37,8 @@ impl<'a> TaskChain<'a> {
             cluster,
             repository: Repository { image, ..repository.clone() },
             jobs: input.stack.jobs.clone(),
+            expected_seconds: None,
+
             after,
         }
     }
@@ -62,6 +65,11 @@ impl<'a> TaskChain<'a> {
         self.then(plan, BackupTask::Open { jobs, create }, title, "restic runs in Jobs");
     }
 
+    /// Sets the expected duration of the next step.
+    pub fn estimate_next(&mut self, seconds: Option<u64>) {
+        self.expected_seconds = seconds;
+    }
+
     pub fn then(
         &mut self,
         plan: &mut PlanDraft,
@@ -86,6 +94,7 @@ impl<'a> TaskChain<'a> {
             repository: self.repository.clone(),
             task,
             jobs: self.jobs.clone(),
+            expected_seconds: self.expected_seconds.take(),
         };
         let step = Step::immediate(
             Action::Backup(Box::new(action)),

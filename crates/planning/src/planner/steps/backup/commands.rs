@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::plan::step::StepId;
-use tsinfra_model::stack::{BackupRequest, RestorePurpose, RestoreSource};
+use tsinfra_model::stack::{BackupRequest, DatabaseRestore, RestorePurpose, RestoreSource};
 
 use super::chain::TaskChain;
 use super::{create, restore};
@@ -24,9 +24,9 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
             }
             return;
         }
-        BackupRequest::Describe { cluster, source, purpose } => {
+        BackupRequest::Describe { cluster, source, purpose, part } => {
             if let Some(cluster) = input.model.cluster(cluster) {
-                describe(input, plan, cluster, source, *purpose);
+                describe(input, plan, cluster, source, *purpose, part.clone());
             }
             return;
         }
@@ -61,7 +61,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
                 chain.then(
                     plan,
                     BackupTask::Check,
-                    "read and verify all data in the repository",
+                    "check the repository, and read the next part of its data",
                     "a restore reads only one backup",
                 );
                 let record = BackupTask::Record { id: id.clone(), seconds: *seconds };
@@ -91,6 +91,7 @@ fn describe(
     cluster: &ClusterModel<'_>,
     source: &RestoreSource,
     purpose: RestorePurpose,
+    part: Option<DatabaseRestore>,
 ) {
     if plan.findings.merge_checked(release_limits::check_lookup(cluster)).is_none() {
         return;
@@ -100,7 +101,7 @@ fn describe(
     chain.open(plan, Vec::new(), false);
     let owned =
         Box::new(RestoreSource { owner: Some(restores::owner(input, source)), ..source.clone() });
-    let task = BackupTask::Describe { source: owned, purpose };
+    let task = BackupTask::Describe { source: owned, purpose, part };
     chain.then(plan, task, "choose the backup, and read its manifest", "the next plan names it");
     chain.close(plan, restores::declared_backup(input, source).map(|backup| backup.name.as_str()));
 }

@@ -15,6 +15,7 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::backups::StorageMembers;
+use crate::planner::rules::databases::durations;
 
 /// Adds the steps of a backup, and returns the last one.
 pub fn steps(
@@ -50,6 +51,7 @@ pub fn steps(
         "export the data on each member, with the stack lock",
         "the files must not change during the upload",
     );
+    chain.estimate_next(plan.findings.merge_checked(durations::of_backup(input, backup)));
     chain.then(
         plan,
         BackupTask::Upload,

@@ -7,16 +7,19 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
+use db_engine::engine::host;
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
 use tsinfra_model::plan::step::{Risk, StepId};
 use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
+use tsinfra_model::wording::summarize_names;
 
 use super::chain::TaskChain;
 use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::restores::{self, ClusterRestore, cluster_restore};
 use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::durations;
 use crate::planner::rules::databases::restore_rules::{self, RestoreRequest};
 use crate::planner::steps::waits;
 
@@ -34,9 +37,11 @@ pub fn cluster(
         waits::ensure_pool_wait(input, plan, pool, "a restore needs a running database");
     }
     after.extend(cluster.pools.iter().flat_map(waits::join_steps));
-    let pool = cluster.storage_pools().next()?;
-    let loader = tsinfra_model::names::pod(&pool.stateful_set, 0).name;
-    let mut request = RestoreRequest { source: source.clone(), part: None, target, loader };
+    let addresses = cluster.storage_pools().flat_map(|pool| &pool.addresses);
+    let loaders = Vec::from_iter(addresses.map(|address| host(address).to_owned()));
+    loaders.first()?;
+
+    let mut request = RestoreRequest { source: source.clone(), part: None, target, loaders };
     plan.findings.merge(restore_rules::check_cluster(input, cluster, &mut request));
     Some(steps(input, plan, cluster, &request, after))
 }
@@ -89,10 +94,15 @@ fn steps(
     restore: &RestoreRequest<'_>,
     after: BTreeSet<StepId>,
 ) -> StepId {
-    let (&RestoreRequest { ref source, part, target, ref loader }, address) =
+    let (&RestoreRequest { ref source, part, target, ref loaders }, address) =
         (restore, &cluster.address);
     let mut chain = TaskChain::new(input, address.to_string(), cluster, &source.repository, after);
-    chain.open(plan, vec![loader.clone()], false);
+    // Only files load in parallel. A repository's PVC may allow Jobs on only one node.
+    let is_parallel =
+        cluster.engine.info().replication.is_some() && source.repository.claim.is_none();
+    let loaders = &loaders[..if is_parallel { loaders.len() } else { loaders.len().min(1) }];
+    let loader = summarize_names(&Vec::from_iter(loaders.iter().map(String::as_str)));
+    chain.open(plan, loaders.to_vec(), false);
     let backup = match (&source.id, target) {
         (Some(id), _) => format!("backup {id}"),
         (None, RestoreTarget::Resumed) => "the backup that the interrupted restore selected, or \
@@ -128,6 +138,7 @@ fn steps(
             ("drop what the unfinished restore has loaded, and ", Risk::Deletes)
         }
     };
+    chain.estimate_next(plan.findings.merge_checked(durations::of_restore(input, source, part)));
     chain.then_with_risk(
         plan,
         BackupTask::Load,

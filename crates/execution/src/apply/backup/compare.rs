@@ -1,0 +1,134 @@
+//! Compares the rows of restored databases with the fingerprints in the manifest.
+
+use std::time::Duration;
+
+use db_engine::backup::fingerprint::{Strictness, merge};
+use db_engine::backup::{
+    DatabaseDefinition, Definitions, Fingerprint, FingerprintMethod, TimeRange, ranges,
+};
+use tsinfra_model::backup::format_time;
+use tsinfra_model::backup::manifest::RangeFingerprint;
+use tsinfra_model::backup::task::RestoreTarget;
+use tsinfra_model::inventory::history::CommandKind;
+use tsinfra_model::observed::ReadScope;
+
+use super::databases;
+use super::restore_progress::RestoreProgress;
+use super::task_run::TaskRun;
+use crate::apply::lock_guard::pause;
+use crate::apply::outcome::StepOutcome;
+
+/// A mismatch is read again after this time, because a query may reach a replica that is still
+/// loading.
+const RECHECK_DELAY: Duration = Duration::from_secs(5);
+
+/// The values that one request decodes. The responses to a request stay in memory until it ends.
+const VALUES_PER_REQUEST: u64 = 1_000_000_000;
+
+#[derive(Default)]
+pub(super) struct Comparison {
+    pub(super) mismatches: Vec<String>,
+    pub(super) compared_values: u64,
+    pub(super) skipped_values: u64,
+}
+
+pub(super) async fn compare(
+    run: TaskRun<'_>,
+    restore: &RestoreProgress,
+    live: &Definitions,
+) -> Result<Comparison, StepOutcome> {
+    let may_have_more =
+        restore.manifest.has_every_replica || restore.target == RestoreTarget::Existing;
+    let strictness = if may_have_more { Strictness::AtLeast } else { Strictness::Exact };
+    // A drill decodes every value. So does a second read, because a load can round the statistics.
+    let method = restore.manifest.method;
+    let thorough =
+        if method == FingerprintMethod::Statistics { FingerprintMethod::Decoded } else { method };
+    let first = if run.context.plan.command_kind == CommandKind::Drill { thorough } else { method };
+    let mut all = Comparison::default();
+    for (source, database) in restore.databases() {
+        let retention_seconds =
+            live.database(&database.name).and_then(|found| found.retention_seconds);
+        let database = DatabaseDefinition { retention_seconds, ..database };
+        for wanted in restore.manifest.fingerprints.get(source).into_iter().flatten() {
+            let RangeFingerprint { range, stable } = wanted;
+            let mut mismatches =
+                stable.mismatches(&read(run, first, &database, wanted).await?, strictness);
+            if !mismatches.is_empty() && all.mismatches.is_empty() {
+                pause(run.context.world, &ReadScope::default(), RECHECK_DELAY).await;
+                mismatches =
+                    stable.mismatches(&read(run, thorough, &database, wanted).await?, strictness);
+            }
+            let (compared, changed) = stable.counts();
+            all.skipped_values += changed;
+            if ranges::has_expired_rows(&database, *range, run.context.world.now()) {
+                all.skipped_values += compared;
+                continue;
+            }
+            all.compared_values += compared;
+            let place = place(&database, *range);
+            all.mismatches
+                .extend(mismatches.into_iter().map(|mismatch| format!("in {place}, {mismatch}")));
+        }
+    }
+    Ok(all)
+}
+
+async fn read(
+    run: TaskRun<'_>,
+    method: FingerprintMethod,
+    database: &DatabaseDefinition,
+    wanted: &RangeFingerprint,
+) -> Result<Fingerprint, StepOutcome> {
+    let count = if method == FingerprintMethod::Decoded {
+        wanted.values().div_ceil(VALUES_PER_REQUEST)
+    } else {
+        1
+    };
+    let (what, mut all) = (format!("reading the rows of {}", database.name), Fingerprint::new());
+    for range in wanted.range.split(count) {
+        merge(
+            &mut all,
+            run.watch(&what, databases::fingerprint_by(run, method, database, range)).await?,
+        );
+    }
+    Ok(all)
+}
+
+fn place(database: &DatabaseDefinition, range: TimeRange) -> String {
+    let [start, end] =
+        [range.start, range.end].map(|ticks| format_time(ticks / database.ticks_per_second.max(1)));
+    if range.start < range.end {
+        format!("{} from {start} to {end}", database.name)
+    } else {
+        database.name.clone()
+    }
+}
+
+/// Counts the fingerprinted values that are older than the shortest TTL of their database.
+pub(super) async fn expiring_values(
+    run: TaskRun<'_>,
+    restore: &RestoreProgress,
+) -> Result<u64, StepOutcome> {
+    let mut expiring = 0;
+    for (source, database) in restore.databases() {
+        let Some(horizon) = ranges::expiry_horizon(&database, run.context.world.now()) else {
+            continue;
+        };
+        let all = restore.manifest.fingerprints.get(source).into_iter().flatten();
+        for stored in all.filter(|stored| stored.range.start < horizon.min(stored.range.end)) {
+            let (rest, mut remaining) = (TimeRange { start: horizon, ..stored.range }, 0);
+            if rest.start < rest.end {
+                let found = run
+                    .watch(
+                        "counting the expired rows",
+                        databases::fingerprint(run, &database, rest),
+                    )
+                    .await?;
+                remaining = found.values().map(|digest| digest.count).sum();
+            }
+            expiring += stored.values().saturating_sub(remaining);
+        }
+    }
+    Ok(expiring)
+}

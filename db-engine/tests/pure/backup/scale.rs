@@ -1,0 +1,203 @@
+//! Tests that no query of an IoTDB backup grows with the database. A model answers the queries.
+
+use std::cell::Cell;
+
+use db_engine::backup::fingerprint::{StableFingerprint, Strictness};
+use db_engine::backup::{
+    Answers, Backups, ColumnShape, DatabaseDefinition, Fingerprint, FingerprintMethod, QueryResult,
+    TableShape, TimeRange, Unanswered, ValueKind,
+};
+use db_engine::iotdb::Iotdb;
+use db_engine::statement::{Answer, ResultTable};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use crate::config::proptest_config;
+
+fn table(columns: &[&str], rows: Vec<Vec<Value>>) -> Answer {
+    Answer::ResultTable(ResultTable {
+        columns: columns.iter().map(ToString::to_string).collect(),
+        rows,
+    })
+}
+
+fn serve<T>(
+    answer: impl Fn(&str) -> Answer,
+    read: impl Fn(&Answers) -> QueryResult<T>,
+) -> Result<T, String> {
+    let mut answers = Answers::default();
+    loop {
+        match read(&answers) {
+            Ok(result) => return Ok(result),
+            Err(Unanswered::Failed(why)) => return Err(why),
+            Err(Unanswered::Queries(queries)) => answers
+                .0
+                .extend(queries.into_iter().map(|query| (query.clone(), answer(&query.text)))),
+        }
+    }
+}
+
+fn number_after(text: &str, words: &str) -> Option<i64> {
+    text.split_once(words)?.1.split(' ').next()?.parse().ok()
+}
+
+fn fingerprint(
+    method: FingerprintMethod,
+    kind: ValueKind,
+    range: TimeRange,
+    answer: impl Fn(&str) -> Answer,
+) -> Result<Fingerprint, String> {
+    let columns = vec![ColumnShape { name: "d.s".to_owned(), kind }];
+    let tables =
+        vec![TableShape { name: String::new(), time_column: Some("time".to_owned()), columns }];
+    let database = DatabaseDefinition { name: "root.a".to_owned(), tables, ..Default::default() };
+    serve(answer, |answers| Iotdb.fingerprint_by(method, &database, range, answers))
+}
+
+fn aggregates(cells: Value) -> Answer {
+    table(&["c0", "c1", "c2", "c3"], vec![cells.as_array().unwrap().clone()])
+}
+
+/// The series has the value `t` at each time `t` of `rows`. A query of more than `limit` values times out.
+fn ramp(query: &str, rows: TimeRange, limit: i64) -> Answer {
+    let start = number_after(query, "time >= ").unwrap().max(rows.start);
+    let end = number_after(query, "time < ").unwrap().min(rows.end);
+    match end.saturating_sub(start) {
+        ..=0 => aggregates(json!([0, null, null, null])),
+        count if count > limit => {
+            Answer::Refused { code: 720, message: "query timeout".to_owned() }
+        }
+        count => aggregates(json!([count, (start + end - 1) as f64 / 2.0, start, end - 1])),
+    }
+}
+
+proptest! {
+    #![proptest_config(proptest_config(64))]
+
+    #[test]
+    fn decoded_queries_are_bounded_and_add_up(
+        start in -1_000_000..1_000_000_000_000_i64,
+        length in 1..300_000_000_i64,
+        range in prop::sample::select(vec![(i64::MIN, i64::MAX), (-1_000_000, 2_000_000_000_000)]),
+    ) {
+        let (rows, range) = (TimeRange { start, end: start + length }, TimeRange { start: range.0, end: range.1 });
+        let answer = |query: &str| ramp(query, rows, if query.contains("* 1.0") { 4_000_000 } else { i64::MAX });
+        let timeouts = Cell::new(0);
+        let counting = |query: &str| {
+            let answer = answer(query);
+            timeouts.set(timeouts.get() + u32::from(matches!(answer, Answer::Refused { .. })));
+            answer
+        };
+        let [stored, decoded] = [FingerprintMethod::Statistics, FingerprintMethod::Decoded].map(|method| fingerprint(method, ValueKind::Number, range, counting).unwrap());
+        prop_assert_eq!((timeouts.get(), decoded["d.s"].count), (0, length as u64));
+        prop_assert!(stored["d.s"].matches(&decoded["d.s"]), "{stored:?} {decoded:?}");
+    }
+}
+
+#[test]
+fn query_that_times_out_is_divided_but_not_forever() {
+    let rows = TimeRange { start: 0, end: 1_000_000 };
+    let read = |limit| {
+        fingerprint(FingerprintMethod::Statistics, ValueKind::Number, rows, |query| {
+            ramp(query, rows, limit)
+        })
+    };
+    assert!(read(100_000).unwrap()["d.s"].matches(&read(i64::MAX).unwrap()["d.s"]));
+    assert!(read(0).unwrap_err().contains("code 720"));
+}
+
+/// IoTDB 2.0.12 gave the first two results for the values 1.23456 and 7.777777 in an `RLE` series.
+#[test]
+fn rounding_is_no_damage() {
+    let range = TimeRange { start: 0, end: 9 };
+    let read = |method, kind, cells: Value| {
+        fingerprint(method, kind, range, |_| aggregates(cells.clone())).unwrap()
+    };
+    let stored = read(
+        FingerprintMethod::Statistics,
+        ValueKind::Float,
+        json!([2, 4.506168603897095, 1.23456, 7.777777]),
+    );
+    let stable = StableFingerprint::between(&stored, &stored);
+    let matches = |kind, cells| {
+        stable
+            .mismatches(&read(FingerprintMethod::Decoded, kind, cells), Strictness::Exact)
+            .is_empty()
+    };
+    let rounded = json!([2, 4.505000114440918, 1.2300000190734863, 7.78000020980835]);
+    assert!(matches(ValueKind::Float, rounded.clone()));
+    assert!(!matches(ValueKind::Number, rounded));
+    assert!(!matches(ValueKind::Float, json!([2, 4.51, 1.24, 7.78])));
+    assert!(!matches(ValueKind::Float, json!([2, "NaN", 1.23, 7.78])));
+}
+
+#[test]
+fn series_that_cannot_be_decoded_has_no_values() {
+    let rows = TimeRange { start: 0, end: 9 };
+    let answer = |query: &str| {
+        if query.contains("* 1.0") {
+            Answer::Refused { code: 724, message: "Failed to decode page data".to_owned() }
+        } else {
+            ramp(query, rows, 9)
+        }
+    };
+    assert_eq!(
+        fingerprint(FingerprintMethod::Decoded, ValueKind::Float, rows, answer),
+        Ok(Fingerprint::new())
+    );
+}
+
+/// Lists `count` devices with one series each. `row` maps a position in a list to a device.
+fn list_devices(count: i64, row: impl Fn(i64) -> i64) -> Result<DatabaseDefinition, String> {
+    let answer = |query: &str| {
+        let start = number_after(query, "OFFSET ").unwrap_or(0);
+        let rows =
+            (start..count.min(start + number_after(query, "LIMIT ").unwrap_or(count))).map(&row);
+        let texts = |texts: &[&str]| Vec::from_iter(texts.iter().map(|text| json!(text)));
+        let answer = match query {
+            "SHOW VERSION" => table(&["Version"], vec![texts(&["1.3.5"])]),
+            "SHOW VARIABLES" => {
+                table(&["Variable", "Value"], vec![texts(&["TimestampPrecision", "ms"])])
+            }
+            "SHOW DATABASES" => table(&["Database"], vec![texts(&["root.a"])]),
+            _ if query.starts_with("COUNT") => table(&["count"], vec![vec![json!(count)]]),
+            _ if query.starts_with("SHOW DEVICES root.a.**") => table(
+                &["Device", "IsAligned", "Template"],
+                rows.map(|at| texts(&[&format!("root.a.d{at}"), "false", ""])).collect(),
+            ),
+            _ if query.starts_with("SHOW TIMESERIES") => table(
+                &[
+                    "Timeseries",
+                    "Alias",
+                    "DataType",
+                    "Encoding",
+                    "Compression",
+                    "Tags",
+                    "Attributes",
+                    "ViewType",
+                ],
+                rows.map(|at| {
+                    texts(&[&format!("root.a.d{at}.s"), "", "INT32", "RLE", "LZ4", "", "", "BASE"])
+                })
+                .collect(),
+            ),
+            _ => table(&[], Vec::new()),
+        };
+        assert!(
+            !matches!(&answer, Answer::ResultTable(table) if table.rows.len() > 25_000),
+            "{query}"
+        );
+        answer
+    };
+    serve(answer, |answers| Iotdb.definitions(answers)).map(|mut all| all.databases.remove(0))
+}
+
+#[test]
+fn long_lists_are_read_in_pages_and_checked() {
+    assert_eq!(list_devices(70_000, |at| at).unwrap().tables[0].columns.len(), 70_000);
+    assert!(
+        list_devices(60_000, |at| at % 50_000)
+            .unwrap_err()
+            .contains("changed while they were listed")
+    );
+}
