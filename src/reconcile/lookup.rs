@@ -52,7 +52,9 @@ impl Reconciler<'_> {
                 self.read_repository(request, describe, &|_| ()).await?;
             let lookup = lookup.unwrap_or_else(|| BackupLookup::Failed {
                 reason: format!("cannot read the backup: {}", problems.join(". ")),
-                help: "fix the cause and run the command again, or choose a different backup with `at` or --at".to_owned(),
+                help: "fix the cause and run the command again, or choose a different backup with \
+                       `at` or --at"
+                    .to_owned(),
             });
             request.selection.lookups.get_or_insert_default().insert(cluster, lookup);
         }

@@ -23,7 +23,8 @@ pub enum FingerprintMethod {
     /// The mean, the minimum and the maximum, from the statistics that the database stored when it
     /// wrote each file.
     Statistics,
-    /// The same aggregates, from the values. They differ if a file was damaged after it was written.
+    /// The same aggregates, from the values. They differ if a file was damaged after it was
+    /// written.
     Decoded,
 }
 
@@ -42,7 +43,8 @@ pub struct SeriesDigest {
     pub rounding: f64,
 }
 
-/// Adds the fingerprint of a different time range. Neither may be from [`FingerprintMethod::Values`].
+/// Adds the fingerprint of a different time range. Neither may be from
+/// [`FingerprintMethod::Values`].
 pub fn merge(all: &mut Fingerprint, part: Fingerprint) {
     for (name, digest) in part {
         all.entry(name).and_modify(|known| known.merge(&digest)).or_insert(digest);

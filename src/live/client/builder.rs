@@ -145,7 +145,8 @@ impl AuthenticatedSender {
 fn connector_for(proxy: Option<Intercept>) -> Result<PoolFactory, Error> {
     let mut direct = HttpConnector::new();
     direct.enforce_http(false);
-    // A query over a port-forward can be silent for an hour, and load balancers close idle connections.
+    // A query over a port-forward can be silent for an hour, and load balancers close idle
+    // connections.
     direct.set_keepalive(Some(Duration::from_secs(30)));
     let Some(proxy) = proxy else { return Ok(with_tls(direct)) };
     let address = proxy.uri().clone();

@@ -65,7 +65,10 @@ const KEYS: [Key; 12] = [
     Key::new(
         "keep",
         ValueType::Table(|| KEEP_KEYS.into()),
-        "The retention policy. `tsinfra backup` deletes the backups that no rule keeps, except for the newest verified backup and the last backup of the previous database version. Periods are in UTC.",)
+        "The retention policy. `tsinfra backup` deletes the backups that no rule keeps, except \
+         for the newest verified backup and the last backup of the previous database version. \
+         Periods are in UTC.",
+    )
     .default("every backup is kept")
     .example("{ daily = 7, weekly = 4, monthly = 12 }"),
     Key::new(
@@ -105,8 +108,14 @@ const KEYS: [Key; 12] = [
         "The directory on each node in which `tsinfra drill` creates its temporary local volumes. \
          A drill requires the key if the cluster uses a local tier.",
     )
-        .example("\"/mnt/iotdb/drill\""),
-    Key::new("upload_limit", ValueType::Bytes, "The most bytes per second that each member uploads.").default("no limit").example("\"50Mi\""),
+    .example("\"/mnt/iotdb/drill\""),
+    Key::new(
+        "upload_limit",
+        ValueType::Bytes,
+        "The most bytes per second that each member uploads.",
+    )
+    .default("no limit")
+    .example("\"50Mi\""),
     OPTIONS,
     IMAGE,
 ];
@@ -139,9 +148,14 @@ const RESTORE_KEYS: [Key; 6] = [
          `repository` and `secret` instead.",
     )
     .example("\"backup.nightly\""),
-    Key::new("at", ValueType::Text, "The ID of the backup, as `tsinfra backups` lists it. A date or a time selects the newest backup up to then, in UTC unless it has an offset.")
-        .default("`latest`")
-        .example("\"20260301-020000-5e1f\""),
+    Key::new(
+        "at",
+        ValueType::Text,
+        "The ID of the backup, as `tsinfra backups` lists it. A date or a time selects the newest \
+         backup up to then, in UTC unless it has an offset.",
+    )
+    .default("`latest`")
+    .example("\"20260301-020000-5e1f\""),
     REPOSITORY,
     SECRET,
     OPTIONS,

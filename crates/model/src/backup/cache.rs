@@ -88,13 +88,16 @@ impl BackupCache {
         manifest
     }
 
-    /// Returns the problem if the repository's list lacks the site's newest backup, and has no newer
-    /// one for which retention may have deleted it.
+    /// Returns the problem if the repository's list lacks the site's newest backup, and has no
+    /// newer one for which retention may have deleted it.
     pub fn loss(&self, listed: &[BackupSummary], site: &str, now: i64) -> Option<BackupProblem> {
         let is_local = |backup: &&BackupSummary| backup.series.may_be_from(site);
         let BackupSummary { id, .. } = self.backups.iter().rfind(is_local)?;
         listed.iter().rfind(is_local).is_none_or(|left| left.id < *id).then(|| {
-            let what = format!("backup {id} has disappeared from the repository, although tsinfra did not delete it");
+            let what = format!(
+                "backup {id} has disappeared from the repository, although tsinfra did not delete \
+                 it"
+            );
             BackupProblem { time: now, backup: None, what }
         })
     }

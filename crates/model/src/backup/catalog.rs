@@ -191,7 +191,8 @@ impl Catalog {
         numbers.max().map_or(0, |last| last.saturating_add(1))
     }
 
-    /// Returns the part that the next check reads. The largest backup stands for the repository's size.
+    /// Returns the part that the next check reads. The largest backup stands for the repository's
+    /// size.
     pub fn next_part(&self) -> CheckedPart {
         let bytes = self.backups().iter().map(|backup| backup.bytes).max().unwrap_or(0);
         let count = bytes.div_ceil(CHECKED_BYTES).clamp(1, PARTS_MAX);

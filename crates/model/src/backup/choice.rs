@@ -19,7 +19,8 @@ pub enum BackupChoiceError {
     #[error("{repository} has the backups of several clusters. The newest are {newest}")]
     SeveralClusters { repository: String, newest: String },
     #[error(
-        "{repository} has no backup of the running cluster. The newest backups of other clusters are {newest}"
+        "{repository} has no backup of the running cluster. The newest backups of other clusters \
+         are {newest}"
     )]
     OtherClusters { repository: String, newest: String },
     /// After a loss, the newest backup can be that of an empty cluster.
@@ -85,9 +86,9 @@ pub fn choose(
     })
 }
 
-/// Returns the newest backup that still has the rows from the time `from`, given their TTL in seconds.
-/// Without one, returns the backup that has the earliest rows after that time. Returns `None` if the
-/// result is `newest`.
+/// Returns the newest backup that still has the rows from the time `from`, given their TTL in
+/// seconds. Without one, returns the backup that has the earliest rows after that time. Returns
+/// `None` if the result is `newest`.
 pub fn covering<'a>(
     backups: &'a [BackupSummary],
     newest: &BackupSummary,

@@ -48,7 +48,8 @@ pub enum BackupMismatch {
     #[error("backup {id} has no database `{name}`. It has {known}")]
     Database { id: String, name: String, known: String },
     #[error(
-        "backup {id} has no rows of `{name}` in the requested time range. The backup is from {time}"
+        "backup {id} has no rows of `{name}` in the requested time range. The backup is from \
+         {time}"
     )]
     Range { id: String, name: String, time: String },
 }
@@ -58,7 +59,8 @@ impl BackupMismatch {
         match self {
             Self::Engine { .. } => "restore the backup into a cluster of its own engine",
             Self::Version { .. } => {
-                "restore the backup into the same version or a newer one, or choose an older backup with `at` or --at"
+                "restore the backup into the same version or a newer one, or choose an older \
+                 backup with `at` or --at"
             }
             Self::Database { .. } => "correct --database, or choose a different backup with --at",
             Self::Range { .. } => "correct --from and --to, or choose a different backup with --at",

@@ -199,8 +199,8 @@ pub fn for_member(
     process_label: &str,
 ) -> Value {
     let mut inherited = inherited_spec(&pod.value);
-    // Without a level, the runtime picks a new one for the Job, and relabels the volume. That would lock
-    // the member out of its files.
+    // Without a level, the runtime picks a new one for the Job, and relabels the volume. That would
+    // lock the member out of its files.
     if let Some(level) = selinux_level(process_label).filter(|_| !has_selinux_level(&pod.value)) {
         inherited["securityContext"]["seLinuxOptions"]["level"] = json!(level);
         // The member's volume is not mounted with a level.
@@ -231,7 +231,8 @@ fn has_selinux_level(member: &Value) -> bool {
     inherited_spec(member)["securityContext"]["seLinuxOptions"]["level"].is_string()
 }
 
-/// Returns the level of an SELinux label, such as `s0:c1,c2`. Other security modules have no levels.
+/// Returns the level of an SELinux label, such as `s0:c1,c2`. Other security modules have no
+/// levels.
 fn selinux_level(label: &str) -> Option<&str> {
     let level = label.trim_end_matches(['\0', '\n']).splitn(4, ':').nth(3)?;
     let is_valid = level.starts_with('s')

@@ -69,7 +69,8 @@ pub enum BackupTask {
         source: Box<RestoreSource>,
         part: Option<DatabaseRestore>,
         target: RestoreTarget,
-        /// Distinguishes this restore's progress from that of earlier restores with the same arguments.
+        /// Distinguishes this restore's progress from that of earlier restores with the same
+        /// arguments.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt: Option<i64>,
     },

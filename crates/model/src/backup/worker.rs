@@ -133,7 +133,8 @@ impl WorkerCommand {
                  and that Secret `{secret}` has valid keys. restic reported: {cause}"
             ),
             _ if is_damage(output) => format!(
-                "{title} is damaged. Run `restic check --read-data` on it, which prints the repair commands. restic reported: {cause}"
+                "{title} is damaged. Run `restic check --read-data` on it, which prints the \
+                 repair commands. restic reported: {cause}"
             ),
             (code, _) => format!("restic exited with code {code}: {cause}"),
         }

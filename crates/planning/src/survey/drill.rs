@@ -92,7 +92,8 @@ fn with_static_tiers_as_local(stack: &Stack, survey: &StackSurvey, backup: &Back
             let (node, path) = (volume.first_node()?.to_owned(), volume.local_path()?.to_owned());
             Some(LocalVolume { node, path, capacity: volume.capacity()?.parse().ok()? })
         });
-        // The scheduler may place the copy's pods differently, so every pool gets the choice of all volumes.
+        // The scheduler may place the copy's pods differently, so every pool gets the choice of all
+        // volumes.
         let pools = original.clusters.get(&backup.cluster).map_or(1, |cluster| cluster.pools.len());
         let volumes = Vec::from_iter(volumes.flat_map(|volume| std::iter::repeat_n(volume, pools)));
         if let Some(tier) = stack

@@ -55,7 +55,8 @@ pub fn problems(survey: &StackSurvey, invocation: &Invocation) -> Vec<Advice> {
 fn unreliable(backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
     let (problem, name) = (known.problem.as_ref()?, &backup.name);
     let why = format!(
-        "The backups in {} may not restore, which risks data loss. Cause: {problem}. First fix that cause.",
+        "The backups in {} may not restore, which risks data loss. Cause: {problem}. First fix \
+         that cause.",
         backup.address()
     );
     Some(match known.past().next_back() {
@@ -73,7 +74,8 @@ fn unreliable(backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
 fn suspended(backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
     let suspect = known.suspects().into_iter().next().filter(|_| !backup.keep.is_unlimited())?;
     let why = format!(
-        "{} deletes no backups, because {suspect}. Check the data and the clocks. To apply `keep` again, run:",
+        "{} deletes no backups, because {suspect}. Check the data and the clocks. To apply `keep` \
+         again, run:",
         backup.address()
     );
     Some(Advice {
@@ -95,7 +97,8 @@ fn outdated(survey: &StackSurvey, backup: &BackupSpec, known: &KnownBackups) -> 
             seconds(limit)
         ),
         Some(newest) if newest.has(BackupFlag::Incomplete) => format!(
-            "The newest backup in {address} lacks the rows of some tables, so it does not satisfy `max_age`. To list those tables, run:"
+            "The newest backup in {address} lacks the rows of some tables, so it does not satisfy \
+             `max_age`. To list those tables, run:"
         ),
         Some(_) => return None,
     };
@@ -134,7 +137,8 @@ pub fn has_abandoned_drill(
 fn abandoned_drill(survey: &StackSurvey, backup: &BackupSpec) -> Option<Advice> {
     has_abandoned_drill(survey, backup).then(|| Advice {
         why: format!(
-            "A drill of {} has left its copy, stack `{}`, which uses as many resources as the cluster. Unless that drill is still running, remove the copy:",
+            "A drill of {} has left its copy, stack `{}`, which uses as many resources as the \
+             cluster. Unless that drill is still running, remove the copy:",
             backup.address(),
             scratch::name(&survey.stack, &backup.name)
         ),
@@ -156,7 +160,8 @@ pub fn unfinished_restores(stack: &Stack, observed: &Observed) -> Vec<String> {
                 .map(|time| format!(", which started at {},", format_time(time)));
             let command = record.and_then(|record| record.command.as_deref()).unwrap_or("restore");
             warnings.push(format!(
-                "The restore of database `{name}` in {}{} is not complete. To finish it, run `tsinfra {command}` again.",
+                "The restore of database `{name}` in {}{} is not complete. To finish it, run \
+                 `tsinfra {command}` again.",
                 stack.cluster_address(cluster),
                 since.unwrap_or_default()
             ));

@@ -68,7 +68,8 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 text,
                 list(OMITTED_ROWS, omitted_rows)
                     + &list(
-                        "Warning: the backup lacks any unreplicated rows of these members, which were down:",
+                        "Warning: the backup lacks any unreplicated rows of these members, which \
+                         were down:",
                         &Vec::from_iter(down_members.iter().cloned()),
                     )
                     + &list("Warning: the backup does not contain:", omitted)
@@ -80,7 +81,8 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
         }
         BackupResult::RetentionSuspended { name, why } => {
             let text = format!(
-                "backup.{name} has deleted no backups, because {why}. `tsinfra status` has the next step."
+                "backup.{name} has deleted no backups, because {why}. `tsinfra status` has the \
+                 next step."
             );
             return escaped(&text, "Warning: ");
         }
@@ -117,7 +119,8 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 client_tables,
             );
             let expired = format!(
-                "the restored TTLs expire up to {}. To keep old rows, run `tsinfra restore` with --as or a time range.",
+                "the restored TTLs expire up to {}. To keep old rows, run `tsinfra restore` with \
+                 --as or a time range.",
                 values(*expired_values)
             );
             let expired =

@@ -1,5 +1,5 @@
-//! Computes fingerprints. IoTDB takes the count, the mean and the extremes of a plain column from the
-//! statistics in its files. Any other aggregate, or any expression, makes it decode the values.
+//! Computes fingerprints. IoTDB takes the count, the mean and the extremes of a plain column from
+//! the statistics in its files. Any other aggregate, or any expression, makes it decode the values.
 
 use serde_json::Value;
 
@@ -26,7 +26,8 @@ const QUERY_TIMEOUT: i64 = 720;
 /// The code for a corrupt page (seen on 2.0.12).
 const UNDECODABLE: i64 = 724;
 
-/// The most timeouts in one read. A database that is too slow for any range must not be queried forever.
+/// The most timeouts in one read. A database that is too slow for any range must not be queried
+/// forever.
 const TIMEOUTS_MAX: usize = 30;
 
 /// The highest `float_precision` whose rounding exceeds the tolerance of a comparison.
@@ -220,8 +221,9 @@ fn timeouts(answers: &Answers) -> usize {
         .count()
 }
 
-/// Returns half a unit of the last decimal that the `extremes` have. `RLE` and `TS_2DIFF` round floats to
-/// `float_precision` after the statistics are computed, and no query shows the precision of a file.
+/// Returns half a unit of the last decimal that the `extremes` have. `RLE` and `TS_2DIFF` round
+/// floats to `float_precision` after the statistics are computed, and no query shows the precision
+/// of a file.
 fn rounding(extremes: &[Option<f64>]) -> f64 {
     let mut scales = (0..=DECIMALS_MAX).map(|decimals| 10_f64.powi(decimals));
     let is_whole =

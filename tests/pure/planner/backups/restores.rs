@@ -30,11 +30,16 @@ fn has_copy(world: &Sandbox) -> bool {
     matches!(Vec::from_iter(cluster.backups.rows.values())[..], [one, other] if one == other)
 }
 
-/// Interrupts a plan while it loads the files.
+/// Interrupts a plan while it loads the files: after its first parts, unless all parts load at once.
 fn interrupt_load(world: &Sandbox, plan: &Plan) {
+    let is_late = |progress: &str| {
+        ["parts loaded, about", "0 of 2 parts", "0 of 3 parts"]
+            .iter()
+            .any(|words| progress.contains(words))
+    };
     let is_loading = |it: &StepEvent| {
         task(plan, it) == "load"
-            && matches!(&it.kind, StepEventKind::Waiting { why, .. } if why[0].contains("parts loaded, about"))
+            && matches!(&it.kind, StepEventKind::Waiting { why, .. } if is_late(&why[0]))
     };
     assert!(!run_until(world, plan, is_loading).is_complete(plan));
 }

@@ -37,7 +37,8 @@ pub(super) async fn load(
         (pending.len(), run.context.world.elapsed(), Cell::new(false));
     while !pending.is_empty() {
         let done = total - pending.len();
-        // The replicas of one region load in their order, because the value that is loaded last wins.
+        // The replicas of one region load in their order, because the value that is loaded last
+        // wins.
         let mut directories = BTreeSet::new();
         let next = pending.extract_if(.., |part| {
             directories.len() < members.len() && directories.insert(&part.unit.directory)

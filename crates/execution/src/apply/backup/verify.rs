@@ -27,7 +27,8 @@ pub(super) async fn run(
     let Comparison { mismatches, compared_values, skipped_values } =
         compare(run, &restore, &live).await?;
     if !mismatches.is_empty() {
-        // Clients can write to a single restored database, so its rows prove nothing about the backup.
+        // Clients can write to a single restored database, so its rows prove nothing about the
+        // backup.
         if restore.part.is_none() {
             repository::record_damage(run, catalog, &restore.manifest.backup).await;
         }
@@ -38,7 +39,8 @@ pub(super) async fn run(
         let is_shared = restore.part.is_some() && restore.target != RestoreTarget::Existing;
         let fix = if is_shared {
             format!(
-                ". If clients wrote those rows, keep them with {overwrite}, or restore under a different name with --as"
+                ". If clients wrote those rows, keep them with {overwrite}, or restore under a \
+                 different name with --as"
             )
         } else {
             String::new()
@@ -104,7 +106,8 @@ fn summarize(mismatches: &[String]) -> String {
 }
 
 /// Deletes the restored rows outside the requested time range, and checks that they are gone.
-/// Returns the number of values that remain. Rows outside the backup's `extent` are from clients, and stay.
+/// Returns the number of values that remain. Rows outside the backup's `extent` are from clients,
+/// and stay.
 async fn trim(
     run: TaskRun<'_>,
     member: &MemberHandle,

@@ -1,4 +1,5 @@
-//! Removes from a pod patch whatever would connect a copy of the pod to the original or to its node.
+//! Removes from a pod patch whatever would connect a copy of the pod to the original or to its
+//! node.
 
 use std::collections::BTreeMap;
 

@@ -137,10 +137,12 @@ pub fn continuous_delivery(key: &ObjectKey, live: &LiveObject) -> Option<Unsuppo
     }
     FLUX_MARKS.iter().find_map(|(mark, kind)| {
         let (name, command) = (live.label(mark)?, unmark(mark)?);
-        let namespace = live.label(&mark.replace("/name", "/namespace")).map(|name| format!(" -n {name}"));
-let namespace = namespace.unwrap_or_default();
-let help = format!("run `flux suspend {kind} {name}{namespace}`, and delete the {kind} while it is suspended. Then \
-             run {command}"
+        let namespace =
+            live.label(&mark.replace("/name", "/namespace")).map(|name| format!(" -n {name}"));
+        let namespace = namespace.unwrap_or_default();
+        let help = format!(
+            "run `flux suspend {kind} {name}{namespace}`, and delete the {kind} while it is \
+             suspended. Then run {command}"
         );
         Some(Unsupported::new("Flux manages the object, and would revert the takeover", help))
     })

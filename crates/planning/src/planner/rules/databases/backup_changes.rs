@@ -29,7 +29,9 @@ pub fn report(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
         let (address, repository) = (backup.address(), backup.repository.title());
         if before.repository != repository {
             found.note(format!(
-                "Warning: `repository` of {address} changes from {} to {repository}. The earlier backups stay in the old repository, where tsinfra no longer lists, verifies or deletes them.",
+                "Warning: `repository` of {address} changes from {} to {repository}. The earlier \
+                 backups stay in the old repository, where tsinfra no longer lists, verifies or \
+                 deletes them.",
                 before.repository
             ));
         } else if before.keep != backup.keep {
@@ -68,7 +70,8 @@ pub fn expiring_later(input: &PlanInput<'_>, plan: &Plan) -> BTreeMap<String, BT
     lists.filter(|(_, ids)| !ids.is_empty()).collect()
 }
 
-/// Reports the backups that the stack no longer declares, for a cluster whose objects are `at_risk`.
+/// Reports the backups that the stack no longer declares, for a cluster whose objects are
+/// `at_risk`.
 pub fn check_removed(
     input: &PlanInput<'_>,
     cluster: &str,
@@ -78,10 +81,14 @@ pub fn check_removed(
     let recorded = input.cluster_state(cluster).into_iter().flat_map(|state| &state.backups);
     for (name, record) in recorded.filter(|(name, _)| !input.stack.backups.contains_key(*name)) {
         let consent = format!("backup.{name}");
-        found.note_for(at_risk, format!(
-            "Warning: this plan takes no backup of {address}, because the stack no longer declares {consent}. Any earlier backups stay in {}.",
-            record.repository
-        ));
+        found.note_for(
+            at_risk,
+            format!(
+                "Warning: this plan takes no backup of {address}, because the stack no longer \
+                 declares {consent}. Any earlier backups stay in {}.",
+                record.repository
+            ),
+        );
         let is_replaced = input
             .stack
             .backups
@@ -89,10 +96,13 @@ pub fn check_removed(
             .any(|backup| backup.cluster == cluster && backup.before_risky_steps);
         if record.before_risky_steps && !is_replaced {
             let reason = format!(
-                "`before_risky_steps` requires a backup of {address} before this plan, but the stack no longer declares {consent}"
+                "`before_risky_steps` requires a backup of {address} before this plan, but the \
+                 stack no longer declares {consent}"
             );
             let help = format!(
-                "declare the backup and its cluster again. `tsinfra destroy STACK --target {address}` deletes a cluster after its backup. To continue without a new backup, confirm with --consent {consent}"
+                "declare the backup and its cluster again. `tsinfra destroy STACK --target \
+                 {address}` deletes a cluster after its backup. To continue without a new backup, \
+                 confirm with --consent {consent}"
             );
             found.require_consent(
                 input,
@@ -119,7 +129,8 @@ pub fn note_time_zone(input: &PlanInput<'_>, changes: &Changes) -> Findings {
             input.stack.clusters.get(&backup.cluster).and_then(|cluster| cluster.timezone.as_ref());
         if let Some(zone) = zone.filter(|zone| **zone != settings.timezone) {
             found.note(format!(
-                "The schedule of {} is in {}, but its cluster uses {zone}. To change the schedule's time zone, set `unattended.timezone`.",
+                "The schedule of {} is in {}, but its cluster uses {zone}. To change the \
+                 schedule's time zone, set `unattended.timezone`.",
                 backup.address(),
                 settings.timezone
             ));

@@ -104,7 +104,10 @@ pub fn check_backup(
 ) -> Checked<StorageMembers> {
     let members = exporting_members(input, cluster).map_err(|why| {
         let help = match why {
-            BackupObstacle::NotManaged => "after `tsinfra forget`, remove the backup from the stack, and apply. Otherwise, run `tsinfra adopt STACK`",
+            BackupObstacle::NotManaged => {
+                "after `tsinfra forget`, remove the backup from the stack, and apply. Otherwise, \
+                 run `tsinfra adopt STACK`"
+            }
             _ => SEE_STATUS,
         };
         RefusalDraft::new(format!("{} cannot be backed up now: {why}", cluster.address), help)
@@ -177,7 +180,8 @@ fn describe_age(input: &PlanInput<'_>, backup: &BackupSpec) -> String {
     let drill = format!("To verify it, run `tsinfra drill STACK {}`.", backup.name);
     if let Some(problem) = &known.problem {
         return format!(
-            "Warning: the backups of {cluster} in {address} may not restore, which risks data loss: {problem}. Run `tsinfra status STACK` for the next step."
+            "Warning: the backups of {cluster} in {address} may not restore, which risks data \
+             loss: {problem}. Run `tsinfra status STACK` for the next step."
         );
     }
     match (known.newest(), known.newest_verified()) {

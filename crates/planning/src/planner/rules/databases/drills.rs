@@ -35,8 +35,10 @@ fn services(input: &PlanInput<'_>) -> Findings {
             .pools()
             .any(|pool| matches_selector(&selector, &text_map(pool.template().metadata().labels())))
         {
-            let reason = "the Service would select the pods of the drill's copy. Rows that clients wrote there would be deleted with the copy";
-            let help = "add the label `app.kubernetes.io/instance` with the cluster's name to the Service's selector";
+            let reason = "the Service would select the pods of the drill's copy. Rows that \
+                          clients wrote there would be deleted with the copy";
+            let help = "add the label `app.kubernetes.io/instance` with the cluster's name to the \
+                        Service's selector";
             found.block(key, Rule::Backup, reason, help);
         }
     }
@@ -58,7 +60,9 @@ fn volumes(input: &PlanInput<'_>) -> Findings {
             let reason = format!(
                 "the drill's copy would use up the spare volumes of StorageClass `{class}`"
             );
-            let help = "for local volumes, set `drill_path` in the backup to a directory on the nodes. For a class with a provisioner, reserve each spare volume with `spec.claimRef`";
+            let help = "for local volumes, set `drill_path` in the backup to a directory on the \
+                        nodes. For a class with a provisioner, reserve each spare volume with \
+                        `spec.claimRef`";
             found.block(input.stack.tier_address(&tier.name), Rule::Backup, reason, help);
         }
     }

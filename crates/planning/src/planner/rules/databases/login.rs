@@ -74,9 +74,14 @@ pub fn exposed_default_passwords(stack: &Stack) -> impl Iterator<Item = String> 
     stack.clusters.values().filter(|cluster| has_default_password(cluster)).filter_map(|cluster| {
         let service = match cluster.expose.kind {
             ExposeKind::ClusterIp if cluster.restore.is_some() => {
-return Some(format!("{} gets the data of a backup, but has the vendor's default password. Any client that can reach the cluster can read that data. {}", stack.cluster_address(&cluster.name), fix(cluster)));
-}
-ExposeKind::ClusterIp => return None,
+                return Some(format!(
+                    "{} gets the data of a backup, but has the vendor's default password. Any \
+                     client that can reach the cluster can read that data. {}",
+                    stack.cluster_address(&cluster.name),
+                    fix(cluster)
+                ));
+            }
+            ExposeKind::ClusterIp => return None,
             ExposeKind::NodePort(_) => "NodePort",
             ExposeKind::LoadBalancer => "LoadBalancer",
         };

@@ -42,9 +42,11 @@ pub fn check_key(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings 
             let restart = RestoreTarget::Restarted.consent(&address.to_string(), None);
             let (reason, finish) = if has_key {
                 (
-                    "the cluster has no client Service and no state, so its restore may be incomplete",
+                    "the cluster has no client Service and no state, so its restore may be \
+                     incomplete",
                     format!(
-                        "to delete its databases and restore them again, confirm with --consent {restart}"
+                        "to delete its databases and restore them again, confirm with --consent \
+                         {restart}"
                     ),
                 )
             } else {
@@ -78,9 +80,14 @@ pub fn check_key(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings 
                     "wait until the PVCs are gone, and apply again",
                 );
             } else if restores::record(input, cluster.name, "").is_none() {
-                found.note_for(cluster.sets(), format!(
-                    "Warning: `restore` has no effect on {address}, because the cluster has a StatefulSet or a PVC. To replace its data with the backup, delete those objects first. To keep its data, remove the key."
-                ));
+                found.note_for(
+                    cluster.sets(),
+                    format!(
+                        "Warning: `restore` has no effect on {address}, because the cluster has a \
+                         StatefulSet or a PVC. To replace its data with the backup, delete those \
+                         objects first. To keep its data, remove the key."
+                    ),
+                );
             }
         }
         ClusterRestore::None => found.merge(warn_empty_start(input, cluster)),
@@ -92,22 +99,27 @@ pub fn check_key(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings 
 /// Warns if a cluster starts without data, although an earlier cluster of its name has backups.
 fn warn_empty_start(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let is_empty = input.observed.sets_of(cluster.name).next().is_none()
-        && cluster.sets().all(|set| input.observed.claims_of(set).next().is_none());
+    let is_empty = restores::is_new(input, cluster);
     for backup in
         input.stack.backups.values().filter(|backup| is_empty && backup.cluster == cluster.name)
     {
         if let Some(newest) = KnownBackups::read(input.stack, input.observed, backup).all.last() {
             let (address, name) = (&cluster.address, backup.address());
-            found.note_for(cluster.sets(), format!(
-                "Warning: {address} starts empty, although {name} has backups, such as {}. To restore one, add `restore = {{ from = \"{name}\" }}` to the cluster.", newest.id
-            ));
+            found.note_for(
+                cluster.sets(),
+                format!(
+                    "Warning: {address} starts empty, although {name} has backups, such as {}. To \
+                     restore one, add `restore = {{ from = \"{name}\" }}` to the cluster.",
+                    newest.id
+                ),
+            );
         }
     }
     found
 }
 
-/// Checks the restore of a whole cluster. A refused restore keeps its steps, which keep clients out.
+/// Checks the restore of a whole cluster. A refused restore keeps its steps, which keep clients
+/// out.
 pub fn check_cluster(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
@@ -125,7 +137,14 @@ pub fn check_cluster(
         };
         let pairs = protections(original.declared).into_iter().zip(protections(cluster.declared));
         for ((key, _), _) in pairs.filter(|((_, before), (_, after))| *before && !after) {
-            found.note_for(cluster.sets(), format!("Warning: {} gets the data of {}, but does not set `{key}` as that cluster does.", cluster.address, original.address));
+            found.note_for(
+                cluster.sets(),
+                format!(
+                    "Warning: {} gets the data of {}, but does not set `{key}` as that cluster \
+                     does.",
+                    cluster.address, original.address
+                ),
+            );
         }
     }
     if let Err(refusal) = pin_backup(input, &mut found, cluster, request) {
@@ -206,7 +225,8 @@ fn pin_backup(
     };
     let consent = RestoreTarget::Restarted.consent(&cluster.address.to_string(), database);
     let help = format!(
-        "to continue with that backup, name it with `at` or --at. To delete what was loaded and start over, confirm with --consent {consent}"
+        "to continue with that backup, name it with `at` or --at. To delete what was loaded and \
+         start over, confirm with --consent {consent}"
     );
     Err(RefusalDraft::new(
         format!("an interrupted restore has started with backup {started}"),
@@ -280,7 +300,8 @@ fn describe(
     if !skipped.is_empty() {
         let ids = summarize_names(&Vec::from_iter(skipped.iter().map(String::as_str)));
         note(format!(
-            "Warning: data loss. The restore lacks the rows of newer backups, which are damaged: {ids}."
+            "Warning: data loss. The restore lacks the rows of newer backups, which are damaged: \
+             {ids}."
         ));
     }
 }
@@ -298,16 +319,27 @@ fn describe_archive(
         && let Some(ttl) = contents.ttls.get(&part.database)
     {
         let BackupSummary { id, time, .. } = &contents.chosen.backup;
-        found.note(format!("The restore sets no TTL on `{}`, so its rows do not expire. The TTL in the backup is {}.", part.target, approximate_duration(*ttl)));
+        found.note(format!(
+            "The restore sets no TTL on `{}`, so its rows do not expire. The TTL in the backup is \
+             {}.",
+            part.target,
+            approximate_duration(*ttl)
+        ));
         let start = time.saturating_sub_unsigned(*ttl);
         if part.from.is_some_and(|from| from < start || part.to.is_none_or(|to| to > *time)) {
-            found.note(format!("Warning: backup {id} has only the rows from {} to {}. Other backups may have the rest of the time range. Choose one with --at.", format_time(start), format_time(*time)));
+            found.note(format!(
+                "Warning: backup {id} has only the rows from {} to {}. Other backups may have the \
+                 rest of the time range. Choose one with --at.",
+                format_time(start),
+                format_time(*time)
+            ));
         }
     }
     found
 }
 
-const NEW_CLUSTER_HELP: &str = "restore the backup into a new cluster with the `restore` key. The manual's page on backups describes how to copy the rows from there";
+const NEW_CLUSTER_HELP: &str = "restore the backup into a new cluster with the `restore` key. The \
+                                manual's page on backups describes how to copy the rows from there";
 
 /// Returns the members that can load one database.
 fn loaders(
@@ -370,12 +402,17 @@ fn target(
     let (is_whole, is_unfinished) =
         (part.from.is_none() && part.to.is_none(), is_recorded(input, cluster.name, name));
     if is_unfinished && found.use_consent(input, &restart) {
-        found.note(format!("Warning: data loss. The restore drops `{name}`, including any rows that clients wrote there."));
+        found.note(format!(
+            "Warning: data loss. The restore drops `{name}`, including any rows that clients \
+             wrote there."
+        ));
         return Ok(RestoreTarget::Restarted);
     }
     if is_whole && found.use_consent(input, &overwrite) {
         found.note(format!(
-            "Warning: data loss. The backup's rows overwrite the rows of `{name}` that have the same series and timestamp. Other rows stay, so the restore checks only that no row is missing."
+            "Warning: data loss. The backup's rows overwrite the rows of `{name}` that have the \
+             same series and timestamp. Other rows stay, so the restore checks only that no row \
+             is missing."
         ));
         return Ok(RestoreTarget::Existing);
     }
@@ -404,7 +441,8 @@ fn target(
     }
     if is_unfinished {
         help += &format!(
-            ". A different restore has left the database unfinished. To drop it and start over, confirm with --consent {restart}"
+            ". A different restore has left the database unfinished. To drop it and start over, \
+             confirm with --consent {restart}"
         );
         consents.push(restart);
     }

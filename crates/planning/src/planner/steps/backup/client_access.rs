@@ -1,7 +1,7 @@
 //! Keeps clients away from a cluster until its restore is verified.
 //!
-//! A missing Service is created last. An existing Service keeps its addresses, but selects no pod in
-//! the meantime.
+//! A missing Service is created last. An existing Service keeps its addresses, but selects no pod
+//! in the meantime.
 
 use std::collections::BTreeSet;
 

@@ -42,7 +42,10 @@ pub fn steps(
     let may_differ = !down.is_empty() && cluster.engine.info().replication.is_some();
     if !down.is_empty() {
         let names = summarize_names(&Vec::from_iter(down.iter().map(String::as_str)));
-        plan.findings.note(format!("Warning: the backup is degraded. It copies no replica of {names}, and so lacks any rows that were not replicated before the failure."));
+        plan.findings.note(format!(
+            "Warning: the backup is degraded. It copies no replica of {names}, and so lacks any \
+             rows that were not replicated before the failure."
+        ));
     }
     let cut = BackupTask::Cut { every_replica: may_differ || !suspect.is_empty(), down };
     chain.then(
@@ -93,16 +96,18 @@ fn expire(
     let known = KnownBackups::read(input.stack, input.observed, backup);
     if let Some(site) = known.twin_site() {
         plan.findings.note(format!(
-        "Site {site} has backed up a database with the same cluster ID, so one of the two is a copy. Each site uses and deletes only its own backups."
-    ));
+            "Site {site} has backed up a database with the same cluster ID, so one of the two is \
+             a copy. Each site uses and deletes only its own backups."
+        ));
     }
     let consent = backup.expiry_consent();
     let is_confirmed = plan.findings.use_consent(input, &consent);
     if let Some(why) = known.suspension().filter(|_| !is_confirmed && !backup.keep.is_unlimited()) {
         return plan.findings.note(format!(
-        "Warning: {} deletes no backups, because {why}. To apply `keep` anyway, confirm with --consent {consent}.",
-        backup.address()
-    ));
+            "Warning: {} deletes no backups, because {why}. To apply `keep` anyway, confirm with \
+             --consent {consent}.",
+            backup.address()
+        ));
     }
     let reviewed =
         known.suspects().into_iter().filter(|_| is_confirmed).map(|suspect| suspect.id).collect();

@@ -1,8 +1,8 @@
 //! Plans restores: of a new cluster from its `restore` key, or of one database from
 //! `tsinfra restore`.
 //!
-//! The state records a restore until it is verified. Clients are admitted last, so a cluster with an
-//! open client Service is never restored again.
+//! The state records a restore until it is verified. Clients are admitted last, so a cluster with
+//! an open client Service is never restored again.
 
 use std::collections::BTreeSet;
 

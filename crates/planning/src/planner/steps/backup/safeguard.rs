@@ -75,7 +75,8 @@ fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, 
         {
             let steps = all.entry(cluster.name).or_default();
             steps.acting.push(id.clone());
-            // Retention deletes backups, and a cluster that is being restored has only a backup's rows.
+            // Retention deletes backups, and a cluster that is being restored has only a backup's
+            // rows.
             if action.task == BackupTask::Load && step.risk == Risk::Deletes && !plan.covers_stack {
                 steps.at_risk.extend(cluster.sets().cloned());
                 steps.deletes = true;

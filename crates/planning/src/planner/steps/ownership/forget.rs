@@ -79,7 +79,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         );
     }
     if !is_eject && input.stack.unattended.is_some() && !released.is_empty() {
-        plan.findings.note("Unattended runs keep their stack until the next `tsinfra apply STACK`. Until then, they report the released objects, and take no backups of a released cluster.".to_owned());
+        plan.findings.note(
+            "Unattended runs keep their stack until the next `tsinfra apply STACK`. Until then, \
+             they report the released objects, and take no backups of a released cluster."
+                .to_owned(),
+        );
     }
     let remaining = ownership::releasable(input).filter(|(key, _)| {
         matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim)
