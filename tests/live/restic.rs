@@ -247,6 +247,13 @@ fn missing_or_truncated_pack_is_damage() {
 #[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
 fn restic_accepts_the_upload_limit() {
     let worker = Worker::initialized();
+    assert!(
+        worker
+            .shell("mkdir -p staging/files/1; echo rows >staging/files/1/1")
+            .status()
+            .unwrap()
+            .success()
+    );
     worker.wrap(r#"echo "$*" >>"$TMPDIR/arguments""#);
     worker.succeed(&WorkerCommand::Upload {
         host: "east".to_owned(),
