@@ -181,7 +181,7 @@ impl Reconciler<'_> {
             || matches!(operation, Operation::Apply | Operation::Drill { .. })
                 && self.limits.repair.is_none();
         let mut request = request.clone();
-        let mut plan = self.plan_with_lookups(&mut request).await?;
+        let mut plan = Box::pin(self.plan_with_lookups(&mut request)).await?;
         let mut end = self.approve_and_execute(&plan, can_replan.then_some(&request)).await;
         for round in 1..=if is_maintenance { MAINTENANCE_PLANS_MAX } else { REPLANS_MAX } {
             if !has_follow_ups || end != ReconcileEnd::Complete || plan.steps.is_empty() {
@@ -248,7 +248,7 @@ impl Reconciler<'_> {
         } else if let Some(end) = self.check_limits(plan) {
             end
         } else if plan.is_state_only() || (self.approve)(plan) {
-            self.execute(plan, replan).await
+            Box::pin(self.execute(plan, replan)).await
         } else {
             ReconcileEnd::Declined
         }

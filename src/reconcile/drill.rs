@@ -90,7 +90,7 @@ impl Reconciler<'_> {
             ..*self
         };
         let drill_run = DrillRun { reconciler: parts, original, drill, on_part, causes: &causes };
-        let result = drill_run.run().await;
+        let result = Box::pin(drill_run.run()).await;
         let cause =
             result.as_ref().err().map(DrillError::to_string).or(causes.take().into_iter().next());
         let end = result.as_ref().unwrap_or(&ReconcileEnd::Refused);
@@ -173,7 +173,7 @@ impl DrillRun<'_> {
         let Some(copies) = copies(BackupAt::Id(id.clone()))? else {
             return Ok(ReconcileEnd::Refused);
         };
-        let outcome = self.restore(&copies, BackupLookup::Found(contents)).await?;
+        let outcome = Box::pin(self.restore(&copies, BackupLookup::Found(contents))).await?;
         match outcome {
             CopyOutcome { end: ReconcileEnd::Complete, restore_seconds: Some(seconds), .. } => {
                 on_part("Checking the repository, and recording the result.");

@@ -113,7 +113,7 @@ impl UnattendedRun<'_> {
         let cron_job = self.cron_job().await?;
         let mut notes = RunNotes::default();
         let checked = match self.installation(&cron_job) {
-            Ok(installation) => self.work(&installation, &mut notes).await,
+            Ok(installation) => Box::pin(self.work(&installation, &mut notes)).await,
             Err(skip) => Err(skip),
         };
         match &checked {
@@ -169,7 +169,7 @@ impl UnattendedRun<'_> {
                 if self.reconciler.stop.load(Ordering::Relaxed) {
                     return Err(Skip::Yielded("The run was interrupted.".to_owned()));
                 }
-                has_acted |= self.perform(installation, &situation, &task, notes).await?;
+                has_acted |= Box::pin(self.perform(installation, &situation, &task, notes)).await?;
             }
             if has_acted {
                 situation = Situation::observe(self.records(), installation).await?;

@@ -44,7 +44,9 @@ impl UnattendedRun<'_> {
                 command: format!("backup STACK {name}"),
                 request: BackupRequest::Create(vec![name.to_owned()]),
             },
-            Work::RemoveDrill(name) => return self.remove_drill(installation, name, notes).await,
+            Work::RemoveDrill(name) => {
+                return Box::pin(self.remove_drill(installation, name, notes)).await;
+            }
             Work::Blocked(why) => {
                 notes
                     .findings
