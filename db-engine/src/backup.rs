@@ -6,8 +6,10 @@
 
 mod answers;
 mod definitions;
+mod export;
 pub mod fingerprint;
 pub mod ranges;
+pub mod windows;
 
 pub(crate) use answers::gather;
 pub use answers::{AnswerTable, Answers, QueryResult, Unanswered};
@@ -15,12 +17,11 @@ pub use definitions::{
     ColumnShape, DatabaseDefinition, Definition, DefinitionPart, Definitions, OmittedRows,
     RestoreStage, TableShape, ValueKind,
 };
+pub use export::{ExportMethod, ExportUnit, FileExport, Slice, SliceExport, Unexportable};
 pub use fingerprint::{Fingerprint, FingerprintMethod, SeriesDigest};
 pub use ranges::TimeRange;
-use serde::{Deserialize, Serialize};
 
 use crate::statement::Statement;
-use crate::topology::Topology;
 use crate::unsupported::Unsupported;
 
 /// The backup procedure of an engine. A method that takes [`Answers`] is called again until it has
@@ -62,6 +63,7 @@ pub trait Backups: Sync {
     /// layout of its files.
     fn fingerprint(
         &self,
+        method: FingerprintMethod,
         database: &DatabaseDefinition,
         range: TimeRange,
         answers: &Answers,
@@ -69,49 +71,16 @@ pub trait Backups: Sync {
 
     /// The method of the fingerprints in a new backup.
     fn fingerprint_method(&self) -> FingerprintMethod {
-        FingerprintMethod::Values
-    }
-
-    /// Like [`Self::fingerprint`], for an engine that has several methods.
-    fn fingerprint_by(
-        &self,
-        _method: FingerprintMethod,
-        database: &DatabaseDefinition,
-        range: TimeRange,
-        answers: &Answers,
-    ) -> QueryResult<Fingerprint> {
-        self.fingerprint(database, range, answers)
+        match self.export_method() {
+            ExportMethod::Files(_) => FingerprintMethod::Statistics,
+            ExportMethod::Slices(_) => FingerprintMethod::Checksums,
+        }
     }
 
     /// Removes the TTLs from the definitions of a database.
     fn remove_ttls(&self, database: &mut DatabaseDefinition);
 
-    /// Divides the data into units, each of which one member exports. Equal clusters must give
-    /// equal units, so that restic skips unchanged files. With `every_replica`, an engine that
-    /// copies files exports all replicas instead of one.
-    ///
-    /// # Errors
-    /// Why the data cannot be exported now, as a clause.
-    fn units(
-        &self,
-        topology: &Topology,
-        definitions: &Definitions,
-        every_replica: bool,
-    ) -> Result<Vec<ExportUnit>, Unexportable>;
-
-    /// The statements that run on each exporting member, before any member exports.
-    fn before_export(&self) -> Vec<Statement> {
-        Vec::new()
-    }
-
-    /// The instructions with which a member writes each of its `units` to `STAGING/files/UNIT`.
-    /// `STAGING/files` exists and is empty. `member_id` is the member's ID in the database.
-    fn export(
-        &self,
-        member_id: i64,
-        units: &[ExportUnit],
-        definitions: &Definitions,
-    ) -> Vec<Instruction>;
+    fn export_method(&self) -> ExportMethod;
 
     /// The instructions with which a member loads `STAGING/files/UNIT` into `target`. The database
     /// was named `unit.database` at the time of the backup. Running the instructions again on a
@@ -164,26 +133,6 @@ pub trait Backups: Sync {
     fn check_rename(&self, from: &str, to: &str) -> Result<(), UnsupportedName>;
 }
 
-/// The reason why a cluster's data cannot be exported now, as a clause.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unexportable {
-    #[error("IoTDB did not list its regions")]
-    UnknownRegions,
-    /// No member of this kind can run the export.
-    #[error("no {0} is running")]
-    NoExporter(&'static str),
-    #[error("{host} is down, and has the only replica of a vgroup of `{database}`")]
-    SoleReplicaDown { host: String, database: String },
-    #[error("no running member has a replica of region {region} of `{database}`")]
-    RegionDown { region: i64, database: String },
-    #[error("the name {0} has the same hash as a different name")]
-    HashCollision(String),
-    #[error("table {path} {problem}")]
-    Table { path: String, problem: &'static str },
-    #[error(transparent)]
-    Name(#[from] UnsupportedName),
-}
-
 /// The reason why a backup or a restore cannot use a database name, as a clause.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnsupportedName {
@@ -202,17 +151,6 @@ pub enum UnsupportedName {
          `_` and `-`, and must not start with `-`"
     )]
     TaosdumpSyntax(String),
-}
-
-/// A part of one database that is exported, downloaded and imported as a whole.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct ExportUnit {
-    /// The address of the member that exports the unit.
-    pub member: String,
-    /// The unit's directory. The name consists of ASCII letters, digits and `-`, and is unique on
-    /// its member.
-    pub directory: String,
-    pub database: String,
 }
 
 /// One operation of an export or an import. It runs on one member, and may take hours.

@@ -206,7 +206,7 @@ fn unreachable_store_ends_with_its_cause() {
 fn check_and_download_find_a_flipped_byte() {
     let worker = Worker::initialized();
     let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
-    let download = WorkerCommand::Download { snapshot, directory: "1".to_owned() };
+    let download = WorkerCommand::Download { snapshot, directory: "1".to_owned(), only: None };
     for command in [&CHECK, &download] {
         worker.succeed(command);
     }
@@ -236,7 +236,9 @@ fn missing_or_truncated_pack_is_damage() {
         let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
         let pack = worker.largest_pack();
         if is_deleted { fs::remove_file(pack) } else { fs::write(pack, "short") }.unwrap();
-        for command in [CHECK, WorkerCommand::Download { snapshot, directory: "1".to_owned() }] {
+        for command in
+            [CHECK, WorkerCommand::Download { snapshot, directory: "1".to_owned(), only: None }]
+        {
             let output = worker.run(&command);
             assert!(is_damage(&output), "{command:?}: {output:?}");
         }
@@ -382,7 +384,7 @@ fn prune_of_one_site_spares_the_upload_of_another() {
         uploads.push((restic::uploaded(&output).unwrap().snapshot, sum));
     }
     for (snapshot, sum) in uploads {
-        east.succeed(&WorkerCommand::Download { snapshot, directory: "1".to_owned() });
+        east.succeed(&WorkerCommand::Download { snapshot, directory: "1".to_owned(), only: None });
         assert_eq!(east.shell("sha256sum <staging/files/1/data").output().unwrap().stdout, sum);
     }
 }

@@ -7,6 +7,7 @@ mod observed;
 mod render;
 mod backup_choice;
 mod backup_jobs;
+mod backup_slices;
 mod manifests;
 mod retention;
 mod records;

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod rejections;
+mod slices;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -132,7 +133,7 @@ fn elsewhere(source: &SimCluster) -> SimCluster {
 
 fn listed(cluster: &SimCluster) -> Vec<BackupSummary> {
     let all = cluster.backups.repositories.values().flat_map(|it| &it.snapshots);
-    let snapshots = all.map(|(id, it)| ResticSnapshot { id: id.clone(), tags: it.tags.clone() });
+    let snapshots = all.map(|(id, it)| ResticSnapshot::new(id.clone(), it.tags.clone()));
     Catalog { snapshots: snapshots.collect() }.backups()
 }
 

@@ -3,13 +3,14 @@
 //!
 //! A repository holds restic snapshots, which their tags link to one backup: the files of each
 //! member, the manifest, and the records of drills, damage and reviews. A backup exists only if its
-//! manifest does.
+//! manifest does. A slice belongs to every backup whose manifest names it.
 
 pub mod summary;
 pub mod catalog;
 pub mod retention;
 pub mod cache;
 pub mod manifest;
+pub mod slices;
 pub mod choice;
 pub mod contents;
 pub mod worker;

@@ -1,7 +1,7 @@
 //! The definitions of databases, schemas and users, as the statements that create them. Backups
 //! store these types.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -138,6 +138,45 @@ impl Definition {
         let found: BTreeSet<&str> =
             found.iter().map(|definition| definition.key.as_str()).collect();
         wanted.into_iter().filter(|definition| !found.contains(definition.key.as_str())).collect()
+    }
+}
+
+impl TableShape {
+    /// Returns the name of a column in a fingerprint of statistics.
+    pub fn series_name(&self, column: &ColumnShape) -> String {
+        [self.name.as_str(), &column.name].join(".").trim_start_matches('.').to_owned()
+    }
+}
+
+impl DatabaseDefinition {
+    /// Returns the shape of a database that has only the series with this name.
+    pub fn with_only(&self, series: &str) -> Option<Self> {
+        let table = self.tables.iter().find_map(|table| {
+            let column = table.columns.iter().find(|column| table.series_name(column) == series)?;
+            let (name, time_column) = (table.name.clone(), table.time_column.clone());
+            Some(TableShape { name, time_column, columns: vec![column.clone()] })
+        })?;
+        Some(Self {
+            name: self.name.clone(),
+            tables: vec![table],
+            definitions: Vec::new(),
+            ..*self
+        })
+    }
+
+    /// Converts seconds to the database's precision.
+    pub fn ticks(&self, seconds: i64) -> i64 {
+        seconds.saturating_mul(self.ticks_per_second)
+    }
+
+    /// Returns the key of a table that `later` defines differently.
+    pub fn altered_table(&self, later: &Self) -> Option<&str> {
+        let later: BTreeMap<&String, &Definition> =
+            later.definitions.iter().map(|definition| (&definition.key, definition)).collect();
+        let mut tables =
+            self.definitions.iter().filter(|definition| definition.key.starts_with("table"));
+        let altered = tables.find(|table| later.get(&table.key).is_some_and(|now| now != table));
+        altered.map(|table| table.key.as_str())
     }
 }
 

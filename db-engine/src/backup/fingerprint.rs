@@ -26,6 +26,8 @@ pub enum FingerprintMethod {
     /// The same aggregates, from the values. They differ if a file was damaged after it was
     /// written.
     Decoded,
+    /// One digest for each table, whose checksum covers every value with its timestamp.
+    Checksums,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -41,10 +43,17 @@ pub struct SeriesDigest {
     /// computed.
     #[serde(skip)]
     pub rounding: f64,
+    /// A hash of the values that a restore reproduces exactly.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checksum: Option<u64>,
+    /// A hash of the table's columns and all their values. While it stays the same, an earlier
+    /// export is still valid. `None` if the database cannot hash some of the values.
+    #[serde(skip)]
+    pub revision: Option<u64>,
 }
 
-/// Adds the fingerprint of a different time range. Neither may be from
-/// [`FingerprintMethod::Values`].
+/// Adds the fingerprint of a different time range. Only the aggregates of
+/// [`FingerprintMethod::Statistics`] and [`FingerprintMethod::Decoded`] can be combined.
 pub fn merge(all: &mut Fingerprint, part: Fingerprint) {
     for (name, digest) in part {
         all.entry(name).and_modify(|known| known.merge(&digest)).or_insert(digest);
@@ -58,7 +67,7 @@ pub fn aggregate(value: &Value) -> Option<f64> {
 
 impl SeriesDigest {
     pub fn new(count: u64, aggregates: Vec<Option<f64>>) -> Self {
-        Self { count, aggregates, rounding: 0.0 }
+        Self { count, aggregates, ..Self::default() }
     }
 
     fn merge(&mut self, other: &Self) {
@@ -87,6 +96,7 @@ impl SeriesDigest {
             (one, other) => one == other,
         };
         self.count == other.count
+            && self.checksum == other.checksum
             && self.aggregates.len() == other.aggregates.len()
             && self.aggregates.iter().zip(&other.aggregates).all(is_close)
     }
@@ -100,6 +110,15 @@ pub struct StableFingerprint {
     /// They are not compared.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub changed: BTreeMap<String, u64>,
+}
+
+/// A series in which a restored database differs from its backup.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{series} has {found} values{}", if found == wanted { ", but they differ".to_owned() } else { format!(" instead of {wanted}") })]
+pub struct Mismatch {
+    pub series: String,
+    found: u64,
+    wanted: u64,
 }
 
 /// How strictly a restored database must match.
@@ -128,23 +147,23 @@ impl StableFingerprint {
         stable
     }
 
-    /// Describes each series in which `found` differs.
-    pub fn mismatches(&self, found: &Fingerprint, strictness: Strictness) -> Vec<String> {
+    /// Returns each series in which `found` differs.
+    pub fn mismatches(&self, found: &Fingerprint, strictness: Strictness) -> Vec<Mismatch> {
         let none = SeriesDigest::default();
         let names: BTreeSet<&String> = self.series.keys().chain(found.keys()).collect();
         let compared = names.into_iter().filter(|name| !self.changed.contains_key(*name));
         let describe = |name: &String| {
             let (wanted, found) =
                 (self.series.get(name).unwrap_or(&none), found.get(name).unwrap_or(&none));
-            let is_exact = strictness == Strictness::Exact;
-            if found.count < wanted.count || is_exact && found.count > wanted.count {
-                return Some(format!(
-                    "{name} has {} values instead of {}",
-                    found.count, wanted.count
-                ));
-            }
-            (is_exact && !wanted.matches(found))
-                .then(|| format!("{name} has {} values, but they differ", found.count))
+            let differs = match strictness {
+                Strictness::Exact => !wanted.matches(found),
+                Strictness::AtLeast => found.count < wanted.count,
+            };
+            differs.then(|| Mismatch {
+                series: name.clone(),
+                found: found.count,
+                wanted: wanted.count,
+            })
         };
         compared.filter_map(describe).collect()
     }

@@ -25,6 +25,21 @@ pub struct TimeRange {
 }
 
 impl TimeRange {
+    /// The range that stands for the rows without a timestamp.
+    pub const TIMELESS: Self = Self { start: 0, end: 0 };
+
+    pub fn overlaps(self, other: Self) -> bool {
+        self.start.max(other.start) < self.end.min(other.end)
+    }
+
+    /// Divides the range at those `cuts` that are inside it.
+    pub fn cut(self, cuts: impl IntoIterator<Item = i64>) -> Vec<Self> {
+        let all = cuts.into_iter().chain([self.start, self.end]);
+        let cuts: BTreeSet<i64> = all.filter(|cut| (self.start..=self.end).contains(cut)).collect();
+        let pairs = cuts.iter().zip(cuts.iter().skip(1));
+        pairs.map(|(start, end)| Self { start: *start, end: *end }).collect()
+    }
+
     /// Divides the range into at most `count` adjacent parts of equal length.
     pub fn split(self, count: u64) -> Vec<Self> {
         let length = self.end.abs_diff(self.start).div_ceil(count.max(1));
@@ -49,7 +64,7 @@ impl TimeRange {
 /// Returns the timestamp below which rows may have expired at `now`, which is in Unix seconds.
 pub fn expiry_horizon(database: &DatabaseDefinition, now: i64) -> Option<i64> {
     let retention = i64::try_from(database.retention_seconds?).unwrap_or(i64::MAX);
-    Some(now.saturating_sub(retention).saturating_mul(database.ticks_per_second))
+    Some(database.ticks(now.saturating_sub(retention)))
 }
 
 /// True if rows in `range` may have expired at `now`, which is in Unix seconds.
@@ -58,19 +73,21 @@ pub fn has_expired_rows(database: &DatabaseDefinition, range: TimeRange, now: i6
         && expiry_horizon(database, now).is_some_and(|horizon| range.start < horizon)
 }
 
+/// Returns the timestamp below which rows may expire during a backup that starts at `now`.
+pub fn safe_horizon(database: &DatabaseDefinition, now: i64) -> Option<i64> {
+    let half_life = database.retention_seconds.and_then(|seconds| i64::try_from(seconds / 2).ok());
+    let margin = half_life.unwrap_or(EXPIRY_MARGIN).min(EXPIRY_MARGIN);
+    expiry_horizon(database, now.saturating_add(margin))
+}
+
 /// Divides `bounds` into ascending, adjacent ranges. They end at the cut-off time, which is `now`
 /// or the newest row if that is older. They start after the rows that expire soon.
 pub fn divide(database: &DatabaseDefinition, bounds: TimeRange, now: i64) -> Vec<TimeRange> {
-    let ticks = |seconds: i64| seconds.saturating_mul(database.ticks_per_second);
-    let half_life = database.retention_seconds.and_then(|seconds| i64::try_from(seconds / 2).ok());
-    let margin = half_life.unwrap_or(EXPIRY_MARGIN).min(EXPIRY_MARGIN);
-    let horizon = expiry_horizon(database, now.saturating_add(margin));
+    let horizon = safe_horizon(database, now);
     let start = bounds.start.max(horizon.unwrap_or(i64::MIN));
-    let end = bounds.end.min(ticks(now.saturating_add(1)));
-    let newest = STEPS.map(|step| end.saturating_sub(ticks(step)));
-    let oldest = horizon.map(|horizon| STEPS.map(|step| horizon.saturating_add(ticks(step))));
-    let all = newest.into_iter().chain(oldest.into_iter().flatten()).chain([start, end]);
-    let cuts: BTreeSet<i64> = all.filter(|cut| (start..=end).contains(cut)).collect();
-    let pairs = cuts.iter().zip(cuts.iter().skip(1));
-    pairs.map(|(start, end)| TimeRange { start: *start, end: *end }).collect()
+    let end = bounds.end.min(database.ticks(now.saturating_add(1)));
+    let newest = STEPS.map(|step| end.saturating_sub(database.ticks(step)));
+    let oldest =
+        horizon.map(|horizon| STEPS.map(|step| horizon.saturating_add(database.ticks(step))));
+    TimeRange { start, end }.cut(newest.into_iter().chain(oldest.into_iter().flatten()))
 }

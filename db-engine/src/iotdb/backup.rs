@@ -18,8 +18,9 @@ use super::databases::is_tree_model;
 use super::regions::has_tables;
 use super::repair::load_statement;
 use crate::backup::{
-    Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, FingerprintMethod,
-    Instruction, QueryResult, TimeRange, Unanswered, Unexportable, UnsupportedName,
+    Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, FileExport,
+    Fingerprint, FingerprintMethod, Instruction, QueryResult, TimeRange, Unanswered, Unexportable,
+    UnsupportedName,
 };
 use crate::engine::Topology;
 use crate::placement::layout::RegionKind;
@@ -77,19 +78,6 @@ impl Backups for Iotdb {
 
     fn fingerprint(
         &self,
-        database: &DatabaseDefinition,
-        range: TimeRange,
-        answers: &Answers,
-    ) -> QueryResult<Fingerprint> {
-        self.fingerprint_by(FingerprintMethod::Values, database, range, answers)
-    }
-
-    fn fingerprint_method(&self) -> FingerprintMethod {
-        FingerprintMethod::Statistics
-    }
-
-    fn fingerprint_by(
-        &self,
         method: FingerprintMethod,
         database: &DatabaseDefinition,
         range: TimeRange,
@@ -102,53 +90,8 @@ impl Backups for Iotdb {
         database.definitions.retain(|definition| !definition.key.starts_with("TTL "));
     }
 
-    fn units(
-        &self,
-        topology: &Topology,
-        definitions: &Definitions,
-        every_replica: bool,
-    ) -> Result<Vec<ExportUnit>, Unexportable> {
-        let Some(map) = &topology.replicas else {
-            let is_empty = topology.members.values().all(|member| member.regions == 0);
-            return is_empty.then(Vec::new).ok_or(Unexportable::UnknownRegions);
-        };
-        let mut units = Vec::new();
-        for (index, id) in map.layout.groups().zip(&map.groups) {
-            let group = map.layout.group(index);
-            let database = &map.databases[group.database as usize];
-            if group.kind != RegionKind::Data || definitions.database(database).is_none() {
-                continue;
-            }
-            let holders =
-                map.layout.holders(index).iter().map(|member| &map.members[*member as usize]);
-            let holders: BTreeSet<&String> =
-                holders.filter(|member| topology.running(member).is_ok()).collect();
-            if holders.is_empty() {
-                return Err(Unexportable::RegionDown { region: *id, database: database.clone() });
-            }
-            // The region's ID selects the holder, which spreads the uploads and does not change
-            // with the leader.
-            let chosen = usize::try_from(*id).unwrap_or_default() % holders.len();
-            let holders = holders.into_iter().enumerate();
-            units.extend(holders.filter(|(at, _)| every_replica || *at == chosen).map(
-                |(_, member)| ExportUnit {
-                    member: member.clone(),
-                    directory: id.to_string(),
-                    database: database.clone(),
-                },
-            ));
-        }
-        Ok(units)
-    }
-
-    fn before_export(&self) -> Vec<Statement> {
-        // A flush of the whole cluster fails while a DataNode is down.
-        vec![Statement::long_running("FLUSH ON LOCAL")]
-    }
-
-    fn export(&self, _: i64, units: &[ExportUnit], _: &Definitions) -> Vec<Instruction> {
-        let arguments = units.iter().map(|unit| unit.directory.clone()).collect();
-        vec![Instruction::Script { text: EXPORT, arguments }]
+    fn export_method(&self) -> ExportMethod {
+        ExportMethod::Files(&Self)
     }
 
     fn import(&self, _: i64, unit: &ExportUnit, target: &DatabaseDefinition) -> Vec<Instruction> {
@@ -212,5 +155,73 @@ impl Backups for Iotdb {
             .bytes()
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
         is_valid.then_some(()).ok_or(UnsupportedName::IotdbSyntax)
+    }
+}
+
+impl FileExport for Iotdb {
+    fn units(
+        &self,
+        topology: &Topology,
+        definitions: &Definitions,
+        every_replica: bool,
+    ) -> Result<Vec<ExportUnit>, Unexportable> {
+        let Some(map) = &topology.replicas else {
+            let is_empty = topology.members.values().all(|member| member.regions == 0);
+            return is_empty.then(Vec::new).ok_or(Unexportable::UnknownRegions);
+        };
+        let mut units = Vec::new();
+        for (index, id) in map.layout.groups().zip(&map.groups) {
+            let group = map.layout.group(index);
+            let database = &map.databases[group.database as usize];
+            if group.kind != RegionKind::Data || definitions.database(database).is_none() {
+                continue;
+            }
+            let holders =
+                map.layout.holders(index).iter().map(|member| &map.members[*member as usize]);
+            let holders: BTreeSet<&String> =
+                holders.filter(|member| topology.running(member).is_ok()).collect();
+            if holders.is_empty() {
+                return Err(Unexportable::RegionDown { region: *id, database: database.clone() });
+            }
+            // The region's ID selects the holder, which spreads the uploads and does not change
+            // with the leader.
+            let chosen = usize::try_from(*id).unwrap_or_default() % holders.len();
+            let holders = holders.into_iter().enumerate();
+            units.extend(holders.filter(|(at, _)| every_replica || *at == chosen).map(
+                |(_, member)| ExportUnit {
+                    member: member.clone(),
+                    directory: id.to_string(),
+                    database: database.clone(),
+                    slice: None,
+                },
+            ));
+        }
+        Ok(units)
+    }
+
+    fn before_export(&self) -> Vec<Statement> {
+        // A flush of the whole cluster fails while a DataNode is down.
+        vec![Statement::long_running("FLUSH ON LOCAL")]
+    }
+
+    fn export(&self, units: &[ExportUnit]) -> Vec<Instruction> {
+        let arguments = units.iter().map(|unit| unit.directory.clone()).collect();
+        vec![Instruction::Script { text: EXPORT, arguments }]
+    }
+
+    fn index_pattern(&self) -> &'static str {
+        "*.resource"
+    }
+
+    fn find_files(&self, unit: &ExportUnit, series: &str, range: TimeRange) -> Instruction {
+        let (prefix, series) = if is_tree_model(&unit.database) {
+            ("path", format!("{}.{series}", unit.database))
+        } else {
+            ("table", series.to_owned())
+        };
+        let mut arguments = ["find", &unit.directory, prefix].map(str::to_owned).to_vec();
+        arguments.push(dropped::encode(&series));
+        arguments.extend([range.start, range.end.saturating_sub(1)].map(|time| time.to_string()));
+        Instruction::Script { text: IMPORT, arguments }
     }
 }

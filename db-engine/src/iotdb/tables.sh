@@ -5,33 +5,48 @@
 # LOAD rejects such a file unless the table exists, and always rejects a file that has no schema at all.
 # A table's name is written as its bytes in decimal, each after a comma: `,97,98` is `ab`.
 
-# Prints the tables that have rows in a file, or nothing if the format of its .resource is unknown. That format is: the bytes 1
-# and 3, the number of devices, two timestamps for each device, and then each device's segments and index. The first segment is
-# the table. A segment starts with twice its length, or with 1 if it is null.
-file_tables() {
+# read_devices FILE STATEMENT runs an awk statement for each device in a file, with its `table`, its `path`, and its `first` and
+# `last` timestamp. It reads nothing if the format of the .resource is unknown. That format is: the bytes 1 and 3, the number of
+# devices, two timestamps for each device, and then each device's segments and index. The first segment is the table. A segment
+# starts with twice its length, or with 1 if it is null.
+read_devices() {
     od -An -v -tu1 "$1.resource" | awk '
         function byte() { while (++at > NF) { if ((getline) <= 0) exit; at = 0 } return +$at }
-        function skip(count) { while (count-- > 0) byte() }
+        function signed(count,  value) {
+            value = byte()
+            if (value > 127) value -= 256
+            while (--count > 0) value = value * 256 + byte()
+            return value
+        }
         function varint(  value, scale, last) {
             scale = 1
             do { last = byte(); value += last % 128 * scale; scale *= 128 } while (last > 127)
             return value
         }
+        function segment(  size, bytes) {
+            for (size = int(varint() / 2); size > 0; size--) bytes = bytes "," byte()
+            return bytes
+        }
         BEGIN {
             if (byte() != 1 || byte() != 3) exit
-            for (i = 0; i < 4; i++) devices = devices * 256 + byte()
-            skip(16 * devices)
+            devices = signed(4)
+            for (i = 0; i < 2 * devices; i++) times[i] = signed(8)
             while (devices-- > 0) {
                 segments = varint()
-                name = ""
-                for (size = int(varint() / 2); size > 0; size--) name = name "," byte()
-                if (segments == 0 || name == "") exit
-                while (--segments > 0) skip(int(varint() / 2))
-                skip(4)
-                found[name] = 1
+                path = table = segment()
+                if (segments == 0 || table == "") exit
+                while (--segments > 0) path = path ",46" segment()
+                i = 2 * signed(4)
+                first = times[i]; last = times[i + 1]
+                '"$2"'
             }
             for (name in found) print name
         }' || true
+}
+
+# Prints the tables that have rows in a file.
+file_tables() {
+    read_devices "$1" 'found[table] = 1'
 }
 
 # all_deleted FILE TABLE...: succeeds if the file's deletions cover every row of these tables. Such a deletion is: the byte 0, the

@@ -11,11 +11,14 @@ mod schema;
 mod access;
 mod automation;
 mod digests;
+mod checksums;
 mod transfer;
 
+use crate::backup::windows::RangeSize;
 use crate::backup::{
-    Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, Instruction,
-    QueryResult, TimeRange, Unexportable, UnsupportedName,
+    Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, Fingerprint,
+    FingerprintMethod, Instruction, QueryResult, Slice, SliceExport, TimeRange, Unexportable,
+    UnsupportedName,
 };
 use crate::statement::Statement;
 use crate::topology::Topology;
@@ -77,36 +80,24 @@ impl Backups for KwdbBackups {
 
     fn fingerprint(
         &self,
+        method: FingerprintMethod,
         database: &DatabaseDefinition,
         range: TimeRange,
         answers: &Answers,
     ) -> QueryResult<Fingerprint> {
-        digests::fingerprint(database, range, answers)
+        if method == FingerprintMethod::Checksums {
+            checksums::fingerprint(database, range, answers)
+        } else {
+            digests::fingerprint(database, range, answers)
+        }
     }
 
     fn remove_ttls(&self, database: &mut DatabaseDefinition) {
         database.definitions.iter_mut().for_each(schema::remove_retention);
     }
 
-    fn units(
-        &self,
-        topology: &Topology,
-        definitions: &Definitions,
-        _every_replica: bool,
-    ) -> Result<Vec<ExportUnit>, Unexportable> {
-        transfer::units(topology, definitions)
-    }
-
-    fn export(
-        &self,
-        member_id: i64,
-        units: &[ExportUnit],
-        definitions: &Definitions,
-    ) -> Vec<Instruction> {
-        let export = |unit: &ExportUnit| {
-            Some(transfer::export(member_id, unit, definitions.database(&unit.database)?))
-        };
-        units.iter().filter_map(export).flatten().collect()
+    fn export_method(&self) -> ExportMethod {
+        ExportMethod::Slices(&Self)
     }
 
     fn import(
@@ -160,5 +151,29 @@ impl Backups for KwdbBackups {
             return Err(UnsupportedName::BuiltIn(to.to_owned()));
         }
         Ok(())
+    }
+}
+
+impl SliceExport for KwdbBackups {
+    fn check(&self, _: &Topology, definitions: &Definitions) -> Result<(), Unexportable> {
+        definitions.databases.iter().try_for_each(transfer::check)
+    }
+
+    fn size(
+        &self,
+        database: &DatabaseDefinition,
+        range: TimeRange,
+        answers: &Answers,
+    ) -> QueryResult<RangeSize> {
+        checksums::size(database, range, answers)
+    }
+
+    fn export(
+        &self,
+        member_id: i64,
+        database: &DatabaseDefinition,
+        slice: &Slice,
+    ) -> Vec<Instruction> {
+        transfer::export(member_id, database, slice)
     }
 }

@@ -1,4 +1,4 @@
-//! Backups of TDengine: taosdump moves the rows, one database at a time, and SQL statements carry
+//! Backups of TDengine: taosdump moves the rows, one time window at a time, and SQL statements carry
 //! the definitions.
 //!
 //! Every assumption in these modules was checked against TDengine 3.3.6.6 (taosdata/TDengine at
@@ -11,17 +11,19 @@ mod tables;
 mod databases;
 mod global;
 mod digest;
+mod checksums;
 mod transfer;
 
-use crate::backup::fingerprint::fnv1a;
+use crate::backup::windows::RangeSize;
 use crate::backup::{
-    Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, Instruction,
-    QueryResult, TimeRange, Unexportable, UnsupportedName,
+    Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, Fingerprint,
+    FingerprintMethod, Instruction, QueryResult, Slice, SliceExport, TimeRange, Unexportable,
+    UnsupportedName,
 };
 use crate::engine::Unsupported;
 use crate::statement::Statement;
 use crate::tdengine::releases;
-use crate::topology::{MemberState, Topology, host};
+use crate::topology::{Topology, host};
 
 pub(super) struct TdengineBackups;
 
@@ -73,38 +75,27 @@ impl Backups for TdengineBackups {
 
     fn fingerprint(
         &self,
+        method: FingerprintMethod,
         database: &DatabaseDefinition,
         range: TimeRange,
         answers: &Answers,
     ) -> QueryResult<Fingerprint> {
-        digest::fingerprint(database, range, answers)
+        match method {
+            FingerprintMethod::Checksums if range == TimeRange::TIMELESS => {
+                digest::child_tables(database, answers)
+            }
+            FingerprintMethod::Checksums => checksums::fingerprint(database, range, answers),
+            _ => digest::fingerprint(database, range, answers),
+        }
     }
 
     fn remove_ttls(&self, database: &mut DatabaseDefinition) {
         database.definitions.retain(|definition| definition.key != "keep");
+        database.definitions.iter_mut().for_each(tables::remove_ttl);
     }
 
-    /// taosdump is a client, so `every_replica` has no effect.
-    fn units(
-        &self,
-        topology: &Topology,
-        definitions: &Definitions,
-        _every_replica: bool,
-    ) -> Result<Vec<ExportUnit>, Unexportable> {
-        let unit = |database: &DatabaseDefinition| {
-            let name = &database.name;
-            check_name(name)?;
-            transfer::check(database)?;
-            let member = exporter(topology, name)?.to_owned();
-            Ok(ExportUnit { member, directory: directory(name), database: name.clone() })
-        };
-        definitions.databases.iter().map(unit).collect()
-    }
-
-    fn export(&self, _: i64, units: &[ExportUnit], definitions: &Definitions) -> Vec<Instruction> {
-        let export =
-            |unit: &ExportUnit| transfer::export(unit, definitions.database(&unit.database));
-        units.iter().map(export).collect()
+    fn export_method(&self) -> ExportMethod {
+        ExportMethod::Slices(&Self)
     }
 
     fn import(&self, _: i64, unit: &ExportUnit, target: &DatabaseDefinition) -> Vec<Instruction> {
@@ -128,6 +119,36 @@ impl Backups for TdengineBackups {
     }
 }
 
+impl SliceExport for TdengineBackups {
+    fn check(&self, topology: &Topology, definitions: &Definitions) -> Result<(), Unexportable> {
+        for database in &definitions.databases {
+            let name = &database.name;
+            check_name(name)?;
+            transfer::check(database)?;
+            // taosdump hangs on a vgroup that does not respond.
+            let mut down = topology.sole_replicas.iter();
+            if let Some((address, _)) = down.find(|(_, databases)| databases.contains_key(name)) {
+                let (host, database) = (host(address).to_owned(), name.clone());
+                return Err(Unexportable::SoleReplicaDown { host, database });
+            }
+        }
+        Ok(())
+    }
+
+    fn size(
+        &self,
+        database: &DatabaseDefinition,
+        range: TimeRange,
+        answers: &Answers,
+    ) -> QueryResult<RangeSize> {
+        checksums::size(database, range, answers)
+    }
+
+    fn export(&self, _: i64, database: &DatabaseDefinition, slice: &Slice) -> Vec<Instruction> {
+        vec![transfer::export(database, slice)]
+    }
+}
+
 /// taosdump splits its arguments at spaces, `,`, `=` and `|`, and writes the name into SQL strings
 /// without escaping it.
 fn check_name(name: &str) -> Result<(), UnsupportedName> {
@@ -137,35 +158,4 @@ fn check_name(name: &str) -> Result<(), UnsupportedName> {
         return Ok(());
     }
     Err(UnsupportedName::TaosdumpSyntax(sql::identifier(name)))
-}
-
-/// Returns a different directory name for each database.
-fn directory(database: &str) -> String {
-    let encode = |byte: u8| {
-        if byte.is_ascii_alphanumeric() {
-            char::from(byte).to_string()
-        } else {
-            format!("-{byte:02x}")
-        }
-    };
-    format!("db-{}", database.bytes().map(encode).collect::<String>())
-}
-
-/// Chooses a running dnode with vnodes, because only those have a volume that is sized for data.
-/// Rendezvous hashing spreads the databases, and keeps the choice when other members or databases
-/// are added or removed.
-fn exporter<'a>(topology: &'a Topology, database: &str) -> Result<&'a str, Unexportable> {
-    // taosdump hangs on a vgroup that does not respond.
-    if let Some((address, _)) =
-        topology.sole_replicas.iter().find(|entry| entry.1.contains_key(database))
-    {
-        let (host, database) = (host(address).to_owned(), database.to_owned());
-        return Err(Unexportable::SoleReplicaDown { host, database });
-    }
-    let weight = |address: &&str| fnv1a(address.bytes().chain(database.bytes()));
-    let members = topology.members.iter();
-    let able =
-        members.filter(|(_, member)| member.state == MemberState::Running && member.regions > 0);
-    let chosen = able.map(|(address, _)| address.as_str()).max_by_key(weight);
-    chosen.ok_or(Unexportable::NoExporter("dnode with vnodes"))
 }

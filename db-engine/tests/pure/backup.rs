@@ -3,10 +3,12 @@
 mod dropped;
 mod iotdb;
 mod scale;
+mod windows;
 
 use db_engine::backup::fingerprint::{StableFingerprint, Strictness};
 use db_engine::backup::{
-    Answers, Backups, DatabaseDefinition, Fingerprint, SeriesDigest, TimeRange, ranges,
+    Answers, Backups, DatabaseDefinition, ExportMethod, Fingerprint, SeriesDigest, Slice,
+    SliceExport, TimeRange, ranges,
 };
 use db_engine::statement::Answer;
 use proptest::prelude::*;
@@ -34,11 +36,14 @@ fn only_series_that_did_not_change_are_compared() {
     let stable = StableFingerprint::between(&before, &after);
     assert_eq!(stable.counts(), (2, 3));
     for good in [&before, &after] {
-        assert_eq!(stable.mismatches(good, Strictness::Exact), Vec::<String>::new());
+        assert_eq!(stable.mismatches(good, Strictness::Exact), []);
     }
     let check = |series: &[(&str, &[f64])]| {
-        [Strictness::Exact, Strictness::AtLeast]
-            .map(|it| stable.mismatches(&fingerprint(series), it).concat())
+        [Strictness::Exact, Strictness::AtLeast].map(|it| {
+            String::from_iter(
+                stable.mismatches(&fingerprint(series), it).iter().map(ToString::to_string),
+            )
+        })
     };
     assert_eq!(check(&[]), ["still has 0 values instead of 2"; 2]);
     // The count and the sum are right.
@@ -47,6 +52,27 @@ fn only_series_that_did_not_change_are_compared() {
         check(&[("still", &[1.0, 2.0]), ("other", &[1.0])]),
         ["other has 1 values instead of 0", ""]
     );
+}
+
+#[test]
+fn a_different_checksum_is_a_mismatch() {
+    let digest = |checksum| SeriesDigest { checksum: Some(checksum), ..digest(&[1.0]) };
+    assert!(digest(u64::MAX).matches(&digest(u64::MAX)));
+    assert!(!digest(u64::MAX).matches(&digest(u64::MAX - 1)));
+}
+
+pub(crate) fn slices(backups: &dyn Backups) -> &'static dyn SliceExport {
+    let ExportMethod::Slices(slices) = backups.export_method() else { panic!("no slices") };
+    slices
+}
+
+/// Returns a slice with all tables of a database.
+pub(crate) fn slice(database: &DatabaseDefinition, range: TimeRange) -> Slice {
+    Slice {
+        range,
+        tables: database.tables.iter().map(|table| table.name.clone()).collect(),
+        is_reused: false,
+    }
 }
 
 proptest! {

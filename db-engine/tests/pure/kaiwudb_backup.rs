@@ -8,17 +8,19 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use db_engine::backup::FingerprintMethod::{Checksums, Values};
 use db_engine::backup::{
     Answers, Backups, Definition, Definitions, ExportUnit, Instruction, QueryResult, TimeRange,
     Unanswered,
 };
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
-use db_engine::engine::{MemberState, Topology, TopologyMember};
 use db_engine::kaiwudb::dialect::kwdb::KWDB;
 use db_engine::statement::{Answer, ResultTable};
 use proptest::prelude::*;
 use serde_json::Value;
+
+use crate::backup::{slice, slices};
 
 fn backups() -> &'static dyn Backups {
     driver(EngineKind::Kaiwudb(KaiwudbVariant::Kwdb)).info().backups.unwrap()
@@ -110,7 +112,14 @@ fn render(definitions: &[Definition]) -> Vec<String> {
 }
 
 fn unit(database: &str) -> ExportUnit {
-    ExportUnit { member: "a".into(), directory: "u".into(), database: database.into() }
+    ExportUnit { directory: "slice".into(), database: database.into(), ..Default::default() }
+}
+
+/// Exports the first second of 1970, or the relational tables of `shop`.
+fn export(name: &str) -> Vec<Instruction> {
+    let database = definitions().database(name).unwrap().clone();
+    let range = TimeRange { start: 0, end: if name == "shop" { 0 } else { 1000 } };
+    slices(backups()).export(3, &database, &slice(&database, range))
 }
 
 fn sql(instructions: Vec<Instruction>) -> Vec<String> {
@@ -217,7 +226,8 @@ fn fingerprints_read_relational_tables_only_for_the_empty_range() {
     let definitions = definitions();
     let read = |name: &str, (start, end), row: &str| {
         let (database, mut queries) = (definitions.database(name).unwrap(), Vec::new());
-        let read = |it: &Answers| backups().fingerprint(database, TimeRange { start, end }, it);
+        let read =
+            |it: &Answers| backups().fingerprint(Values, database, TimeRange { start, end }, it);
         let result = run(read, |query| {
             queries.push(query.to_owned());
             format!(
@@ -265,27 +275,35 @@ fn a_range_outside_the_supported_years_deletes_nothing() {
 }
 
 #[test]
-fn running_storage_nodes_share_the_units() {
-    let mut topology = Topology::default();
-    assert!(backups().units(&topology, &definitions(), false).is_err());
-    for address in ["compute", "down", "x", "y"] {
-        let state = if address == "down" { MemberState::Unknown } else { MemberState::Running };
-        let (kind, status) = Default::default();
-        let member = TopologyMember {
-            id: 1,
-            kind,
-            state,
-            status,
-            regions: 0,
-            regions_max: None,
-            since: None,
+fn a_slice_exports_and_imports_only_its_window_and_its_tables() {
+    let filter = r#" WHERE "ts" >= '1970-01-01 00:00:00.000+00:00' AND "ts" < '1970-01-01 00:00:01.000+00:00' WITH"#;
+    assert!(sql(export("tsd"))[..6].iter().all(|statement| statement.contains(filter)));
+    let database = definitions().database("tsd").unwrap().clone();
+    let mut slice = slice(&database, TimeRange { start: 0, end: 1000 });
+    slice.tables.retain(|table| table.contains("hourly"));
+    let export = sql(slices(backups()).export(3, &database, &slice));
+    let import = sql(backups().import(3, &slice.into_unit("tsd"), &database));
+    assert_eq!([export.len(), import.len()], [3, 1]);
+    assert!(export.iter().chain(&import).all(|statement| statement.contains("hourly")));
+}
+
+#[test]
+fn a_checksum_is_exact_and_its_revision_covers_the_columns() {
+    let mut database = definitions().database("tsd").unwrap().clone();
+    database.tables.truncate(1);
+    let read = |database: &_, row: &str| {
+        let read = |answers: &Answers| {
+            backups().fingerprint(Checksums, database, TimeRange { start: 0, end: 1 }, answers)
         };
-        topology.members.insert(address.into(), member);
-    }
-    topology.compute_members.insert("compute".into());
-    let units = backups().units(&topology, &definitions(), false).unwrap();
-    let units: Vec<_> = units.iter().map(|it| (&*it.member, &*it.database)).collect();
-    assert_eq!(units, [("x", "shop"), ("y", "tsd")]);
+        run(read, |_| format!("a|b\n{row}")).map(|all| all.into_values().next())
+    };
+    assert_eq!(read(&database, "0|0"), Ok(None));
+    assert!(read(&database, "3|1e19").is_err());
+    let [one, other] = ["3|9007199254740992", "3|9007199254740993"]
+        .map(|row| read(&database, row).unwrap().unwrap());
+    assert!(!one.matches(&other) && one.revision != other.revision);
+    database.tables[0].columns[1].name = "renamed".to_owned();
+    assert_ne!(read(&database, "3|9007199254740992").unwrap().unwrap().revision, one.revision);
 }
 
 #[test]
@@ -294,11 +312,10 @@ fn an_import_under_a_new_name_reads_the_exported_directories() {
     let transfer = |name: &str| {
         let mut target = definitions.database(name).unwrap().clone();
         target.name = "new".into();
-        let export = backups().export(3, &[unit(name)], &definitions);
-        (sql(export), sql(backups().import(7, &unit(name), &target)))
+        (sql(export(name)), sql(backups().import(7, &unit(name), &target)))
     };
     let (export, import) = transfer("shop");
-    let rows = "tsinfra-backup/files/u/c1260c221ff9f17b/rows";
+    let rows = "tsinfra-backup/files/slice/c1260c221ff9f17b/rows";
     assert!(
         export[1].contains(r#"FROM SELECT "id" FROM "shop"."sales"."items" WITH nullas = 'NULL'"#)
     );
@@ -335,7 +352,7 @@ fn a_new_name_must_be_safe_inside_a_string() {
 
 /// Runs the export script on the given files. Returns the content of `all.csv`, if any, or the error message.
 fn finish(kind: &str, counts: [&str; 2], rows: &[(&str, &str)]) -> Result<Option<String>, String> {
-    let instructions = backups().export(1, &[unit("tsd")], &definitions());
+    let instructions = export("tsd");
     let Instruction::Script { text, arguments } = &instructions[3] else { panic!("not a script") };
     let staging = format!("kwdb-export-{}-{:?}", std::process::id(), std::thread::current().id());
     let staging = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(staging);

@@ -1,7 +1,9 @@
 //! TDengine's backups, tested against the recorded responses of a real server.
 
+mod changes;
 mod scripts;
 
+use db_engine::backup::FingerprintMethod::{Checksums, Values};
 use db_engine::backup::{
     Answers, Backups, DatabaseDefinition, Definition, Definitions, Fingerprint, Instruction,
     QueryResult, RestoreStage, TimeRange, Unanswered,
@@ -9,8 +11,10 @@ use db_engine::backup::{
 use db_engine::engine::HasEngineInfo;
 use db_engine::statement::{Answer, ResultTable, Statement};
 use db_engine::tdengine::{Tdengine, queries, rest};
-use db_engine::topology::{MemberState, Topology};
+use db_engine::topology::Topology;
 use serde_json::{Value, json};
+
+use crate::backup::{slice, slices};
 
 const ROWS: TimeRange = TimeRange { start: 1_796_000_000_000_000, end: 1_796_000_000_000_008 };
 
@@ -154,8 +158,11 @@ fn a_full_page_is_followed_by_a_query_for_the_next_page() {
 #[test]
 fn the_fingerprint_covers_every_column_and_tag_in_one_round() {
     assert_eq!(backups().time_bounds(&shop(), &recorded()), Ok(Some(ROWS)));
-    assert_eq!(requested(backups().fingerprint(&shop(), ROWS, &Answers::default())).len(), 2);
-    let fingerprint = backups().fingerprint(&shop(), ROWS, &recorded()).unwrap();
+    assert_eq!(
+        requested(backups().fingerprint(Values, &shop(), ROWS, &Answers::default())).len(),
+        2
+    );
+    let fingerprint = backups().fingerprint(Values, &shop(), ROWS, &recorded()).unwrap();
     let counts: Vec<String> =
         fingerprint.iter().map(|(name, it)| format!("{name} {}", it.count)).collect();
     let expected = "`a, (b)`.`k)` 1; `a, (b)`.`price` 1; `a, (b)`.`ts` 1; \
@@ -167,9 +174,9 @@ fn the_fingerprint_covers_every_column_and_tag_in_one_round() {
 fn a_large_magnitude_does_not_hide_a_changed_checksum() {
     let fingerprint = |checksum: i64| -> Fingerprint {
         let mut answers = recorded();
-        let row = &mut result(&mut answers, "COUNT(`v`)").rows[0];
+        let row = &mut result(&mut answers, "COUNT(`v`), SUM(CAST(`v`").rows[0];
         (row[3], row[4]) = (json!(checksum), json!(1e160));
-        backups().fingerprint(&shop(), ROWS, &answers).unwrap()
+        backups().fingerprint(Values, &shop(), ROWS, &answers).unwrap()
     };
     for checksum in [0, 499_977, i64::MAX - 1] {
         assert!(!fingerprint(checksum)["`m`.`v`"].matches(&fingerprint(checksum + 1)["`m`.`v`"]));
@@ -177,28 +184,51 @@ fn a_large_magnitude_does_not_hide_a_changed_checksum() {
 }
 
 #[test]
-fn a_database_stays_with_its_member_until_that_member_stops() {
+fn a_vgroup_without_a_running_replica_is_an_error() {
     let mut topology = topology();
-    let member = topology.members.pop_first().unwrap().1;
-    topology.members.extend((0..4).map(|at| (format!("td-{at}.test"), member.clone())));
-    let units = |topology: &Topology| backups().units(topology, &definitions(), false);
-    let chosen = units(&topology).unwrap().remove(0);
-    assert_eq!(chosen.directory, "db-shop");
-    let other = topology.members.keys().find(|it| **it != chosen.member).unwrap().clone();
-    topology.members.remove(&other);
-    assert_eq!(units(&topology).unwrap()[0], chosen);
-    topology.members.get_mut(&chosen.member).unwrap().state = MemberState::Unknown;
-    assert_ne!(units(&topology).unwrap()[0].member, chosen.member);
-    topology.sole_replicas.insert(chosen.member, [("shop".to_owned(), vec![2])].into());
-    assert!(units(&topology).unwrap_err().to_string().contains("has the only replica"));
+    assert_eq!(slices(backups()).check(&topology, &definitions()), Ok(()));
+    topology.sole_replicas.insert("td-1.test".to_owned(), [("shop".to_owned(), vec![2])].into());
+    let error = slices(backups()).check(&topology, &definitions()).unwrap_err();
+    assert!(error.to_string().contains("has the only replica"));
+}
+
+#[test]
+fn checksums_count_the_same_values_as_earlier_fingerprints() {
+    let read = |method, range| backups().fingerprint(method, &shop(), range, &recorded()).unwrap();
+    let count = |all: &Fingerprint| all.values().map(|digest| digest.count).sum::<u64>();
+    let checksums = read(Checksums, ROWS);
+    assert_eq!(count(&checksums), count(&read(Values, ROWS)));
+    assert_eq!(Vec::from_iter(checksums.keys()), ["a, (b)", "m"]);
+    assert!(checksums.values().all(|digest| digest.checksum.and(digest.revision).is_some()));
+    // Only the sums of the tags are known, so the child tables are never reused.
+    assert_eq!(read(Checksums, TimeRange::TIMELESS)["m"].revision, None);
+    let size = slices(backups()).size(&shop(), ROWS, &recorded()).unwrap();
+    assert_eq!(size.values, 9);
+}
+
+#[test]
+fn an_archive_has_no_table_that_expires() {
+    let mut archive = shop();
+    assert!(text(&archive.definitions, "child/brief").unwrap().contains(" TTL "));
+    backups().remove_ttls(&mut archive);
+    assert!(!text(&archive.definitions, "child/brief").unwrap().contains(" TTL "));
+    assert_eq!(text(&archive.definitions, "keep"), None);
+}
+
+#[test]
+fn an_altered_table_is_detected() {
+    let changed =
+        |from, to| serde_json::from_str(&json!(shop()).to_string().replace(from, to)).unwrap();
+    assert_eq!(shop().altered_table(&changed("`v` DOUBLE", "`w` DOUBLE")), Some("table/m"));
+    assert_eq!(shop().altered_table(&changed("48.1371549", "1")), None);
 }
 
 #[test]
 fn tables_that_cannot_be_exported_are_an_error() {
     let error = |from: &str, to: &str| {
         let changed = serde_json::to_string(&definitions()).unwrap().replace(from, to);
-        backups()
-            .units(&topology(), &serde_json::from_str(&changed).unwrap(), false)
+        slices(backups())
+            .check(&topology(), &serde_json::from_str(&changed).unwrap())
             .unwrap_err()
             .to_string()
     };
@@ -215,17 +245,17 @@ fn tables_that_cannot_be_exported_are_an_error() {
 
 #[test]
 fn decimal_tables_and_values_that_taosdump_loses_are_exported_as_csv() {
-    let units = backups().units(&topology(), &definitions(), false).unwrap();
-    let instructions = backups().export(1, &units, &definitions());
+    let instructions =
+        slices(backups()).export(1, &shop(), &slice(&shop(), TimeRange { start: 5, end: 8 }));
     let [Instruction::Script { arguments, .. }] = &instructions[..] else {
         panic!("not one script")
     };
-    assert_eq!(arguments[..4], ["db-shop", "shop", "1", "m"]);
+    assert_eq!(arguments[..5], ["slice", "shop", "-S 5 -E 7", "1", "m"]);
     let files: Vec<[&str; 3]> =
-        arguments[4..].chunks(5).map(|it| [&*it[1], &it[2], &it[4]]).collect();
+        arguments[5..].chunks(5).map(|it| [&*it[1], &it[2], &it[4]]).collect();
     let expected = [
-        ["`a, (b)`", "`ts`, `k)`, `price`", ""],
-        ["`m`", "tbname, `ts`, `n`", "WHERE LENGTH(`n`) = 0"],
+        ["`a, (b)`", "`ts`, `k)`, `price`", "WHERE `ts` >= 5 AND `ts` < 8"],
+        ["`m`", "tbname, `ts`, `n`", "WHERE `ts` >= 5 AND `ts` < 8 AND (LENGTH(`n`) = 0)"],
     ];
     assert_eq!(files, expected);
 }
@@ -254,10 +284,9 @@ fn a_blob_table_is_named_as_omitted_and_the_other_tables_are_exported() {
     assert_eq!(text(&shop.definitions, "table/m"), None);
     assert_eq!(text(&shop.definitions, "child/brief"), None);
     assert!(shop.definitions.iter().any(|definition| definition.key.starts_with("table/")));
-    let units = backups().units(&topology(), &all, false).unwrap();
-    let export = backups().export(1, &units, &all);
+    let export = slices(backups()).export(1, shop, &slice(shop, ROWS));
     let [db_engine::backup::Instruction::Script { arguments, .. }] = &export[..] else {
         panic!("{export:?}")
     };
-    assert!(!arguments.iter().any(|word| ["all", "m", "`m`"].contains(&word.as_str())));
+    assert!(!arguments.iter().any(|word| ["m", "`m`"].contains(&word.as_str())));
 }

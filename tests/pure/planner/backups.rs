@@ -73,7 +73,7 @@ fn failure(world: &Sandbox, plan: &Plan) -> String {
 fn listed(world: &Sandbox) -> Vec<BackupSummary> {
     let cluster = world.snapshot();
     let all = cluster.backups.repositories.values().flat_map(|it| &it.snapshots);
-    let snapshots = all.map(|(id, it)| ResticSnapshot { id: id.clone(), tags: it.tags.clone() });
+    let snapshots = all.map(|(id, it)| ResticSnapshot::new(id.clone(), it.tags.clone()));
     Catalog { snapshots: snapshots.collect() }.backups()
 }
 

@@ -38,13 +38,29 @@ fn manifest_with_statistics_opens_whole() {
     );
 }
 
+/// The file is from a real TDengine. Its database `s` has two child tables with one tag, and one window.
+#[test]
+fn manifest_with_slices_opens_whole_and_narrows_to_a_time_range() {
+    let stored: Value =
+        serde_json::from_str(include_str!("../../released/backup/manifest-3.0.json"))
+            .expect("JSON");
+    let manifest = reopen(&serde_json::from_value(stored.clone()).expect("format 3.0 is readable"));
+    let mut manifest = manifest.expect("a valid manifest");
+    assert_eq!(json!(manifest), stored);
+    let mut narrow = |start, end| {
+        manifest.narrow("s", db_engine::backup::TimeRange { start, end });
+        (manifest.slices.len(), manifest.counts().0)
+    };
+    assert_eq!([narrow(0, 1_796_000_000_001), narrow(0, 1_796_000_000_000)], [(2, 16), (1, 4)]);
+}
+
 #[test]
 fn newer_major_format_asks_for_an_upgrade() {
     let newer = |major, minor| BackupManifest { format: Format { major, minor }, ..stored() };
-    assert_eq!(reopen(&newer(2, 9)).map(|it| it.counts()), Ok((759, 0)));
+    assert_eq!(reopen(&newer(3, 9)).map(|it| it.counts()), Ok((759, 0)));
     assert_eq!(
-        reopen(&newer(3, 0)).expect_err("a newer format"),
-        "the backup's manifest has format 3.0. Upgrade tsinfra to restore this backup"
+        reopen(&newer(4, 0)).expect_err("a newer format"),
+        "the backup's manifest has format 4.0. Upgrade tsinfra to restore this backup"
     );
 }
 

@@ -10,6 +10,7 @@ mod repository;
 mod listing;
 mod expire;
 mod databases;
+mod slices;
 mod cut;
 mod create;
 mod restore_progress;
@@ -19,6 +20,7 @@ mod select;
 mod parts;
 mod load;
 mod compare;
+mod damaged_file;
 mod verify;
 
 use std::collections::BTreeMap;
@@ -27,11 +29,13 @@ use std::sync::atomic::AtomicBool;
 use listing::Listing;
 use restore_progress::RestoreProgress;
 use task_run::{PendingBackup, TaskRun, Worker, out_of_order};
-use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::summary::BackupSeries;
 use tsinfra_model::backup::task::{BackupAction, BackupResult, BackupTask};
+use tsinfra_model::inventory::control::Control;
+use tsinfra_model::lock::is_unattended;
 use tsinfra_model::plan::step::{Action, Step, StepId};
 use tsinfra_model::world::StepOutput;
+use tsinfra_model::world::records::StackRecords;
 
 use super::heartbeats::Heartbeats;
 use super::outcome::{StepOutcome, StepResult};
@@ -54,7 +58,7 @@ enum TaskOutput {
     Nothing,
     Surveyed(PendingBackup),
     Exported(PendingBackup),
-    Uploaded(BackupManifest),
+    Uploaded(PendingBackup),
     Committed(BackupSeries),
     Selected(RestoreProgress),
     Loaded(RestoreProgress),
@@ -123,6 +127,15 @@ pub(super) async fn run<'a>(
     }
 }
 
+/// True if an unattended run must start no further backup. With the lock, its renewal checks this.
+async fn is_paused(context: &StepContext<'_>) -> bool {
+    let StepContext { world, plan, lock, lock_request, .. } = *context;
+    let records = StackRecords { world, namespace: &plan.namespace, stack: &plan.stack };
+    lock.is_none()
+        && is_unattended(&lock_request.holder)
+        && records.read().await.is_ok_and(|control: Control| control.pause.is_some())
+}
+
 impl Handover<'_> {
     /// Runs a task on the output of the previous task. Returns the result to show to the user.
     async fn perform(
@@ -134,7 +147,10 @@ impl Handover<'_> {
         let heartbeats = &*heartbeats;
         let context = &StepContext { heartbeats: Some(heartbeats), ..*context };
         let run = TaskRun { context, action, workers: &[] };
-        if let BackupTask::Open { jobs: placement, .. } = task {
+        if let BackupTask::Open { jobs: placement, create } = task {
+            if *create && is_paused(context).await {
+                return Err(StepOutcome::Interrupted);
+            }
             *listing = Listing::begin(run).await?;
             jobs::create_all(run, &listing.site, placement, workers).await?;
             jobs::await_pods(run, workers, heartbeats).await?;
@@ -150,14 +166,15 @@ impl Handover<'_> {
                 *output = TaskOutput::Surveyed(backup);
             }
             (BackupTask::Cut { every_replica, down }, TaskOutput::Surveyed(backup)) => {
-                *output = TaskOutput::Exported(cut::run(run, backup, *every_replica, down).await?);
+                let backup = cut::run(run, catalog, backup, *every_replica, down).await?;
+                *output = TaskOutput::Exported(backup);
             }
             (BackupTask::Upload, TaskOutput::Exported(backup)) => {
-                *output = TaskOutput::Uploaded(create::upload(run, backup).await?);
+                *output = TaskOutput::Uploaded(create::upload(run, catalog, backup).await?);
             }
-            (BackupTask::Commit, TaskOutput::Uploaded(manifest)) => {
-                *output = TaskOutput::Committed(manifest.backup.series.clone());
-                return create::commit(run, catalog, manifest).await.map(Some);
+            (BackupTask::Commit, TaskOutput::Uploaded(backup)) => {
+                *output = TaskOutput::Committed(backup.manifest.backup.series.clone());
+                return create::commit(run, catalog, backup).await.map(Some);
             }
             (BackupTask::Expire { ids, keep, reviewed }, TaskOutput::Committed(series)) => {
                 return expire::run(run, catalog, &series, ids, *keep, reviewed).await;

@@ -9,7 +9,7 @@ use super::summary::{BackupFlag, BackupSeries, BackupSummary, Verification};
 
 /// How long the files of a failed backup stay in the repository. Until then, a retry does not
 /// upload them again.
-const ORPHAN_SECONDS: i64 = 7 * 86_400;
+pub(super) const ORPHAN_SECONDS: i64 = 7 * 86_400;
 
 /// The amount of data that the check after a drill reads, in bytes.
 const CHECKED_BYTES: u64 = 10 << 30;
@@ -33,18 +33,30 @@ pub struct ResticSnapshot {
     pub id: String,
     #[serde(default)]
     pub tags: Vec<String>,
+    #[serde(default)]
+    pub summary: SnapshotSize,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotSize {
+    pub total_files_processed: u64,
+    pub total_bytes_processed: u64,
 }
 
 impl ResticSnapshot {
+    pub fn new(id: String, tags: Vec<String>) -> Self {
+        Self { id, tags, summary: SnapshotSize::default() }
+    }
+
     pub fn tag(&self, name: &str) -> Option<&str> {
         self.tags.iter().find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))
     }
 
-    fn number<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
+    pub(super) fn number<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
         self.tag(name)?.parse().ok()
     }
 
-    fn series(&self) -> Option<BackupSeries> {
+    pub(super) fn series(&self) -> Option<BackupSeries> {
         let [stack, name, cluster_id] = ["stack", "name", "cluster-id"].map(|name| self.tag(name));
         Some(BackupSeries::new(stack?, name?, cluster_id?, self.tag("site").unwrap_or_default()))
     }
@@ -69,6 +81,7 @@ pub const FOUND: &str = "found";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotKind {
     Files,
+    Slice,
     Manifest,
     Drill,
     /// The record that a restore found the backup damaged. It cancels the earlier drills.
@@ -81,6 +94,7 @@ impl SnapshotKind {
     fn word(self) -> &'static str {
         match self {
             Self::Files => "files",
+            Self::Slice => "slice",
             Self::Manifest => "manifest",
             Self::Drill => "drill",
             Self::Damage => "damage",
@@ -110,6 +124,8 @@ impl BackupSummary {
         ];
         tags.extend((!site.is_empty()).then(|| format!("site={site}")));
         match (kind, self.verified) {
+            // Older releases would delete the slice with the backup that has uploaded it.
+            (SnapshotKind::Slice, _) => tags.retain(|tag| !tag.starts_with("backup=")),
             (SnapshotKind::Manifest, _) => {
                 tags.extend([format!("bytes={bytes}"), format!("values={values}")]);
                 tags.extend(self.seconds.map(|seconds| format!("seconds={seconds}")));
@@ -134,7 +150,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    fn of_kind(&self, kind: SnapshotKind) -> impl Iterator<Item = &ResticSnapshot> {
+    pub(super) fn of_kind(&self, kind: SnapshotKind) -> impl Iterator<Item = &ResticSnapshot> {
         self.snapshots.iter().filter(move |snapshot| snapshot.is(kind))
     }
 
@@ -234,6 +250,8 @@ impl Catalog {
             .iter()
             .filter(is_deleted)
             .partition(|snapshot| snapshot.is(SnapshotKind::Manifest));
-        [manifests, others].map(|all| all.into_iter().map(|snapshot| snapshot.id.clone()).collect())
+        let others = others.into_iter().chain(self.unused_slices(series, expired, now)).collect();
+        [manifests, others]
+            .map(|all: Vec<_>| all.into_iter().map(|snapshot| snapshot.id.clone()).collect())
     }
 }

@@ -20,7 +20,7 @@ use crate::sealed::Format;
 
 /// A manifest with a later major version is rejected. Unknown fields of a later minor version are
 /// ignored.
-pub const MANIFEST_FORMAT: Format = Format { major: 2, minor: 0 };
+pub const MANIFEST_FORMAT: Format = Format { major: 3, minor: 0 };
 
 /// The limit for an uncompressed manifest. A series takes about 700 bytes, including its
 /// fingerprints.
@@ -40,6 +40,9 @@ pub struct BackupManifest {
     pub definitions: Definitions,
     /// The files of each member, by the member's address.
     pub members: BTreeMap<String, MemberFiles>,
+    /// The slices, each in a snapshot of its own, in the order in which a restore loads them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slices: Vec<MemberFiles>,
     /// The fingerprints of each database. The end of the last range is the database's cut-off time.
     pub fingerprints: BTreeMap<String, Vec<RangeFingerprint>>,
     /// Format 1 has only [`FingerprintMethod::Values`].
@@ -144,10 +147,31 @@ impl BackupManifest {
         let is_valid = |files: &MemberFiles| {
             is_plain(&files.snapshot) && files.units.iter().all(|unit| is_plain(&unit.directory))
         };
-        if manifest.members.values().all(is_valid) {
+        if manifest.files().all(is_valid) {
             Ok(manifest)
         } else {
             Err(invalid(&"it has an invalid snapshot ID or directory"))
+        }
+    }
+
+    pub fn files(&self) -> impl Iterator<Item = &MemberFiles> {
+        self.members.values().chain(&self.slices)
+    }
+
+    /// Removes the windows of a database that have no rows in `wanted`. A restore then expects no
+    /// rows in them.
+    pub fn narrow(&mut self, database: &str, wanted: TimeRange) {
+        let window = |files: &MemberFiles| {
+            let unit = files.units.first().filter(|unit| unit.database == database)?;
+            Some(unit.slice.as_ref()?.range)
+                .filter(|range| *range != TimeRange::TIMELESS && !range.overlaps(wanted))
+        };
+        let skipped = Vec::from_iter(self.slices.iter().filter_map(window));
+        self.slices.retain(|files| window(files).is_none());
+        for fingerprint in self.fingerprints.get_mut(database).into_iter().flatten() {
+            if skipped.iter().any(|window| window.overlaps(fingerprint.range)) {
+                fingerprint.stable = StableFingerprint::default();
+            }
         }
     }
 

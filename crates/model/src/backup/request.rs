@@ -1,9 +1,10 @@
 //! The requests through which a backup, a restore or a comparison of replicas accesses a database,
 //! and the pods of Jobs.
 
+use db_engine::backup::windows::WindowRequest;
 use db_engine::backup::{
-    Backups, DatabaseDefinition, Definition, Definitions, ExportUnit, Fingerprint,
-    FingerprintMethod, Instruction, TimeRange,
+    Backups, DatabaseDefinition, Definition, Definitions, ExportMethod, ExportUnit, Fingerprint,
+    FingerprintMethod, Instruction, Slice, TimeRange,
 };
 use db_engine::engine::CommandOutput;
 use db_engine::statement::{Answer, Statement};
@@ -23,6 +24,7 @@ pub enum DataRequest<'a> {
     /// Reads the definitions of the cluster, or at least those that the named database needs.
     Definitions(&'a DatabaseScope, Option<&'a str>),
     TimeBounds(&'a DatabaseScope, &'a DatabaseDefinition),
+    Windows(&'a DatabaseScope, &'a WindowRequest<'a>),
     Fingerprint(&'a DatabaseScope, &'a DatabaseDefinition, TimeRange, FingerprintMethod),
     /// Runs an operation on one member.
     Operate(&'a DatabaseScope, &'a MemberHandle, DataOperation<'a>),
@@ -39,8 +41,10 @@ pub enum DataResponse {
     Query(Answer),
     Definitions(Definitions),
     TimeBounds(Option<TimeRange>),
+    Windows(Vec<TimeRange>),
     Fingerprint(Fingerprint),
     Operate,
+    Files(Vec<String>),
     /// The database has rejected one definition of a [`DataOperation::Define`]. The earlier ones
     /// have run, and the later ones have not.
     Rejected {
@@ -67,9 +71,14 @@ pub enum DataOperation<'a> {
     /// Prepares a member for its export.
     BeforeExport,
     /// Writes the member's units to its staging directory.
-    Export(&'a [ExportUnit], &'a Definitions),
+    Export(&'a [ExportUnit]),
+    /// Writes a slice of a database to the member's staging directory.
+    ExportSlice(&'a DatabaseDefinition, &'a Slice),
     /// Loads a unit from the member's staging directory into a database.
     Import(&'a ExportUnit, &'a DatabaseDefinition),
+    /// Lists the data files of a unit that have values of a series in a time range. The response is
+    /// a [`DataResponse::Files`].
+    FindFiles(&'a ExportUnit, &'a str, TimeRange),
     /// Creates objects of the named database, or global objects if the name is empty.
     Define {
         database: &'a str,
@@ -97,14 +106,25 @@ impl DataOperation<'_> {
         password: &str,
     ) -> Vec<Instruction> {
         let statements = match self {
-            Self::Export(units, definitions) => {
-                return engine.export(member_id, units, definitions);
+            Self::Export(_) | Self::ExportSlice(..) | Self::FindFiles(..) | Self::BeforeExport => {
+                match (self, engine.export_method()) {
+                    (Self::Export(units), ExportMethod::Files(files)) => {
+                        return files.export(units);
+                    }
+                    (Self::ExportSlice(database, slice), ExportMethod::Slices(slices)) => {
+                        return slices.export(member_id, database, slice);
+                    }
+                    (Self::FindFiles(unit, series, range), ExportMethod::Files(files)) => {
+                        return vec![files.find_files(unit, series, range)];
+                    }
+                    (Self::BeforeExport, ExportMethod::Files(files)) => files.before_export(),
+                    _ => Vec::new(),
+                }
             }
             Self::Import(unit, target) => return engine.import(member_id, unit, target),
             Self::Clean => {
                 return vec![Instruction::Script { text: "rm -rf files", arguments: Vec::new() }];
             }
-            Self::BeforeExport => engine.before_export(),
             Self::Define { database, definitions } => {
                 let database = engine.quote_database(database);
                 definitions

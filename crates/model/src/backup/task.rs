@@ -41,14 +41,15 @@ pub enum BackupTask {
         is_safety_backup: bool,
     },
     /// Takes the stack lock, waits for replicas to catch up, and exports the data to the members'
-    /// staging directories.
+    /// staging directories. For an export in slices, only divides the rows into time windows.
     Cut {
         every_replica: bool,
         /// The members that are down, and so have no Job.
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         down: BTreeSet<String>,
     },
-    /// Uploads the staging directories, and fingerprints the databases again.
+    /// Uploads the staging directories, or exports and uploads each changed slice. Fingerprints the
+    /// databases again.
     Upload,
     /// Writes the manifest, which completes the backup.
     Commit,

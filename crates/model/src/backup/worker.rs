@@ -47,6 +47,8 @@ pub enum WorkerCommand {
     Download {
         snapshot: String,
         directory: String,
+        /// The pattern of the files to download, instead of all.
+        only: Option<&'static str>,
     },
     /// Stores a document, given in Base64, as a snapshot. Prints restic's summary.
     Write {
@@ -83,7 +85,9 @@ impl WorkerCommand {
             Self::Upload { host, tags, limit } => {
                 words(&["upload", host, &tags.join(","), &(limit.unwrap_or(0) / 1024).to_string()])
             }
-            Self::Download { snapshot, directory } => words(&["download", snapshot, directory]),
+            Self::Download { snapshot, directory, only } => {
+                words(&["download", snapshot, directory, only.unwrap_or_default()])
+            }
             Self::Write { tags, document } => {
                 return (words(&["write", &tags.join(",")]), document);
             }

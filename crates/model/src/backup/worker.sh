@@ -66,7 +66,12 @@ upload)
     : >"$tmp/progress"
     # restic omits the files that disappear, and reports success. A new hard link changes a file's ctime.
     find files -type f | wc -l
-    $restic backup --json --ignore-ctime --limit-upload "$3" --host "$1" --tag "$2" files >"$tmp/progress"
+    # A slice has only new files, and the search for its parent would read every snapshot.
+    case $2 in
+    tsinfra=slice,*) parent=--force ;;
+    *) parent='' ;;
+    esac
+    $restic backup --json --ignore-ctime $parent --limit-upload "$3" --host "$1" --tag "$2" files >"$tmp/progress"
     tail -n 1 "$tmp/progress"
     rm "$tmp/progress"
     clean
@@ -79,7 +84,7 @@ download)
     *--exclude-xattr*) attributes='--exclude-xattr=*' ;;
     *) attributes='' ;;
     esac
-    $restic restore --json --verify $attributes --target "$STAGING/files/$2" "$1:files/$2" >"$tmp/progress"
+    $restic restore --json --verify $attributes ${3:+--include "$3"} --target "$STAGING/files/$2" "$1:files/$2" >"$tmp/progress"
     rm "$tmp/progress"
     # As root, restic restores the owner that the files had in the source cluster.
     mkdir -p "$STAGING/files/$2"
@@ -112,6 +117,8 @@ check)
         stored >"$tmp/after"
         if ! grep -qvxFf "$tmp/after" "$tmp/before"; then
             cat "$tmp/check" >&2
+            # A check also fails during an outage of the store.
+            ! grep -qE 'connection (refused|reset)|i/o timeout|no such host|Service Unavailable' "$tmp/check" || exit 1
             exit 21
         fi
     done

@@ -110,7 +110,7 @@ impl Operation {
             Self::Maintenance { task: Maintenance::Stop(_), .. } => CommandKind::Stop,
             Self::Eject { .. } => CommandKind::Eject,
             Self::Backup { request, .. } => match request {
-                BackupRequest::Create(_) => CommandKind::Backup,
+                BackupRequest::Create(_) | BackupRequest::CreateInTurn(_) => CommandKind::Backup,
                 BackupRequest::List(_) | BackupRequest::Describe { .. } => CommandKind::ListBackups,
                 BackupRequest::Restore { .. } => CommandKind::Restore,
                 BackupRequest::Compare | BackupRequest::Record { .. } => CommandKind::Drill,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use db_engine::backup::{DatabaseDefinition, TimeRange};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -221,6 +222,8 @@ pub struct DatabaseRestore {
 pub enum BackupRequest {
     /// `tsinfra backup`, with the names of the backups.
     Create(Vec<String>),
+    /// The backups of an unattended run, one at a time in this order.
+    CreateInTurn(Vec<String>),
     /// `tsinfra backups`, with the names of the backups.
     List(Vec<String>),
     /// Chooses the backup for a restore into `cluster`, or for a drill of it, and reads its
@@ -252,7 +255,19 @@ impl BackupRequest {
     }
 }
 
+impl BackupRequest {
+    pub fn creates_backups(&self) -> bool {
+        matches!(self, Self::Create(_) | Self::CreateInTurn(_))
+    }
+}
+
 impl DatabaseRestore {
+    /// Returns the timestamps to restore, in the precision of `database`.
+    pub fn range(&self, database: &DatabaseDefinition) -> TimeRange {
+        let ticks = |seconds| database.ticks(seconds);
+        TimeRange { start: self.from.map_or(i64::MIN, ticks), end: self.to.map_or(i64::MAX, ticks) }
+    }
+
     /// True if the restore brings back old rows beside the live database. It then sets no TTL.
     pub fn is_archive(&self) -> bool {
         self.database != self.target || self.from.or(self.to).is_some()

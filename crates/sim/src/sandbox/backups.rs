@@ -66,6 +66,7 @@ impl Sandbox {
             | DataRequest::Command(scope, ..)
             | DataRequest::Definitions(scope, _)
             | DataRequest::TimeBounds(scope, _)
+            | DataRequest::Windows(scope, _)
             | DataRequest::Fingerprint(scope, ..)
             | DataRequest::Operate(scope, ..) => {
                 let view = self.views.view(&cluster, scope);

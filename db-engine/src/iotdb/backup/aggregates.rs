@@ -142,7 +142,7 @@ struct BatchRead<'a> {
 
 impl BatchRead<'_> {
     fn name(self, column: &ColumnShape) -> String {
-        [self.batch.table.name.as_str(), &column.name].join(".").trim_start_matches('.').to_owned()
+        self.batch.table.series_name(column)
     }
 
     /// Decodes the values in queries of bounded cost. The statistics show how to divide the range.

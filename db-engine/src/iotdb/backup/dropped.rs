@@ -14,8 +14,11 @@ use crate::statement::Statement;
 
 /// Returns the names of the tables in the notation of `tables.sh`.
 pub(super) fn encode_tables(database: &DatabaseDefinition) -> Vec<String> {
-    let encode = |table: &TableShape| table.name.bytes().map(|byte| format!(",{byte}")).collect();
-    database.tables.iter().map(encode).collect()
+    database.tables.iter().map(|table| encode(&table.name)).collect()
+}
+
+pub(super) fn encode(name: &str) -> String {
+    name.bytes().map(|byte| format!(",{byte}")).collect()
 }
 
 fn decode_table(line: &str) -> Option<String> {

@@ -2,6 +2,8 @@
 #   arrange UNIT   move the files of files/UNIT into the directory that LOAD reads
 #   tables NAME... delete the files that have no rows of these tables, and print the other tables in the remaining files;
 #                  link the files with a dropped column into a second directory, and then print `columns`
+#   find UNIT (table | path) SERIES START END
+#                  print the files that have rows of the series' table or device in this time range; needs only each .resource
 #   check          delete what is left, and succeed if LOAD has consumed all files
 set -euo pipefail
 shopt -s nullglob
@@ -40,6 +42,13 @@ tables)
             if has_dropped_column "$file"; then ln "$file" "$file".* "$load-columns/" && echo columns; fi
         fi
     done | sort -u
+    ;;
+find)
+    export series=$4 start=$5 end=$6
+    has_rows='index(ENVIRON["series"], '$3' ",46,") == 1 && first <= +ENVIRON["end"] && last >= +ENVIRON["start"]'
+    while read -r file; do
+        [[ -z $file || -z $(read_devices "${file%.resource}" "if ($has_rows) found[1] = 1") ]] || basename "$file" .resource
+    done <<<"$(find "files/$2" -name '*.tsfile.resource' | sort)"
     ;;
 check)
     left=("$load"/*.tsfile)

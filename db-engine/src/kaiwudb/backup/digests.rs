@@ -1,4 +1,4 @@
-//! Computes the time bounds and the fingerprints of a KWDB database.
+//! Computes the time bounds of a KWDB database, and the fingerprints of manifest formats 1 and 2.
 //!
 //! The functions and casts are from `functions-ts-db.md` and `data-type-ts-db.md`. KWDB's tests
 //! apply `sum(length())` and `sum(crc32c())` to time-series tables in `select_iot_timebucket.sql`,
@@ -6,16 +6,13 @@
 
 use jiff::Timestamp;
 
-use super::sql::{qualify, quote, time_filter};
+use super::sql::{integer, qualify, quote, row_filter};
 use crate::backup::fingerprint::aggregate;
 use crate::backup::{
     Answers, ColumnShape, DatabaseDefinition, Fingerprint, QueryResult, SeriesDigest, TableShape,
     TimeRange, ValueKind,
 };
 use crate::statement::Statement;
-
-/// The range that stands for the tables without a time column.
-const RELATIONAL: TimeRange = TimeRange { start: 0, end: 0 };
 
 /// A table can have 4,096 columns. This limit keeps each query below 200 aggregates.
 const COLUMNS_PER_QUERY: usize = 64;
@@ -60,11 +57,7 @@ pub(super) fn fingerprint(
 ) -> QueryResult<Fingerprint> {
     let mut reads = Vec::new();
     for table in &database.tables {
-        let filter = match &table.time_column {
-            Some(_) => time_filter(table, range),
-            None => (range == RELATIONAL).then(String::new),
-        };
-        let Some(filter) = filter else { continue };
+        let Some(filter) = row_filter(table, range) else { continue };
         for columns in table.columns.chunks(COLUMNS_PER_QUERY) {
             let list: Vec<String> =
                 columns.iter().flat_map(|column| aggregates(table, column)).collect();
@@ -80,9 +73,7 @@ pub(super) fn fingerprint(
         let Some(row) = result.table.rows.first() else { continue };
         let mut cells = row.iter();
         for column in columns {
-            let count =
-                cells.next().and_then(|cell| cell.as_u64().or_else(|| cell.as_str()?.parse().ok()));
-            let count = count.ok_or_else(|| result.invalid("count"))?;
+            let count = cells.next().and_then(integer).ok_or_else(|| result.invalid("count"))?;
             let values = aggregates(table, column).into_iter().skip(1);
             let values =
                 values.map(|name| cells.next().map(aggregate).ok_or_else(|| result.invalid(&name)));

@@ -1,6 +1,7 @@
 //! Quotes names and values for KWDB's SQL, and splits the statements of the catalog into tokens.
 
 use jiff::Timestamp;
+use serde_json::Value;
 
 use crate::backup::{TableShape, TimeRange, ValueKind};
 
@@ -44,6 +45,19 @@ pub(super) fn time_filter(table: &TableShape, range: TimeRange) -> Option<String
     let limits: Vec<String> =
         [compare(">=", range.start), compare("<", range.end)].into_iter().flatten().collect();
     Some(if limits.is_empty() { String::new() } else { format!(" WHERE {}", limits.join(" AND ")) })
+}
+
+/// Like [`time_filter`], but [`TimeRange::TIMELESS`] selects all rows of a relational table.
+pub(super) fn row_filter(table: &TableShape, range: TimeRange) -> Option<String> {
+    match &table.time_column {
+        Some(_) => time_filter(table, range),
+        None => (range == TimeRange::TIMELESS).then(String::new),
+    }
+}
+
+/// Reads a count from a response, in which it can be a number or text.
+pub(super) fn integer(cell: &Value) -> Option<u64> {
+    cell.as_u64().or_else(|| cell.as_str()?.parse().ok())
 }
 
 /// A word, a quoted name, a string or one other character.

@@ -7,15 +7,14 @@
 use std::collections::BTreeSet;
 
 use super::catalog::{PUBLIC, SCRATCH_TABLE};
-use super::sql::{qualify, quote};
+use super::sql::{qualify, quote, time_filter};
 use crate::backup::fingerprint::fnv1a;
 use crate::backup::{
-    DatabaseDefinition, Definitions, ExportUnit, Instruction, TableShape, Unexportable, ValueKind,
+    DatabaseDefinition, ExportUnit, Instruction, Slice, TableShape, Unexportable, ValueKind,
 };
 use crate::kaiwudb::dialect::ServerBinary;
 use crate::kaiwudb::dialect::kwdb::KWDB;
 use crate::statement::Statement;
-use crate::topology::{MemberState, Topology};
 
 /// `nodelocal` URLs are relative to the `extern` directory of the store.
 pub(super) const STAGING: &str = "/kaiwudb/deploy/kwdb-container/extern/tsinfra-backup";
@@ -34,47 +33,25 @@ fn directory(name: &str) -> String {
     format!("{:016x}", fnv1a(name.bytes()))
 }
 
-fn check_directories<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), Unexportable> {
+/// Checks that the scripts can export and import every table of a database.
+pub(super) fn check(database: &DatabaseDefinition) -> Result<(), Unexportable> {
     let mut used = BTreeSet::new();
-    match names.find(|name| !used.insert(directory(name))) {
-        Some(name) => Err(Unexportable::HashCollision(name.clone())),
-        None => Ok(()),
-    }
-}
-
-/// Each database with tables is one unit. Any node can export it, so the storage nodes take turns.
-pub(super) fn units(
-    topology: &Topology,
-    definitions: &Definitions,
-) -> Result<Vec<ExportUnit>, Unexportable> {
-    let members = topology.members.iter().filter(|(address, member)| {
-        member.state == MemberState::Running && !topology.compute_members.contains(*address)
-    });
-    let mut members = members.map(|(address, _)| address).cycle();
-    check_directories(definitions.databases.iter().map(|database| &database.name))?;
-    let databases = definitions.databases.iter().filter(|database| !database.tables.is_empty());
-    let unit = |database: &DatabaseDefinition| {
-        check_directories(database.tables.iter().map(|table| &table.name))?;
+    for table in &database.tables {
+        if !used.insert(directory(&table.name)) {
+            return Err(Unexportable::HashCollision(table.name.clone()));
+        }
         // The client that runs the inserts would take the next line for a command of its own.
-        let mut inserted = database.tables.iter().filter(|table| needs_inserts(table));
-        if let Some(table) =
-            inserted.find(|table| insert_target(database, table).contains(['\n', '\r']))
-        {
+        if needs_inserts(table) && insert_target(database, table).contains(['\n', '\r']) {
             let path = qualify(&database.name, &table.name);
             return Err(Unexportable::Table { path, problem: "has a line break in a name" });
         }
-        Ok(ExportUnit {
-            member: members.next().ok_or(Unexportable::NoExporter("storage node"))?.clone(),
-            directory: directory(&database.name),
-            database: database.name.clone(),
-        })
-    };
-    databases.map(unit).collect()
+    }
+    Ok(())
 }
 
 /// A table's directory, relative to the staging directory.
-fn table_directory(unit: &ExportUnit, table: &TableShape) -> String {
-    format!("files/{}/{}", unit.directory, directory(&table.name))
+fn table_directory(unit: &str, table: &TableShape) -> String {
+    format!("files/{unit}/{}", directory(&table.name))
 }
 
 fn url(member_id: i64, path: &str) -> String {
@@ -106,7 +83,7 @@ fn insert_rows(unit: &ExportUnit, target: &DatabaseDefinition, table: &TableShap
         _ => 's',
     });
     let ServerBinary { path, certificates, .. } = KWDB.program;
-    let rows = format!("{}/rows", table_directory(unit, table));
+    let rows = format!("{}/rows", table_directory(&unit.directory, table));
     let arguments =
         [path.into(), certificates.into(), rows, insert_target(target, table), kinds.collect()];
     Instruction::Script { text: INSERT_ROWS, arguments: arguments.into() }
@@ -121,15 +98,17 @@ fn run(text: String) -> Instruction {
 /// files with the table's row count.
 pub(super) fn export(
     member_id: i64,
-    unit: &ExportUnit,
     database: &DatabaseDefinition,
+    slice: &Slice,
 ) -> Vec<Instruction> {
     let export_table = |table: &TableShape| {
-        let (path, name) = (table_directory(unit, table), qualify(&database.name, &table.name));
+        let path = table_directory(Slice::DIRECTORY, table);
+        let name = qualify(&database.name, &table.name);
+        let filter = time_filter(table, slice.range).unwrap_or_default();
         let export = |part: &str, list: &str| {
             let url = url(member_id, &format!("{path}/{part}"));
             run(format!(
-                "EXPORT INTO CSV {url} FROM SELECT {list} FROM {name} WITH nullas = 'NULL', \
+                "EXPORT INTO CSV {url} FROM SELECT {list} FROM {name}{filter} WITH nullas = 'NULL', \
                  thread_concurrency = '{EXPORT_THREADS}'"
             ))
         };
@@ -146,7 +125,8 @@ pub(super) fn export(
             Instruction::Script { text: FINISH_EXPORT, arguments },
         ]
     };
-    database.tables.iter().flat_map(export_table).collect()
+    let tables = database.tables.iter().filter(|table| slice.tables.contains(&table.name));
+    tables.flat_map(export_table).collect()
 }
 
 pub(super) fn import(
@@ -156,7 +136,8 @@ pub(super) fn import(
 ) -> Vec<Instruction> {
     let scratch = qualify(&target.name, &format!("{PUBLIC}.{SCRATCH_TABLE}"));
     let import_table = |table: &TableShape| {
-        let (path, name) = (table_directory(unit, table), qualify(&target.name, &table.name));
+        let path = table_directory(&unit.directory, table);
+        let name = qualify(&target.name, &table.name);
         let columns = column_list(table);
         let data = |file: &str| {
             format!("CSV DATA ({}) WITH nullif = 'NULL'", url(member_id, &format!("{path}/{file}")))
@@ -188,5 +169,8 @@ pub(super) fn import(
             import_table(table).into_iter().map(run).collect()
         }
     };
-    target.tables.iter().flat_map(load).collect()
+    let is_exported = |table: &&TableShape| {
+        unit.slice.as_ref().is_none_or(|slice| slice.tables.contains(&table.name))
+    };
+    target.tables.iter().filter(is_exported).flat_map(load).collect()
 }

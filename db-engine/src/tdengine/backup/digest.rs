@@ -1,4 +1,5 @@
-//! The queries that find the time range of a database's rows, and that fingerprint the rows.
+//! The queries that find the time range of a database's rows, and that fingerprint single columns:
+//! tags, rounded values, and every column of manifest formats 1 and 2.
 //!
 //! Each column gets a checksum: a sum of integers, which is exact in any order of the rows. One
 //! changed value among millions therefore changes the fingerprint. `STDDEV` is not used, because
@@ -18,7 +19,7 @@ use crate::backup::{
 use crate::statement::Statement;
 
 /// The most columns in one query. A table can have 4,096 columns, but so can a result.
-const COLUMNS_PER_QUERY: usize = 200;
+pub(super) const COLUMNS_PER_QUERY: usize = 200;
 
 /// Checksums are reduced modulo this prime. Below 500,000, a difference of 1 exceeds the tolerance
 /// of a comparison.
@@ -28,8 +29,8 @@ const MODULUS: i64 = 499_979;
 /// the tolerance for the checksum.
 const MAX_LINEAR: f64 = 1e9;
 
-/// The longest VARCHAR, in bytes.
-const MAX_VARCHAR: usize = 65_517;
+/// The alias of `tbname` in a subquery. It must differ from the names of the tags.
+const CHILD_NAME: &str = "tsinfra_child_name";
 
 enum DigestSum {
     /// The sum of an integer expression.
@@ -38,27 +39,61 @@ enum DigestSum {
     Magnitude(String),
 }
 
-/// `FIRST` and `LAST` would be faster, but together they fail with code 1842 on a table with a
-/// composite key.
+/// Reads only the first and the last row. `FIRST` and `LAST` can read a stale cache.
 pub(super) fn time_bounds(
     database: &DatabaseDefinition,
     answers: &Answers,
 ) -> QueryResult<Option<TimeRange>> {
-    let bounds = |table: &TaosTable| {
+    let edge = |table: &TaosTable, order: &str| {
         let (time, from) = (sql::identifier(&table.time), sql::path(&database.name, &table.name));
         let response = answers.table(&Statement::read(format!(
-            "SELECT MIN(CAST({time} AS BIGINT)) AS oldest, MAX(CAST({time} AS BIGINT)) AS newest \
-             FROM {from}"
+            "SELECT CAST({time} AS BIGINT) AS edge FROM {from} ORDER BY {time} {order} LIMIT 1"
         )))?;
-        let times = response.values(["oldest", "newest"])?.concat();
-        let times = times.into_iter().filter(|time| !time.is_null());
-        times.map(|time| time.as_i64().ok_or_else(|| response.invalid("oldest"))).collect()
+        let times = response.values(["edge"])?.into_iter();
+        times.map(|[time]| time.as_i64().ok_or_else(|| response.invalid("edge"))).collect()
     };
-    let times: Vec<Vec<i64>> = gather(schema::tables(database).iter().map(bounds))?;
+    let tables = schema::tables(database);
+    let edges = tables.iter().flat_map(|table| ["ASC", "DESC"].map(|order| edge(table, order)));
+    let times: Vec<Vec<i64>> = gather(edges)?;
     let (first, last) = (times.iter().flatten().min(), times.iter().flatten().max());
     Ok(first
         .zip(last)
         .map(|(first, last)| TimeRange { start: *first, end: last.saturating_add(1) }))
+}
+
+/// Returns a digest of the names and the tags of each supertable's child tables.
+pub(super) fn child_tables(
+    database: &DatabaseDefinition,
+    answers: &Answers,
+) -> QueryResult<Fingerprint> {
+    let read = |table: &TaosTable| {
+        let tags = table.tags.iter().map(|tag| (tag.quoted(), sums(tag, table)));
+        let mut fields = Vec::from_iter(tags);
+        let list: String = fields.iter().map(|(name, _)| format!(", {name}")).collect();
+        let path = sql::path(&database.name, &table.name);
+        let source = format!("(SELECT TAGS tbname AS {CHILD_NAME}{list} FROM {path})");
+        fields.push((CHILD_NAME.to_owned(), vec![hash(CHILD_NAME)]));
+        let digests = digests(&table.name, &source, &fields, answers)?;
+        let count = digests.values().map(|digest| digest.count).sum();
+        let aggregates = digests.into_values().flat_map(|digest| digest.aggregates).collect();
+        Ok((table.name.clone(), SeriesDigest::new(count, aggregates)))
+    };
+    let tables = schema::tables(database);
+    let all = gather(tables.iter().filter(|table| !table.tags.is_empty()).map(read))?;
+    Ok(all.into_iter().filter(|(_, digest)| digest.count > 0).collect())
+}
+
+/// Returns the aggregates of some columns of a table.
+pub(super) fn aggregates(
+    database: &DatabaseDefinition,
+    table: &TaosTable,
+    columns: &[&TaosColumn],
+    range: TimeRange,
+    answers: &Answers,
+) -> QueryResult<Vec<Option<f64>>> {
+    let fields = Vec::from_iter(columns.iter().map(|field| (field.quoted(), sums(field, table))));
+    let digests = in_range(database, table, &fields, range, answers)?;
+    Ok(digests.into_values().flat_map(|digest| digest.aggregates).collect())
 }
 
 pub(super) fn fingerprint(
@@ -66,17 +101,26 @@ pub(super) fn fingerprint(
     range: TimeRange,
     answers: &Answers,
 ) -> QueryResult<Fingerprint> {
-    let mut reads = Vec::new();
-    for table in schema::tables(database) {
-        let source =
-            format!("{} WHERE {}", sql::path(&database.name, &table.name), table.filter(range));
-        let fields = table.fields().map(|field| (field.quoted(), sums(field, &table)));
+    let read = |table: &TaosTable| {
+        let fields = table.fields().map(|field| (field.quoted(), sums(field, table)));
         let child_names =
             (!table.tags.is_empty()).then(|| ("tbname".to_owned(), vec![hash("tbname")]));
-        let fields: Vec<_> = fields.chain(child_names).collect();
-        let chunks = fields.chunks(COLUMNS_PER_QUERY);
-        reads.extend(chunks.map(|fields| digests(&table.name, &source, fields, answers)));
-    }
+        in_range(database, table, &Vec::from_iter(fields.chain(child_names)), range, answers)
+    };
+    Ok(gather(schema::tables(database).iter().map(read))?.into_iter().flatten().collect())
+}
+
+fn in_range(
+    database: &DatabaseDefinition,
+    table: &TaosTable,
+    fields: &[(String, Vec<DigestSum>)],
+    range: TimeRange,
+    answers: &Answers,
+) -> QueryResult<Fingerprint> {
+    let source =
+        format!("{} WHERE {}", sql::path(&database.name, &table.name), table.filter(range));
+    let chunks = fields.chunks(COLUMNS_PER_QUERY);
+    let reads = chunks.map(|fields| digests(&table.name, &source, fields, answers));
     Ok(gather(reads)?.into_iter().flatten().collect())
 }
 
@@ -128,14 +172,13 @@ fn sums(column: &TaosColumn, table: &TaosTable) -> Vec<DigestSum> {
     // The square root keeps the sum of the largest DOUBLE values finite.
     let magnitude = DigestSum::Magnitude(format!("SQRT(ABS(CAST({name} AS DOUBLE)))"));
     let length = DigestSum::Exact(format!("LENGTH({name})"));
-    let as_text = format!("CAST({name} AS VARCHAR({}))", column.bytes.min(MAX_VARCHAR));
+    let as_text = column.as_text();
     // A sum of 64-bit integers wraps around, so it stays exact.
     let integer = DigestSum::Exact(format!("CAST({name} AS BIGINT)"));
     match column.kind {
         TaosType::Bool | TaosType::Timestamp => vec![integer],
         TaosType::Int | TaosType::Integer => vec![integer, magnitude],
-        // A CSV file rounds the last digit.
-        TaosType::Double if table.needs_csv() => vec![magnitude],
+        _ if table.rounds(column) => vec![magnitude],
         TaosType::Float | TaosType::Double => {
             vec![DigestSum::Exact(format!("CAST({name} % 1009 * 1000000 AS BIGINT)")), magnitude]
         }

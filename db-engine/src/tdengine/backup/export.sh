@@ -1,12 +1,13 @@
-# Exports one database. It follows client.sh.
+# Exports one slice of a database. It follows client.sh.
 #
-# Arguments: UNIT DATABASE (all | COUNT TABLE...) [KIND TABLE NAMES EXPRESSIONS FILTER]...
-# The tables are for taosdump. Each group of five is one CSV file, and is already quoted for SQL.
+# Arguments: UNIT DATABASE OPTIONS COUNT TABLE... [KIND TABLE NAMES EXPRESSIONS FILTER]...
+# The options and the tables are for taosdump. Each group of five is one CSV file, and is already quoted for SQL.
 # Writes dump/ and dump.rows for taosdump, and N.csv and N.load for each CSV file that has rows.
 # shellcheck shell=bash
 
-database=$2 selection=(-D "$2")
-if [ "$3" = all ]; then shift 3; else selection=("$2" "${@:4:$3}"); shift $((3 + $3)); fi
+database=$2 tables=("${@:5:$4}")
+read -r -a options <<< "$3"
+shift $((4 + $4))
 
 # Rows can expire between a count and the export of the rows. A failed read loses whole blocks, which are normally larger.
 expired_rows=100
@@ -26,7 +27,7 @@ guard() {
   [ -z "$client" ] || { kill -KILL "$client"; wait "$client"; client=''; } 2> /dev/null
   rm -rf "$unit"
   fail "the export of database \`$database\` was stopped, because the data volume has only $((free >> 20)) MiB free. \
-$(((reserve + margin) >> 20)) MiB must stay free for TDengine. Expand the volume, so that it also has room for the dump."
+$(((reserve + margin) >> 20)) MiB must stay free for TDengine. Expand the volume, so that it also has room for one slice."
 }
 
 # Succeeds if the logs show a complete dump. Otherwise, sets "problem".
@@ -63,7 +64,7 @@ dump() {
     rm -rf "$unit/dump"
     mkdir "$unit/dump" || exit
     # Two threads instead of eight, because taosdump shares the CPU and memory limits of taosd.
-    run taosdump "${login[@]}" -e -T 2 -r "$result" -o "$unit/dump" "${selection[@]}"
+    run taosdump "${login[@]}" -e -T 2 -r "$result" -o "$unit/dump" "${options[@]}" -- "$database" "${tables[@]}"
     code=$?
     if check_dump; then
       [ $code = 0 ] && clean_schema "$unit"/dump/taosdump.*/dbs.sql && echo "$rows" > "$unit/dump.rows" && return
@@ -99,7 +100,11 @@ write_csv() {
   [ ! -e "$unit/counts/$1" ] || mapfile -t lines < "$unit/counts/$1"
   [ "${lines[1]-}" != $'0\r' ] || return 0
   source=$from
-  [ "$2" = rows ] || select='SELECT TAGS' source="(SELECT TAGS tbname FROM $from)"
+  if [ "$2" = tags ]; then
+    # With a filter, only the child tables that have rows in the window are exported.
+    [ -n "$6" ] && select='SELECT DISTINCT' || select='SELECT TAGS'
+    source="($select tbname FROM $from)"
+  fi
   count "$source"
   [ "$counted" != 0 ] || return 0
   sql "$select $5 FROM $from >> $file"
@@ -118,7 +123,7 @@ rm -rf "$unit"
 mkdir -p "$unit/counts" || exit
 read_space
 [ "$free" -ge $write_limit ] || write_limit=0 margin=$((reserve / 10))
-[ ${#selection[@]} = 1 ] || dump
+[ ${#tables[@]} = 0 ] || dump
 count_all "$@"
 for ((files = 0; $# >= 5; files++)); do
   write_csv $files "${@:1:5}"

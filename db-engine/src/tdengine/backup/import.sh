@@ -1,9 +1,9 @@
 # Imports what export.sh wrote into an existing database. It follows client.sh.
 #
-# Arguments: UNIT SOURCE_DATABASE TARGET_DATABASE
+# Arguments: UNIT SOURCE_DATABASE TARGET_DATABASE (all | rows)
 # shellcheck shell=bash
 
-source=$2 target=$3
+source=$2 target=$3 wanted=$4
 
 # The import adds no files to the staging directory, and taosd rejects writes before the volume is full.
 guard() { :; }
@@ -12,6 +12,8 @@ load_dump() {
   local expected rename=()
   expected=$(< "$unit/dump.rows") || exit
   [ "$source" = "$target" ] || rename=(-W "$source=$target")
+  # A reused slice also lists the child tables that were dropped since. The backup's first slice has the current ones.
+  [ "$wanted" = all ] || rm -f "$unit"/dump/taosdump.*/*.avro-tbtags || exit
   run taosdump "${login[@]}" -e -T 2 -r "$result" -i "$unit/dump" "${rename[@]}"
   # taosdump also prints errors when it succeeds, so only the number of rows counts.
   reported_rows in || rows=0

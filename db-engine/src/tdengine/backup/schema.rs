@@ -8,12 +8,18 @@ use crate::backup::{DatabaseDefinition, Definition, DefinitionPart, RestoreStage
 
 const KEY_PREFIX: &str = "table/";
 
+/// The earliest timestamp that TDengine parses.
+pub(super) const EARLIEST: i64 = i64::MIN + 1;
+
 /// NCHAR lengths count characters, each of which takes up to this many bytes.
 const NCHAR_BYTES: usize = 4;
 
 /// An upper bound for the length of a number as text, in bytes. The longest is a DECIMAL with 38
 /// digits.
 const NUMBER_BYTES: usize = 48;
+
+/// The longest VARCHAR, in bytes.
+const MAX_VARCHAR: usize = 65_517;
 
 /// The size limit of a JSON tag, in bytes (`TSDB_MAX_JSON_TAG_LEN`).
 const JSON_BYTES: usize = 16_384;
@@ -63,6 +69,10 @@ pub(super) struct TaosTable {
 impl TaosColumn {
     pub(super) fn quoted(&self) -> String {
         sql::identifier(&self.name)
+    }
+
+    pub(super) fn as_text(&self) -> String {
+        format!("CAST({} AS VARCHAR({}))", self.quoted(), self.bytes.min(MAX_VARCHAR))
     }
 
     /// Parses `NAME TYPE OPTIONS`.
@@ -124,9 +134,14 @@ impl TaosTable {
         self.fields().any(|field| field.kind == TaosType::Decimal)
     }
 
+    /// True if a restore rounds the column's values, because a CSV file lacks their last digit.
+    pub(super) fn rounds(&self, column: &TaosColumn) -> bool {
+        column.kind == TaosType::Double && self.needs_csv()
+    }
+
     pub(super) fn filter(&self, TimeRange { start, end }: TimeRange) -> String {
         let time = sql::identifier(&self.time);
-        format!("{time} >= {start} AND {time} < {end}")
+        format!("{time} >= {} AND {time} < {end}", start.max(EARLIEST))
     }
 }
 

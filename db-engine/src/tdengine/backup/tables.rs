@@ -183,3 +183,13 @@ fn indexes(
     let rows = list.texts(answers, ["index_name", "table_name", "column_name"])?;
     Ok(rows.into_iter().filter_map(define).collect())
 }
+
+/// Keeps TDengine from dropping a table that gets no writes. The `TTL` is a table's last option.
+pub(super) fn remove_ttl(definition: &mut Definition) {
+    if let Some(DefinitionPart::Text(text)) = definition.parts.last_mut()
+        && let Some((rest, days)) = text.rsplit_once(" TTL ")
+        && days.parse::<u32>().is_ok()
+    {
+        text.truncate(rest.len());
+    }
+}

@@ -6,7 +6,7 @@
 
 use super::schema::{self, TaosColumn, TaosTable, TaosType};
 use super::sql;
-use crate::backup::{DatabaseDefinition, ExportUnit, Instruction, Unexportable};
+use crate::backup::{DatabaseDefinition, ExportUnit, Instruction, Slice, TimeRange, Unexportable};
 
 const EXPORT: &str = concat!(include_str!("client.sh"), include_str!("export.sh"));
 const IMPORT: &str = concat!(include_str!("client.sh"), include_str!("import.sh"));
@@ -16,9 +16,7 @@ const IMPORT: &str = concat!(include_str!("client.sh"), include_str!("import.sh"
 /// # Errors
 /// The first table that they cannot export, as a clause.
 pub(super) fn check(database: &DatabaseDefinition) -> Result<(), Unexportable> {
-    let tables = schema::tables(database);
-    let lists_tables = listed_tables(database, &tables).is_some();
-    for table in &tables {
+    for table in &schema::tables(database) {
         let has = |kind| table.fields().any(|field| field.kind == kind);
         let problem = if !is_safe(&table.name) || !table.fields().all(|field| is_safe(&field.name))
         {
@@ -29,7 +27,7 @@ pub(super) fn check(database: &DatabaseDefinition) -> Result<(), Unexportable> {
         } else if table.needs_csv() && (has(TaosType::Geometry) || has(TaosType::Json)) {
             "combines DECIMAL with GEOMETRY or JSON, which neither taosdump nor a CSV export \
              supports"
-        } else if lists_tables && !table.needs_csv() && table.name.starts_with('-') {
+        } else if !table.needs_csv() && is_option(&table.name) {
             "has a name that taosdump would read as an option"
         } else {
             continue;
@@ -45,35 +43,40 @@ fn is_safe(name: &str) -> bool {
     !name.contains(['`', '\\']) && !name.contains(">>") && !name.contains(char::is_control)
 }
 
+/// taosdump detects its options even after `--` (`parse_args` in `taosdump.c`).
+fn is_option(name: &str) -> bool {
+    name.strip_prefix('-')
+        .is_some_and(|rest| rest.len() <= 2 || rest.starts_with(['-', 'p', 'D', 'V']))
+}
+
 /// See `export.sh` for the arguments.
-pub(super) fn export(unit: &ExportUnit, database: Option<&DatabaseDefinition>) -> Instruction {
-    let tables = database.map(schema::tables).unwrap_or_default();
-    let mut arguments = vec![unit.directory.clone(), unit.database.clone()];
-    match database.and_then(|database| listed_tables(database, &tables)) {
-        Some(names) => arguments.extend([names.len().to_string()].into_iter().chain(names)),
-        None => arguments.push("all".to_owned()),
-    }
-    arguments.extend(tables.iter().flat_map(csv_files).flatten());
+pub(super) fn export(database: &DatabaseDefinition, slice: &Slice) -> Instruction {
+    let mut tables = schema::tables(database);
+    tables.retain(|table| slice.tables.contains(&table.name));
+    let dumped = tables.iter().filter(|table| !table.needs_csv());
+    let dumped = Vec::from_iter(dumped.map(|table| table.name.clone()));
+    let options = match slice.range {
+        // With `--schemaonly`, taosdump 3.3.6 misreads the names that follow it.
+        TimeRange::TIMELESS => format!("-S {0} -E {0}", schema::EARLIEST),
+        TimeRange { start, end } => format!("-S {} -E {}", start.max(schema::EARLIEST), end - 1),
+    };
+    let mut arguments =
+        vec![Slice::DIRECTORY.to_owned(), database.name.clone(), options, dumped.len().to_string()];
+    arguments.extend(dumped);
+    arguments.extend(tables.iter().flat_map(|table| csv_files(table, slice.range)).flatten());
     Instruction::Script { text: EXPORT, arguments }
 }
 
 pub(super) fn import(unit: &ExportUnit, target: &str) -> Instruction {
-    let arguments = vec![unit.directory.clone(), unit.database.clone(), target.to_owned()];
-    Instruction::Script { text: IMPORT, arguments }
-}
-
-/// Returns the tables for taosdump, or `None` if taosdump can export the whole database.
-fn listed_tables(database: &DatabaseDefinition, tables: &[TaosTable]) -> Option<Vec<String>> {
-    let names: Vec<String> =
-        tables.iter().filter(|table| !table.needs_csv()).map(|table| table.name.clone()).collect();
-    // The shapes also include the omitted tables: those with a BLOB column, and the virtual ones,
-    // which taosdump would export as copies of their rows.
-    (names.len() < database.tables.len()).then_some(names)
+    let is_reused = unit.slice.as_ref().is_some_and(|slice| slice.is_reused);
+    let kind = if is_reused { "rows" } else { "all" };
+    let arguments = [&unit.directory, &unit.database, target, kind].map(str::to_owned);
+    Instruction::Script { text: IMPORT, arguments: arguments.into() }
 }
 
 /// Returns the arguments for each CSV file of a table: its kind, the table, the column names, the
 /// expressions and the filter.
-fn csv_files(table: &TaosTable) -> Vec<[String; 5]> {
+fn csv_files(table: &TaosTable, range: TimeRange) -> Vec<[String; 5]> {
     let file = |kind: &str, columns: Vec<&TaosColumn>, filter: String| {
         let list = |item: fn(&TaosColumn) -> String, child: String| {
             let child = (!table.tags.is_empty()).then_some(child);
@@ -87,13 +90,19 @@ fn csv_files(table: &TaosTable) -> Vec<[String; 5]> {
             (list(TaosColumn::quoted, "tbname".to_owned()), list(exported, escaped("tbname")));
         [kind.to_owned(), sql::identifier(&table.name), names, values, filter]
     };
+    let tags = |filter: String| {
+        let is_needed = table.needs_csv() && !table.tags.is_empty();
+        is_needed.then(|| file("tags", table.tags.iter().collect(), filter))
+    };
+    if range == TimeRange::TIMELESS {
+        return Vec::from_iter(tags(String::new()));
+    }
+    let filter = format!("WHERE {}", table.filter(range));
     if table.needs_csv() {
         // The tags are exported after the rows, so that they include every child table that has
         // rows.
-        let rows = file("rows", table.columns.iter().collect(), String::new());
-        let tags = (!table.tags.is_empty())
-            .then(|| file("tags", table.tags.iter().collect(), String::new()));
-        return [rows].into_iter().chain(tags).collect();
+        let rows = file("rows", table.columns.iter().collect(), filter.clone());
+        return [rows].into_iter().chain(tags(filter)).collect();
     }
     let tests: Vec<String> = table.columns.iter().filter_map(lost_value).collect();
     if tests.is_empty() {
@@ -104,7 +113,7 @@ fn csv_files(table: &TaosTable) -> Vec<[String; 5]> {
         .iter()
         .filter(|column| column.is_key || lost_value(column).is_some())
         .collect();
-    vec![file("rows", columns, format!("WHERE {}", tests.join(" OR ")))]
+    vec![file("rows", columns, format!("{filter} AND ({})", tests.join(" OR ")))]
 }
 
 /// Returns the condition for the value that taosdump imports as NULL (`dumpInAvroDataNChar`,

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use db_engine::backup::{
-    Backups, ColumnShape, DatabaseDefinition, ExportUnit, Instruction, TableShape, ValueKind,
+    Backups, ColumnShape, DatabaseDefinition, ExportUnit, FileExport, Instruction, TableShape,
+    TimeRange, ValueKind,
 };
 use db_engine::iotdb::Iotdb;
 use proptest::prelude::*;
@@ -43,6 +44,7 @@ fn prepare(
         member: String::new(),
         directory: "3".to_owned(),
         database: "hall".to_owned(),
+        slice: None,
     };
     let mut statements = BTreeSet::new();
     for instruction in Iotdb.import(1, &unit, &target) {
@@ -170,4 +172,28 @@ proptest! {
         });
         prop_assert_eq!(prepare("generated", &file, &defined), (has_rows || devices.is_empty(), placeholders.collect()));
     }
+}
+
+#[test]
+fn a_file_is_found_by_its_table_or_device_and_its_time_range() {
+    let root = std::env::temp_dir().join(format!("tsinfra-find-{}", std::process::id()));
+    fs::create_dir_all(root.join("files/3/sequence")).unwrap();
+    // The file has a row at time 1 in each of the tables `kept` and `dropped`.
+    fs::write(root.join("files/3/sequence/7-1-0-0.tsfile.resource"), recorded("mixed").0).unwrap();
+    let unit = ExportUnit { directory: "3".into(), database: "hall".into(), ..Default::default() };
+    let find = |series, start, end| {
+        let Instruction::Script { text, arguments } =
+            Iotdb.find_files(&unit, series, TimeRange { start, end })
+        else {
+            panic!("not a script")
+        };
+        let mut bash = Command::new("bash");
+        let output =
+            bash.args(["-c", text, "tsinfra"]).args(arguments).current_dir(&root).output().unwrap();
+        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert_eq!([find("kept.v", 1, 2), find("dropped.v", -9, 9)], ["7-1-0-0.tsfile\n"; 2]);
+    assert_eq!([find("kept.v", 2, 9), find("kept.v", -9, 1), find("kept2.v", 1, 2)], [""; 3]);
+    fs::remove_dir_all(root).unwrap();
 }

@@ -6,8 +6,8 @@ use std::fs;
 use std::process::Command;
 
 use db_engine::backup::{
-    Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Instruction, QueryResult,
-    TimeRange, Unanswered,
+    Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, FileExport, FingerprintMethod,
+    Instruction, QueryResult, TimeRange, Unanswered,
 };
 use db_engine::iotdb::{Iotdb, rest};
 use db_engine::placement::layout::{MoveRole, RegionKind};
@@ -92,10 +92,9 @@ fn describe(recording: &str) -> String {
             database.name, database.retention_seconds
         )
         .unwrap();
-        for (name, digest) in bounds
-            .into_iter()
-            .flat_map(|range| read(recording, |it| Iotdb.fingerprint(database, range, it)))
-        {
+        for (name, digest) in bounds.into_iter().flat_map(|range| {
+            read(recording, |it| Iotdb.fingerprint(FingerprintMethod::Values, database, range, it))
+        }) {
             writeln!(text, "  {name}: {} {:?}", digest.count, digest.aggregates).unwrap();
         }
         for statement in Iotdb.delete_rows(database, TimeRange { start: -1, end: 2 }) {
@@ -192,12 +191,13 @@ fn sealed_files_are_exported_and_then_ordered_for_load() {
             .success()
     };
     let unit = |directory: &str| ExportUnit {
+        slice: None,
         member: String::new(),
         directory: directory.to_owned(),
         database: "root.a".to_owned(),
     };
     // Region 5 has no files yet.
-    assert!(run(&Iotdb.export(1, &[unit("4"), unit("5")], &Definitions::default())[0]));
+    assert!(run(&Iotdb.export(&[unit("4"), unit("5")])[0]));
     fs::write(root.join(&deletions), "a later deletion").unwrap();
     let load = |region: &str| {
         let import = Iotdb.import(

@@ -51,7 +51,7 @@ fn fingerprint(
     let tables =
         vec![TableShape { name: String::new(), time_column: Some("time".to_owned()), columns }];
     let database = DatabaseDefinition { name: "root.a".to_owned(), tables, ..Default::default() };
-    serve(answer, |answers| Iotdb.fingerprint_by(method, &database, range, answers))
+    serve(answer, |answers| Iotdb.fingerprint(method, &database, range, answers))
 }
 
 fn aggregates(cells: Value) -> Answer {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use db_engine::backup::FingerprintMethod::Values;
 use db_engine::statement::{Statement, sqlstate};
 
 use super::*;
@@ -73,11 +74,10 @@ fn fingerprints_cover_fine_timestamps_and_huge_decimals() {
     let bounds = backups().time_bounds(meters, &answers).unwrap().unwrap();
     // The oldest row is 1,999 microseconds before 1970.
     assert_eq!(bounds.start, -2);
-    let micro =
-        &backups().fingerprint(meters, bounds, &answers).unwrap()[r#""public"."micro"."ts""#];
+    let micro = &backups().fingerprint(Values, meters, bounds, &answers).unwrap()[r#""public"."micro"."ts""#];
     assert!(micro.count == 3 && micro.aggregates[0].is_some(), "{micro:?}");
     let relational =
-        backups().fingerprint(assets, TimeRange { start: 0, end: 0 }, &answers).unwrap();
+        backups().fingerprint(Values, assets, TimeRange { start: 0, end: 0 }, &answers).unwrap();
     let big = &relational[r#""public"."meter"."big""#];
     assert!(big.count == 4 && big.aggregates.iter().all(Option::is_some), "{big:?}");
 }

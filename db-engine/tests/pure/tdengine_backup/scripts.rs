@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use db_engine::backup::{DatabaseDefinition, Definitions, ExportUnit, Instruction};
+use db_engine::backup::{DatabaseDefinition, ExportUnit, Instruction, Slice};
 
-use super::backups;
+use super::{ROWS, backups, shop};
+use crate::backup::slices;
 
 /// The volume has 100 GiB, and the file `free` holds its free GiB. Each scenario defines `during`, which runs inside taosdump.
 const FAKES: &str = r#"
@@ -13,9 +14,9 @@ echo 50 > free
 sleep() { command sleep 0.01; }
 stat() { echo "$(< free) 100 $((1 << 30))"; }
 taosdump() {
-  local dump=files/db/dump/taosdump.1
+  local dump=files/slice/dump/taosdump.1
   mkdir -p $dump/data0-0
-  echo x | tee files/db/dump/dbs.sql > $dump/data0-0/shop.1.avro
+  echo x | tee files/slice/dump/dbs.sql $dump/shop.1.avro-tbtags > $dump/data0-0/shop.1.avro
   printf '%s\n' '#!charset: UTF-8' 'CREATE TABLE IF NOT EXISTS `shop`.`m` COMMENT' 'DROP DATABASE shop' > $dump/dbs.sql
   echo 'INFO: The number of tables of m is 2!'
   echo "OK: total ${listed-2} table(s) of stable: m schema dumped." >&2
@@ -55,7 +56,10 @@ impl Staging {
     }
 
     fn export(&self, scenario: &str) -> Result<(), String> {
-        self.run(&backups().export(1, &[unit()], &Definitions::default()), scenario)
+        // Without an NCHAR column, the table needs no CSV file.
+        let plain = serde_json::json!(shop()).to_string().replace("NCHAR", "VARCHAR");
+        let plain = serde_json::from_str(&plain).unwrap();
+        self.run(&slices(backups()).export(1, &plain, &unit().slice.unwrap()), scenario)
     }
 }
 
@@ -66,11 +70,7 @@ impl Drop for Staging {
 }
 
 fn unit() -> ExportUnit {
-    ExportUnit {
-        member: "td-0.test".to_owned(),
-        directory: "db".to_owned(),
-        database: "shop".to_owned(),
-    }
+    Slice { range: ROWS, tables: ["m".to_owned()].into(), is_reused: false }.into_unit("shop")
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn an_incomplete_dump_fails_although_taosdump_exits_with_code_0() {
         (&*short(904), "actual dump out: 904"),
         ("listed=3; during() { :; }", "counted 2 child tables, but listed 3"),
         ("during() { exit 0; }", "without a summary"),
-        ("during() { rm files/db/dump/*/data0-0/*; }", "its files are missing"),
+        ("during() { rm files/slice/dump/*/data0-0/*; }", "its files are missing"),
         (r#"during() { echo "ERROR: bad $TSINFRA_PASSWORD" >&2; }"#, "ERROR: bad ****\n"),
     ] {
         let error = staging.export(scenario).unwrap_err();
@@ -97,14 +97,14 @@ fn a_hanging_dump_is_stopped_and_deleted_before_the_volume_is_90_percent_full() 
     let error =
         staging.export("during() { echo 10 > next; mv next free; exec sleep 60; }").unwrap_err();
     assert!(error.contains("has only 10240 MiB free. 10496 MiB must stay free"), "{error}");
-    assert!(!staging.0.join("files/db").exists());
+    assert!(!staging.0.join("files/slice").exists());
 }
 
 #[test]
 fn an_import_must_load_every_row_and_runs_no_line_of_a_comment() {
     let staging = Staging::new("import");
     staging.export("during() { :; }").unwrap();
-    let schema = std::fs::read_to_string(staging.0.join("files/db/dump/taosdump.1/dbs.sql"));
+    let schema = std::fs::read_to_string(staging.0.join("files/slice/dump/taosdump.1/dbs.sql"));
     assert_eq!(
         schema.unwrap(),
         "#!charset: UTF-8\nCREATE TABLE IF NOT EXISTS `shop`.`m` COMMENT\n"
@@ -118,4 +118,18 @@ fn an_import_must_load_every_row_and_runs_no_line_of_a_comment() {
     };
     assert_eq!(import(5000), Ok(()));
     assert!(import(4999).unwrap_err().contains("imported only 4999 of 5000 rows"));
+}
+
+#[test]
+fn a_reused_slice_creates_no_child_tables() {
+    let creates_tables = |is_reused| {
+        let staging = Staging::new("children");
+        staging.export("during() { :; }").unwrap();
+        let fake =
+            "taosdump() { ls files/slice/dump/*/ > seen; echo 'OK: 5000 row(s) dumped in!' >&2; }";
+        let unit = Slice { is_reused, ..unit().slice.unwrap() }.into_unit("shop");
+        staging.run(&backups().import(1, &unit, &shop()), fake).unwrap();
+        std::fs::read_to_string(staging.0.join("seen")).unwrap().contains("avro-tbtags")
+    };
+    assert_eq!([creates_tables(false), creates_tables(true)], [true, false]);
 }

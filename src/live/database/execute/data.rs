@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use db_engine::backup::{Answers, Backups, Instruction, QueryResult, Unanswered};
+use db_engine::backup::{Answers, Backups, ExportMethod, Instruction, QueryResult, Unanswered};
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::engine::{CommandOutput, MalformedOutput, Request};
@@ -28,7 +28,7 @@ use crate::live::write::password::{self, RandomSourceError};
 use crate::observed::DatabaseScope;
 use crate::world::ReadError;
 
-/// The timeout of one query or change. A fingerprint query reads a whole table.
+/// The timeout of one query or change. A fingerprint query reads a whole time window.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The timeout of one export or import statement.
@@ -102,9 +102,18 @@ pub(crate) async fn access(
         DataRequest::TimeBounds(scope, database) => DataResponse::TimeBounds(
             read(api, scope, |engine, answers| engine.time_bounds(database, answers)).await?,
         ),
+        DataRequest::Windows(scope, request) => {
+            let ExportMethod::Slices(slices) = engine(scope)?.export_method() else {
+                return Err(DataAccessError::UnsupportedEngine(scope.engine));
+            };
+            let plan = |_: &dyn Backups, answers: &Answers| {
+                request.plan(&|range| slices.size(request.database, range, answers))
+            };
+            DataResponse::Windows(read(api, scope, plan).await?)
+        }
         DataRequest::Fingerprint(scope, database, range, method) => DataResponse::Fingerprint(
             read(api, scope, |engine, answers| {
-                engine.fingerprint_by(method, database, range, answers)
+                engine.fingerprint(method, database, range, answers)
             })
             .await?,
         ),
@@ -277,6 +286,11 @@ async fn operate(
                         if output.stderr.trim().is_empty() { output.stdout } else { output.stderr };
                     let cause = logins.redact_error(worker::cause(&text));
                     return Err(ExecError::ScriptFailed(cause).into());
+                }
+                if let DataOperation::FindFiles(..) = operation {
+                    return Ok(DataResponse::Files(
+                        output.stdout.lines().map(Into::into).collect(),
+                    ));
                 }
                 if let DataOperation::Import(_, target) = operation {
                     let next = engine.after_import_script(target, &member.version, &output.stdout);

@@ -121,7 +121,10 @@ fn number(operation: &Operation) -> usize {
         Operation::Maintenance { task: Maintenance::Stop(_), .. } => 10,
         Operation::Maintenance { task: Maintenance::Start(_), .. } => 11,
         Operation::Maintenance { task: Maintenance::Vacate(_), .. } => 12,
-        Operation::Backup { request: BackupRequest::Create(_), .. } => 13,
+        Operation::Backup {
+            request: BackupRequest::Create(_) | BackupRequest::CreateInTurn(_),
+            ..
+        } => 13,
         Operation::Backup { request: BackupRequest::List(_), .. } => 14,
         Operation::Backup { request: BackupRequest::Restore { .. }, .. } => 15,
         Operation::Backup { request: BackupRequest::Record { .. }, .. } => 16,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use db_engine::backup::fingerprint::{Strictness, merge};
+use db_engine::backup::fingerprint::{Mismatch, Strictness, merge};
 use db_engine::backup::{
     DatabaseDefinition, Definitions, Fingerprint, FingerprintMethod, TimeRange, ranges,
 };
@@ -30,6 +30,17 @@ pub(super) struct Comparison {
     pub(super) mismatches: Vec<String>,
     pub(super) compared_values: u64,
     pub(super) skipped_values: u64,
+    /// The first series whose decoded values differ.
+    pub(super) suspect: Option<SuspectSeries>,
+}
+
+pub(super) struct SuspectSeries {
+    pub(super) name: String,
+    /// The database's name in the backup.
+    pub(super) source: String,
+    /// The restored database, with only this series.
+    pub(super) database: DatabaseDefinition,
+    pub(super) range: TimeRange,
 }
 
 pub(super) async fn compare(
@@ -52,12 +63,11 @@ pub(super) async fn compare(
         let database = DatabaseDefinition { retention_seconds, ..database };
         for wanted in restore.manifest.fingerprints.get(source).into_iter().flatten() {
             let RangeFingerprint { range, stable } = wanted;
-            let mut mismatches =
-                stable.mismatches(&read(run, first, &database, wanted).await?, strictness);
+            let read = |method| read(run, method, &database, *range, wanted.values());
+            let mut mismatches = stable.mismatches(&read(first).await?, strictness);
             if !mismatches.is_empty() && all.mismatches.is_empty() {
                 pause(run.context.world, &ReadScope::default(), RECHECK_DELAY).await;
-                mismatches =
-                    stable.mismatches(&read(run, thorough, &database, wanted).await?, strictness);
+                mismatches = stable.mismatches(&read(thorough).await?, strictness);
             }
             let (compared, changed) = stable.counts();
             all.skipped_values += changed;
@@ -66,6 +76,17 @@ pub(super) async fn compare(
                 continue;
             }
             all.compared_values += compared;
+            if let Some(Mismatch { series, .. }) = mismatches.first()
+                && all.suspect.is_none()
+                && thorough == FingerprintMethod::Decoded
+            {
+                all.suspect = database.with_only(series).map(|database| SuspectSeries {
+                    name: series.clone(),
+                    source: source.to_owned(),
+                    database,
+                    range: *range,
+                });
+            }
             let place = place(&database, *range);
             all.mismatches
                 .extend(mismatches.into_iter().map(|mismatch| format!("in {place}, {mismatch}")));
@@ -74,19 +95,18 @@ pub(super) async fn compare(
     Ok(all)
 }
 
-async fn read(
+/// Fingerprints a range that has about this many `values`.
+pub(super) async fn read(
     run: TaskRun<'_>,
     method: FingerprintMethod,
     database: &DatabaseDefinition,
-    wanted: &RangeFingerprint,
+    range: TimeRange,
+    values: u64,
 ) -> Result<Fingerprint, StepOutcome> {
-    let count = if method == FingerprintMethod::Decoded {
-        wanted.values().div_ceil(VALUES_PER_REQUEST)
-    } else {
-        1
-    };
+    let count =
+        if method == FingerprintMethod::Decoded { values.div_ceil(VALUES_PER_REQUEST) } else { 1 };
     let (what, mut all) = (format!("reading the rows of {}", database.name), Fingerprint::new());
-    for range in wanted.range.split(count) {
+    for range in range.split(count) {
         merge(
             &mut all,
             run.watch(&what, databases::fingerprint_by(run, method, database, range)).await?,
@@ -122,7 +142,7 @@ pub(super) async fn expiring_values(
                 let found = run
                     .watch(
                         "counting the expired rows",
-                        databases::fingerprint(run, &database, rest),
+                        databases::fingerprint_by(run, restore.manifest.method, &database, rest),
                     )
                     .await?;
                 remaining = found.values().map(|digest| digest.count).sum();
@@ -131,4 +151,24 @@ pub(super) async fn expiring_values(
         }
     }
     Ok(expiring)
+}
+
+/// Counts the values of a restored database, in the same ranges as its backup of `source`.
+pub(super) async fn count_values(
+    run: TaskRun<'_>,
+    restore: &RestoreProgress,
+    source: &str,
+    database: &DatabaseDefinition,
+) -> Result<u64, StepOutcome> {
+    let count = async {
+        let Some(bounds) = databases::time_bounds(run, database).await? else { return Ok(0) };
+        let stored = restore.manifest.fingerprints.get(source).into_iter().flatten();
+        let mut values = 0;
+        for range in bounds.cut(stored.map(|stored| stored.range.start)) {
+            let found = databases::fingerprint(run, database, range).await?;
+            values += found.values().map(|digest| digest.count).sum::<u64>();
+        }
+        Ok(values)
+    };
+    run.watch("counting the restored rows", count).await
 }

@@ -6,24 +6,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::backup::fingerprint::StableFingerprint;
-use db_engine::backup::{Definition, Definitions, TimeRange, ranges};
+use db_engine::backup::{Definition, Definitions, ExportMethod, TimeRange, ranges};
 use db_engine::engine::host;
 use futures_util::future::{try_join, try_join_all};
 use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
 use tsinfra_model::backup::manifest::{
     BackupManifest, MANIFEST_FORMAT, MemberFiles, RangeFingerprint,
 };
+use tsinfra_model::backup::retention;
+use tsinfra_model::backup::slices::SliceNumbers;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSeries, BackupSummary};
 use tsinfra_model::backup::task::BackupResult;
-use tsinfra_model::backup::worker::WorkerCommand;
-use tsinfra_model::backup::{restic, retention};
 
 use super::task_run::{PendingBackup, TaskRun, failed, out_of_order};
-use super::{databases, jobs, repository};
+use super::{databases, repository, slices};
 use crate::apply::outcome::StepOutcome;
-
-/// The range that stands for the rows without a timestamp.
-const TIMELESS: TimeRange = TimeRange { start: 0, end: 0 };
 
 pub(super) async fn survey(
     run: TaskRun<'_>,
@@ -52,16 +49,17 @@ pub(super) async fn survey(
     definitions
         .omitted
         .extend(run.engine()?.omissions().iter().map(|omission| (*omission).to_owned()));
+    let copies_files = matches!(run.engine()?.export_method(), ExportMethod::Files(_));
     let (mut before, mut extents) = (BTreeMap::new(), BTreeMap::new());
     for database in &definitions.databases {
         let read = async {
             let bounds = databases::time_bounds(run, database).await?;
-            extents.insert(database.name.clone(), bounds.unwrap_or(TIMELESS));
+            extents.insert(database.name.clone(), bounds.unwrap_or(TimeRange::TIMELESS));
             let mut all = Vec::new();
-            for range in [TIMELESS]
-                .into_iter()
-                .chain(bounds.into_iter().flat_map(|bounds| ranges::divide(database, bounds, time)))
-            {
+            // A slice is fingerprinted when it is exported.
+            let timed = bounds.filter(|_| copies_files);
+            let timed = timed.into_iter().flat_map(|bounds| ranges::divide(database, bounds, time));
+            for range in [TimeRange::TIMELESS].into_iter().chain(timed) {
                 all.push((range, databases::fingerprint(run, database, range).await?));
             }
             Ok(all)
@@ -83,13 +81,14 @@ pub(super) async fn survey(
         tsinfra: env!("CARGO_PKG_VERSION").to_owned(),
         definitions,
         members: BTreeMap::new(),
+        slices: Vec::new(),
         fingerprints: BTreeMap::new(),
         method: run.engine()?.fingerprint_method(),
         has_every_replica: false,
         down_members: BTreeSet::new(),
         extents,
     };
-    Ok(PendingBackup { manifest, before })
+    Ok(PendingBackup { manifest, before, windows: BTreeMap::new(), slices: BTreeSet::new() })
 }
 
 /// Describes the tables whose rows a backup lacks, in one database or in all.
@@ -99,11 +98,16 @@ pub(super) fn omitted_rows(definitions: &Definitions, database: Option<&str>) ->
     selected.map(|rows| rows.description.clone()).collect()
 }
 
-/// Uploads the exported files, and returns the complete manifest.
+/// Uploads the slices or the exported files, and completes the manifest.
 pub(super) async fn upload(
     run: TaskRun<'_>,
-    backup: PendingBackup,
-) -> Result<BackupManifest, StepOutcome> {
+    catalog: &Catalog,
+    mut backup: PendingBackup,
+) -> Result<PendingBackup, StepOutcome> {
+    let has_slices = matches!(run.engine()?.export_method(), ExportMethod::Slices(_));
+    if has_slices {
+        slices::upload(run, catalog, &mut backup).await?;
+    }
     let BackupManifest { members, backup: summary, .. } = &backup.manifest;
     let uploads =
         members.iter().map(|(address, files)| upload_member(run, summary, address, files));
@@ -112,14 +116,20 @@ pub(super) async fn upload(
     };
     let (members, (fingerprints, later)) =
         run.watch("uploading", try_join(try_join_all(uploads), rows)).await?;
-    let mut manifest =
-        BackupManifest { members: members.into_iter().collect(), fingerprints, ..backup.manifest };
+    let manifest = &mut backup.manifest;
+    manifest.members = members.into_iter().collect();
+    for (database, first) in fingerprints {
+        manifest.fingerprints.entry(database).or_default().splice(..0, first);
+    }
+    if has_slices {
+        slices::check_tables(&manifest.definitions, &later)?;
+    }
     update_statements(&mut manifest.definitions, &later);
     run.watch("reading the time ranges", widen_extents(run, &mut manifest.extents, &later)).await?;
     let (stable_values, changed_values) = manifest.counts();
-    manifest.backup.bytes = manifest.members.values().map(|files| files.bytes).sum();
+    manifest.backup.bytes = manifest.files().map(|files| files.bytes).sum();
     manifest.backup.values = stable_values + changed_values;
-    Ok(manifest)
+    Ok(backup)
 }
 
 /// Extends the extents from before the cut by the rows that clients have written since.
@@ -132,7 +142,7 @@ async fn widen_extents(
         if let Some(extent) = extents.get_mut(&database.name)
             && let Some(now) = databases::time_bounds(run, database).await?
         {
-            let before = if *extent == TIMELESS { now } else { *extent };
+            let before = if *extent == TimeRange::TIMELESS { now } else { *extent };
             *extent =
                 TimeRange { start: before.start.min(now.start), end: before.end.max(now.end) };
         }
@@ -147,15 +157,8 @@ async fn upload_member(
     files: &MemberFiles,
 ) -> Result<(String, MemberFiles), StepOutcome> {
     let worker = run.worker_beside(host(address)).ok_or_else(out_of_order)?;
-    // restic skips the files that are unchanged since the last snapshot of the same host and path.
-    let command = WorkerCommand::Upload {
-        host: format!("{}/{address}", backup.series.site),
-        tags: backup.tags(SnapshotKind::Files),
-        limit: run.action.repository.upload_limit,
-    };
-    let output = jobs::command(run, worker, &command).await?;
-    let uploaded =
-        restic::uploaded(&output).map_err(|why| failed(format!("{}: {why}", host(address))))?;
+    let host = format!("{}/{address}", backup.series.site);
+    let uploaded = repository::upload(run, worker, host, backup.tags(SnapshotKind::Files)).await?;
     Ok((address.to_owned(), MemberFiles { units: files.units.clone(), ..uploaded }))
 }
 
@@ -198,15 +201,17 @@ fn update_statements(definitions: &mut Definitions, later: &Definitions) {
 pub(super) async fn commit(
     run: TaskRun<'_>,
     catalog: &mut Catalog,
-    mut manifest: BackupManifest,
+    PendingBackup { mut manifest, slices, .. }: PendingBackup,
 ) -> Result<BackupResult, StepOutcome> {
+    slices::check_stored(run, catalog, &manifest).await?;
     let anomalies = retention::anomalies(&catalog.backups(), &manifest.backup);
     manifest.backup.flags.extend(anomalies);
     manifest.backup.seconds = u64::try_from(run.context.world.now() - manifest.backup.time).ok();
-    let tags = manifest.backup.tags(SnapshotKind::Manifest);
+    let mut tags = manifest.backup.tags(SnapshotKind::Manifest);
+    tags.extend(SliceNumbers::new(&slices).tag());
     catalog.snapshots.push(repository::write(run, tags, manifest.encode().map_err(failed)?).await?);
     Ok(BackupResult::Created {
-        added_bytes: manifest.members.values().map(|files| files.added_bytes).sum(),
+        added_bytes: manifest.files().map(|files| files.added_bytes).sum(),
         changed_values: manifest.counts().1,
         backup: manifest.backup,
         omitted_rows: omitted_rows(&manifest.definitions, None),

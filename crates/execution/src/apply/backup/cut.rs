@@ -1,51 +1,59 @@
 //! The cut of a backup: the members export their data to their staging directories, while the stack
-//! lock keeps applies out.
+//! lock keeps applies out. An engine that exports slices needs no lock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::backup::{Definitions, ExportUnit};
-use db_engine::drivers::driver;
+use db_engine::backup::{ExportMethod, ExportUnit, FileExport};
 use db_engine::engine::{MemberState, Topology, host};
 use db_engine::replication::CatchUp;
 use futures_util::future::try_join_all;
+use tsinfra_model::backup::catalog::Catalog;
+use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::request::{DataOperation, DataRequest};
 use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::observed::ReadScope;
 use tsinfra_model::plan::step::{GroupSelection, GroupSelector};
 
 use super::task_run::{PendingBackup, TaskRun, failed, out_of_order};
-use super::{databases, jobs};
+use super::{databases, jobs, slices};
 use crate::apply::catch_up;
 use crate::apply::outcome::StepOutcome;
 use crate::apply::wait_loop::{self, Polled};
 
 pub(super) async fn run(
     run: TaskRun<'_>,
+    catalog: &Catalog,
     mut backup: PendingBackup,
     every_replica: bool,
     down: &BTreeSet<String>,
 ) -> Result<PendingBackup, StepOutcome> {
     let manifest = &mut backup.manifest;
+    manifest.down_members.clone_from(down);
+    manifest.backup.flags.extend((!down.is_empty()).then_some(BackupFlag::Degraded));
+    let engine = match run.engine()?.export_method() {
+        ExportMethod::Files(engine) => engine,
+        ExportMethod::Slices(engine) => {
+            backup.windows = slices::plan(run, engine, catalog, manifest).await?;
+            return Ok(backup);
+        }
+    };
     let cut = async |run: TaskRun<'_>| {
         let is_in_sync = await_replicas(run).await?;
         manifest.has_every_replica = every_replica || !is_in_sync;
-        export(run, &manifest.definitions, manifest.has_every_replica, down).await
+        export(run, engine, manifest).await
     };
     for unit in run.locked(cut).await? {
         manifest.members.entry(unit.member.clone()).or_default().units.push(unit);
     }
-    manifest.down_members.clone_from(down);
-    manifest.backup.flags.extend((!down.is_empty()).then_some(BackupFlag::Degraded));
     Ok(backup)
 }
 
 async fn export(
     run: TaskRun<'_>,
-    definitions: &Definitions,
-    every_replica: bool,
-    down: &BTreeSet<String>,
+    engine: &dyn FileExport,
+    manifest: &BackupManifest,
 ) -> Result<Vec<ExportUnit>, StepOutcome> {
-    let (topology, units) = read_units(run, definitions, every_replica, down).await?;
+    let (topology, units) = read_units(run, engine, manifest).await?;
     let mut by_member: BTreeMap<&str, Vec<ExportUnit>> = BTreeMap::new();
     for unit in &units {
         by_member.entry(host(&unit.member)).or_default().push(unit.clone());
@@ -64,7 +72,7 @@ async fn export(
     run.watch("flushing", try_join_all(flushes.map(|flush| databases::request(run, flush))))
         .await?;
     let export = async |(member, units): &(_, Vec<ExportUnit>)| {
-        let operation = DataOperation::Export(units, definitions);
+        let operation = DataOperation::Export(units);
         let request = DataRequest::Operate(&run.action.database, member, operation);
         let response = run.context.world.access_data(&request).await;
         response.map_err(|why| failed(format!("{}: {why}", member.pod.name)))
@@ -75,7 +83,7 @@ async fn export(
     }
     // A restart explains a failed export, and a region that has moved away looks like an empty one.
     let after: BTreeSet<ExportUnit> =
-        read_units(run, definitions, every_replica, down).await?.1.into_iter().collect();
+        read_units(run, engine, manifest).await?.1.into_iter().collect();
     exported?;
     match units.iter().find(|unit| !after.contains(unit)) {
         Some(unit) => Err(failed(format!(
@@ -91,14 +99,13 @@ async fn export(
 /// its files may be incomplete.
 async fn read_units(
     run: TaskRun<'_>,
-    definitions: &Definitions,
-    every_replica: bool,
-    down: &BTreeSet<String>,
+    engine: &dyn FileExport,
+    manifest: &BackupManifest,
 ) -> Result<(Topology, Vec<ExportUnit>), StepOutcome> {
     let (mut topology, observed) = databases::observe(run).await?;
     for (address, member) in &mut topology.members {
         // A member that has recovered since the plan has no Job.
-        if down.contains(host(address)) {
+        if manifest.down_members.contains(host(address)) {
             member.state = MemberState::Unknown;
         }
     }
@@ -114,13 +121,11 @@ async fn read_units(
         let address = topology.on_host(&member.pod.name).map(|(address, _)| address);
         address.map(|address| topology.running(address)).transpose().map_err(failed)?;
     }
-    // An engine that exports through queries is not affected by moving replicas.
-    let copies_files = driver(run.action.database.engine).info().replication.is_some();
-    if let Some(why) = topology.busy_reason().filter(|_| copies_files) {
+    if let Some(why) = topology.busy_reason() {
         return Err(failed(format!("the data files are not stable: {why}")));
     }
-    let units = run.engine()?.units(&topology, definitions, every_replica).map_err(failed)?;
-    Ok((topology, units))
+    let units = engine.units(&topology, &manifest.definitions, manifest.has_every_replica);
+    Ok((topology, units.map_err(failed)?))
 }
 
 /// Waits until every replica has the rows that were acknowledged before now, so that any one of

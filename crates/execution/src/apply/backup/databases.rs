@@ -59,6 +59,12 @@ pub(super) fn member(worker: &Worker, topology: &Topology) -> Result<MemberHandl
     })
 }
 
+/// Returns the member of each Job.
+pub(super) async fn members(run: TaskRun<'_>) -> Result<Vec<MemberHandle>, StepOutcome> {
+    let (topology, _) = observe(run).await?;
+    run.workers.iter().map(|worker| member(worker, &topology)).collect()
+}
+
 pub(super) async fn request(
     run: TaskRun<'_>,
     request: DataRequest<'_>,

@@ -64,8 +64,7 @@ pub(super) async fn run(
     }
     let units = restore
         .manifest
-        .members
-        .values()
+        .files()
         .flat_map(|files| files.units.iter().map(move |unit| (files, unit)));
     let units = units.filter_map(|(files, unit)| {
         Some((files, unit, &selected.iter().find(|(source, _)| *source == unit.database)?.1))

@@ -9,7 +9,6 @@ use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::request::{DataOperation, DataRequest, MemberHandle};
 use tsinfra_model::backup::summary::BackupSummary;
 use tsinfra_model::backup::worker::{WorkerCommand, is_damage};
-use tsinfra_model::wording::approximate_duration;
 
 use super::task_run::{TaskRun, Worker, out_of_order};
 use super::{databases, jobs, repository};
@@ -30,24 +29,19 @@ pub(super) async fn load(
     backup: &BackupSummary,
     mut pending: Vec<Part<'_>>,
 ) -> Result<(), StepOutcome> {
-    let (topology, _) = databases::observe(run).await?;
-    let members = run.workers.iter().map(|worker| databases::member(worker, &topology));
-    let members = members.collect::<Result<Vec<_>, _>>()?;
+    let members = databases::members(run).await?;
     let (total, started, is_damaged) =
         (pending.len(), run.context.world.elapsed(), Cell::new(false));
     while !pending.is_empty() {
         let done = total - pending.len();
         // The replicas of one region load in their order, because the value that is loaded last
-        // wins.
+        // wins. So do slices, which all have the same directory.
         let mut directories = BTreeSet::new();
         let next = pending.extract_if(.., |part| {
             directories.len() < members.len() && directories.insert(&part.unit.directory)
         });
         let parts: Vec<Part<'_>> = next.collect();
-        let spent = run.context.world.elapsed().saturating_sub(started).as_secs();
-        let left = (spent * (total - done) as u64).checked_div(done as u64);
-        let left = left.map(|seconds| format!(", about {} left", approximate_duration(seconds)));
-        let what = format!("{done} of {total} parts loaded{}", left.unwrap_or_default());
+        let what = run.progress(started, done, total, "parts loaded");
         let loads = parts.iter().zip(run.workers.iter().zip(&members));
         let loads =
             loads.map(|(part, (worker, member))| part.load(run, worker, member, &is_damaged));
@@ -71,6 +65,7 @@ impl Part<'_> {
         let download = WorkerCommand::Download {
             snapshot: self.snapshot.to_owned(),
             directory: self.unit.directory.clone(),
+            only: None,
         };
         let output = jobs::try_command(run, worker, &download).await?;
         is_damaged.set(is_damaged.get() || is_damage(&output));

@@ -4,13 +4,14 @@ use futures_util::future::try_join_all;
 use tsinfra_model::backup::catalog::{
     CHECK, Catalog, CheckedPart, FOUND, ResticSnapshot, SnapshotKind,
 };
+use tsinfra_model::backup::manifest::MemberFiles;
 use tsinfra_model::backup::restic;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSummary, Verification};
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::worker::{NO_REPOSITORY, WorkerCommand, is_damage};
 
 use super::jobs;
-use super::task_run::{TaskRun, failed};
+use super::task_run::{TaskRun, Worker, failed};
 use crate::apply::outcome::StepOutcome;
 
 /// `{}` in Base64. It is the document of a snapshot whose tags are the record.
@@ -41,6 +42,19 @@ pub(super) async fn list(run: TaskRun<'_>) -> Result<Catalog, StepOutcome> {
     restic::catalog(&output).map_err(failed)
 }
 
+/// Uploads the staging directory beside a Job as a snapshot. restic skips the files that are
+/// unchanged since the last snapshot of the same `host`.
+pub(super) async fn upload(
+    run: TaskRun<'_>,
+    worker: &Worker,
+    host: String,
+    tags: Vec<String>,
+) -> Result<MemberFiles, StepOutcome> {
+    let upload = WorkerCommand::Upload { host, tags, limit: run.action.repository.upload_limit };
+    let output = jobs::command(run, worker, &upload).await?;
+    restic::uploaded(&output).map_err(|why| failed(format!("{}: {why}", worker.job)))
+}
+
 /// Stores a document as a snapshot.
 pub(super) async fn write(
     run: TaskRun<'_>,
@@ -49,7 +63,7 @@ pub(super) async fn write(
 ) -> Result<ResticSnapshot, StepOutcome> {
     let write = WorkerCommand::Write { tags: tags.clone(), document };
     let output = command(run, "writing to the repository", write).await?;
-    Ok(ResticSnapshot { id: restic::snapshot_id(&output).map_err(failed)?, tags })
+    Ok(ResticSnapshot::new(restic::snapshot_id(&output).map_err(failed)?, tags))
 }
 
 /// Stores a record about a backup, and adds it to the catalog.
@@ -90,7 +104,7 @@ pub(super) async fn record_damage(run: TaskRun<'_>, catalog: &mut Catalog, backu
     let mut tags = backup.tags(SnapshotKind::Damage);
     tags.push(format!("{FOUND}={}", run.context.world.now()));
     if write_record(run, catalog, tags.clone()).await.is_err() {
-        catalog.snapshots.push(ResticSnapshot { id: String::new(), tags });
+        catalog.snapshots.push(ResticSnapshot::new(String::new(), tags));
     }
 }
 

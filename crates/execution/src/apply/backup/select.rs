@@ -80,7 +80,7 @@ pub(super) async fn run(
         choose(&catalog.backups(), &source, RestorePurpose::Restore, run.context.world.now());
     let chosen =
         chosen.map_err(|error| failed(format!("{error}. How to fix: {}", error.help())))?;
-    let manifest = read_manifest(run, catalog, &chosen.backup).await?;
+    let mut manifest = read_manifest(run, catalog, &chosen.backup).await?;
     let contents = BackupContents::new(chosen, &manifest);
     let (topology, _) = databases::observe(run).await?;
     let checked = contents.check(run.action.database.engine, &topology.version, part);
@@ -89,6 +89,11 @@ pub(super) async fn run(
     // cluster has no other databases.
     if target == RestoreTarget::Resumed && started.is_none() && part.is_some() {
         target = RestoreTarget::New;
+    }
+    if let Some(part) = part
+        && let Some(database) = manifest.definitions.database(&part.database)
+    {
+        manifest.narrow(&part.database, part.range(database));
     }
     let restore = RestoreProgress {
         mark: format!("{prefix}{}", manifest.backup.id),

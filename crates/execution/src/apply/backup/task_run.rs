@@ -1,6 +1,6 @@
 //! The context of one running task of a backup or a restore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use db_engine::backup::{Backups, Fingerprint, TimeRange};
@@ -8,6 +8,7 @@ use db_engine::drivers::driver;
 use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::task::BackupAction;
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::wording::approximate_duration;
 
 use crate::apply::lock_guard::{self, LockRequest};
 use crate::apply::outcome::{LockError, StepOutcome};
@@ -32,11 +33,15 @@ pub(super) struct MemberProcess {
     pub(super) started_at: String,
 }
 
-/// A backup whose files are not uploaded yet.
+/// A backup whose manifest is not written yet.
 pub(super) struct PendingBackup {
     pub(super) manifest: BackupManifest,
     /// The fingerprints from before the cut, by database.
     pub(super) before: BTreeMap<String, Vec<(TimeRange, Fingerprint)>>,
+    /// The time windows to export as slices, by database.
+    pub(super) windows: BTreeMap<String, Vec<TimeRange>>,
+    /// The numbers of the manifest's slices.
+    pub(super) slices: BTreeSet<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -82,6 +87,20 @@ impl<'a> TaskRun<'a> {
         work: impl Future<Output = Result<T, StepOutcome>>,
     ) -> Result<T, StepOutcome> {
         wait_loop::watch(self.context, activity, Duration::MAX, work).await?
+    }
+
+    /// Describes the progress of equal parts of a task that began at `started`.
+    pub(super) fn progress(
+        self,
+        started: Duration,
+        done: usize,
+        total: usize,
+        what: &str,
+    ) -> String {
+        let spent = self.context.world.elapsed().saturating_sub(started).as_secs();
+        let left = (spent * (total - done) as u64).checked_div(done as u64);
+        let left = left.map(|seconds| format!(", about {} left", approximate_duration(seconds)));
+        format!("{done} of {total} {what}{}", left.unwrap_or_default())
     }
 
     /// Runs `work` with the stack lock. The lock is taken only for that time, unless the apply

@@ -7,11 +7,11 @@ use tsinfra_model::backup::request::{DataOperation, MemberHandle};
 use tsinfra_model::backup::task::{BackupResult, RestoreTarget};
 use tsinfra_model::stack::DatabaseRestore;
 
-use super::compare::{Comparison, compare, expiring_values};
+use super::compare::{Comparison, compare, count_values, expiring_values};
 use super::define::define;
 use super::restore_progress::{RestoreProgress, reset_marks};
 use super::task_run::{TaskRun, failed};
-use super::{databases, load, repository};
+use super::{damaged_file, databases, load, repository};
 use crate::apply::outcome::StepOutcome;
 
 /// The most mismatches that an error lists.
@@ -24,7 +24,7 @@ pub(super) async fn run(
 ) -> Result<BackupResult, StepOutcome> {
     let member = load::loader(run).await?;
     let live = restore.live_definitions(run).await?;
-    let Comparison { mismatches, compared_values, skipped_values } =
+    let Comparison { mismatches, compared_values, skipped_values, suspect } =
         compare(run, &restore, &live).await?;
     if !mismatches.is_empty() {
         // Clients can write to a single restored database, so its rows prove nothing about the
@@ -34,7 +34,13 @@ pub(super) async fn run(
         }
         // The next run loads every unit again, from the same backup.
         reset_marks(run, &restore.mark).await?;
-        let shown = summarize(&mismatches);
+        let mut shown = summarize(&mismatches);
+        // A failed search must not hide the mismatches.
+        if let Some(suspect) = &suspect
+            && let Ok(Some(file)) = damaged_file::describe(run, &member, &restore, suspect).await
+        {
+            shown += &format!(". {file}");
+        }
         let overwrite = restore.consent(run, RestoreTarget::Existing);
         let is_shared = restore.part.is_some() && restore.target != RestoreTarget::Existing;
         let fix = if is_shared {
@@ -56,8 +62,9 @@ pub(super) async fn run(
     if let Some(part) = restore.part.as_ref().filter(|part| part.from.or(part.to).is_some())
         && let Some(extent) = restore.extent()
     {
-        for (_, database) in restore.databases() {
-            kept_values = Some(trim(run, &member, &database, part, extent).await?);
+        for (source, database) in restore.databases() {
+            trim(run, &member, &database, part, extent).await?;
+            kept_values = Some(count_values(run, &restore, source, &database).await?);
         }
     }
     let expired_values = if restore.target == RestoreTarget::Existing {
@@ -106,26 +113,21 @@ fn summarize(mismatches: &[String]) -> String {
 }
 
 /// Deletes the restored rows outside the requested time range, and checks that they are gone.
-/// Returns the number of values that remain. Rows outside the backup's `extent` are from clients,
-/// and stay.
+/// Rows outside the backup's `extent` are from clients, and stay.
 async fn trim(
     run: TaskRun<'_>,
     member: &MemberHandle,
     database: &DatabaseDefinition,
     part: &DatabaseRestore,
     extent: TimeRange,
-) -> Result<u64, StepOutcome> {
-    let ticks = |seconds: i64| seconds.saturating_mul(database.ticks_per_second);
-    let (from, to) = (part.from.map_or(i64::MIN, ticks), part.to.map_or(i64::MAX, ticks));
+) -> Result<(), StepOutcome> {
     let what = "reading the time range";
-    let read_bounds = || run.watch(what, databases::time_bounds(run, database));
     let read_rows = |range| run.watch(what, databases::fingerprint(run, database, range));
-    let loaded = read_bounds()
+    let loaded = run
+        .watch(what, databases::time_bounds(run, database))
         .await?
         .map(|all| TimeRange { start: all.start.max(extent.start), end: all.end.min(extent.end) });
-    for range in
-        loaded.into_iter().flat_map(|loaded| loaded.without(TimeRange { start: from, end: to }))
-    {
+    for range in loaded.into_iter().flat_map(|loaded| loaded.without(part.range(database))) {
         let delete = DataOperation::DeleteRows(database, range);
         databases::operate(run, "deleting the rows outside the range", member, delete).await?;
         if !read_rows(range).await?.is_empty() {
@@ -133,6 +135,5 @@ async fn trim(
             return Err(failed(format!("{name} still has rows outside the requested range")));
         }
     }
-    let Some(range) = read_bounds().await? else { return Ok(0) };
-    Ok(read_rows(range).await?.values().map(|series| series.count).sum())
+    Ok(())
 }

@@ -503,6 +503,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
         | DataRequest::Command(..)
         | DataRequest::ProcessLabel(..)
         | DataRequest::TimeBounds(..)
+        | DataRequest::Windows(..)
         | DataRequest::Fingerprint(..) => None,
         DataRequest::Definitions(scope, _) => {
             Some(format!("read the definitions of {}", scope.cluster))
@@ -513,8 +514,9 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
         DataRequest::Operate(_, member, operation) => {
             let verb = match operation {
                 DataOperation::BeforeExport => "flush",
-                DataOperation::Export(..) => "export",
+                DataOperation::Export(..) | DataOperation::ExportSlice(..) => "export",
                 DataOperation::Import(..) => "import",
+                DataOperation::FindFiles(..) => "find data files",
                 DataOperation::Define { .. } => "create definitions",
                 DataOperation::DropExtras { .. } => "drop extra tables",
                 DataOperation::DeleteRows(..) => "delete rows",

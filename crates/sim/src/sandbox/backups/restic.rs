@@ -68,7 +68,7 @@ pub(super) fn begin_transfer(
     let Some(worker) = workers.get_mut(pod) else { return Duration::ZERO };
     let Some(repository) = repositories.get_mut(&worker.repository) else { return Duration::ZERO };
     let bytes = match command {
-        WorkerCommand::Download { snapshot, directory } => repository
+        WorkerCommand::Download { snapshot, directory, .. } => repository
             .snapshots
             .get(snapshot)
             .and_then(|snapshot| snapshot.files.get(directory))
@@ -147,7 +147,9 @@ fn execute(
         }
         WorkerCommand::Snapshots => {
             let snapshots = open(backups, worker, false)?.snapshots.iter();
-            let listed = snapshots.map(|(id, snapshot)| json!({ "id": id, "tags": snapshot.tags }));
+            let listed = snapshots.map(|(id, snapshot)| {
+                json!({ "id": id, "tags": snapshot.tags, "summary": summary(&snapshot.files) })
+            });
             output = listed.collect::<Value>().to_string();
         }
         WorkerCommand::Upload { tags, .. } => {
@@ -161,7 +163,7 @@ fn execute(
             let snapshot = SimSnapshot { tags, document, files: SimFiles::new() };
             output = store(open(backups, worker, false)?, id, snapshot);
         }
-        WorkerCommand::Download { snapshot, directory } => {
+        WorkerCommand::Download { snapshot, directory, .. } => {
             let stored = open(backups, worker, false)?.snapshots.get(snapshot);
             let rows = stored.and_then(|snapshot| snapshot.files.get(directory));
             let rows = rows.ok_or_else(|| missing(&format!("{snapshot}:files/{directory}")))?;
@@ -224,12 +226,15 @@ fn store(repository: &mut SimRepository, id: &str, snapshot: SimSnapshot) -> Str
     let stored = || repository.snapshots.values().flat_map(|snapshot| snapshot.files.values());
     let all = || snapshot.files.values().flatten();
     let new = all().filter(|(name, series)| !stored().any(|rows| rows.get(*name) == Some(series)));
-    let summary = json!({
-        "snapshot_id": id,
-        "total_files_processed": all().count(),
-        "total_bytes_processed": total(&snapshot.files),
-        "data_added": new.fold(0, |sum: u64, (_, series)| sum.saturating_add(series.bytes)),
-    });
+    let mut summary = summary(&snapshot.files);
+    summary["snapshot_id"] = json!(id);
+    summary["data_added"] =
+        json!(new.fold(0, |sum: u64, (_, series)| sum.saturating_add(series.bytes)));
     repository.snapshots.insert(id.to_owned(), snapshot);
     summary.to_string()
+}
+
+fn summary(files: &SimFiles) -> Value {
+    let count = files.values().flatten().count();
+    json!({ "total_files_processed": count, "total_bytes_processed": total(files) })
 }

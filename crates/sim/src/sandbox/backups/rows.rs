@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::backup::windows::RangeSize;
 use db_engine::backup::{
-    DatabaseDefinition, Definition, Definitions, ExportUnit, RestoreStage, SeriesDigest,
+    DatabaseDefinition, Definition, Definitions, ExportUnit, RestoreStage, SeriesDigest, Slice,
     TableShape, TimeRange,
 };
 use db_engine::drivers::driver;
@@ -30,6 +31,9 @@ const TICKS_PER_SECOND: i64 = 1000;
 
 /// Loaded series cover this time before the start of the simulation: 52 weeks.
 const HISTORY_SECONDS: i64 = 52 * 7 * 86_400;
+
+/// The simulated cost of an export limits a database to about this many windows.
+const WINDOWS: u64 = 2;
 
 /// The size of a TDengine vgroup without rows.
 const EMPTY_VGROUP_BYTES: u64 = 7 * 1024;
@@ -68,6 +72,15 @@ pub(super) fn serve(
                 rows(&database.name).map(|(_, series)| series.start * TICKS_PER_SECOND).min();
             let end = rows(&database.name).map(|(_, series)| series.end * TICKS_PER_SECOND).max();
             DataResponse::TimeBounds(start.zip(end).map(|(start, end)| TimeRange { start, end }))
+        }
+        DataRequest::Windows(_, request) => {
+            let count = |range| {
+                let all = rows(&request.database.name);
+                all.filter_map(|(_, series)| Some(digest(series, range)?.count)).sum::<u64>()
+            };
+            let overhead = count(request.bounds) / WINDOWS;
+            let windows = request.plan(&|range| Ok(RangeSize { values: count(range), overhead }));
+            DataResponse::Windows(windows.map_err(|_| SimDataError::NoResponse)?)
         }
         DataRequest::Fingerprint(_, database, range, _) => {
             let all = rows(&database.name);
@@ -155,10 +168,27 @@ fn seconds(range: TimeRange) -> [i64; 2] {
 }
 
 fn digest(series: &SimSeries, range: TimeRange) -> Option<SeriesDigest> {
+    let SimSeries { start, end, value, .. } = clip(series, range)?;
+    let digest = SeriesDigest::new(end.abs_diff(start), vec![Some(value as f64)]);
+    Some(SeriesDigest { revision: Some(value.cast_unsigned()), ..digest })
+}
+
+/// Returns the part of a series in a range. The first part has the size of the whole series.
+fn clip(series: &SimSeries, range: TimeRange) -> Option<SimSeries> {
     let [start, end] = seconds(range);
-    let count = end.min(series.end) - start.max(series.start);
-    let aggregates = vec![Some(series.value as f64)];
-    (count > 0).then(|| SeriesDigest::new(count.unsigned_abs(), aggregates))
+    let bytes = if start <= series.start { series.bytes } else { 0 };
+    let (start, end) = (start.max(series.start), end.min(series.end));
+    (start < end).then_some(SimSeries { start, end, bytes, ..*series })
+}
+
+/// Adds a window to the series that it continues. Any other window replaces the series, so a
+/// missing window changes the fingerprint.
+fn append(known: &mut SimSeries, next: &SimSeries) {
+    if next.value == known.value && (known.start..=known.end).contains(&next.start) {
+        known.end = known.end.max(next.end);
+    } else {
+        known.clone_from(next);
+    }
 }
 
 /// Returns the key of a running member's staging directory.
@@ -195,7 +225,7 @@ fn operate(
     let key = &rows_key(scope, topology);
     let backups = &mut *cluster.backups;
     match operation {
-        DataOperation::Export(units, _) => {
+        DataOperation::Export(units) => {
             let export = |unit: &ExportUnit| {
                 let rows =
                     backups.rows.get(key).and_then(|databases| databases.get(&unit.database));
@@ -203,6 +233,14 @@ fn operate(
             };
             let files: Vec<_> = units.iter().map(export).collect();
             backups.staging.entry(staging).or_default().files.extend(files);
+        }
+        DataOperation::ExportSlice(database, slice) => {
+            let rows = backups.rows.get(key).and_then(|databases| databases.get(&database.name));
+            let rows = rows.into_iter().flatten();
+            let rows =
+                rows.filter_map(|(name, series)| Some((name.clone(), clip(series, slice.range)?)));
+            let files = &mut backups.staging.entry(staging).or_default().files;
+            files.insert(Slice::DIRECTORY.to_owned(), rows.collect());
         }
         DataOperation::Define { database, definitions: [definition] } if !database.is_empty() => {
             let text = definition.statement("", "").text;
@@ -230,7 +268,7 @@ fn operate(
                     sim.restore_region(&target.name, series.bytes)
                         .map_err(SimDataError::database)?;
                 }
-                rows.insert(name.clone(), series.clone());
+                append(rows.entry(name.clone()).or_insert_with(|| series.clone()), series);
             }
             cluster.revision += 1;
         }

@@ -16,6 +16,8 @@ fn real_database_backup_is_an_archive_and_shows_damage() {
     let (plant, store) = PodFixture::with_backups("archive");
     plant.sql("SET CONFIGURATION 'enable_seq_space_compaction'='false' 'enable_unseq_space_compaction'='false' 'enable_cross_space_compaction'='false'");
     plant.fill(1, 0..20_000);
+    plant.fill(1, 400_000..402_000);
+    plant.fill(1, 1_000_000..1_002_000);
     plant.sql("CREATE TIMESERIES root.bulk.lossy.f WITH DATATYPE=FLOAT, ENCODING=RLE");
     plant.sql("INSERT INTO root.bulk.lossy(time, f) VALUES (1, 1.23456), (2, 7.777777)");
     plant.sql("T CREATE DATABASE recent");
@@ -38,17 +40,23 @@ fn real_database_backup_is_an_archive_and_shows_damage() {
     let whole = plant.run("restored with the TTL", &restore);
     assert!(whole.unwrapped().contains("expire up to 1 value."), "{}", whole.text);
 
+    let mut damaged = Vec::new();
     let files = store.files_on_nodes(plant.name).into_iter();
     for path in
         files.filter(|path| path.contains("/sequence/root.bulk/") && path.ends_with(".tsfile"))
     {
         let file = std::fs::OpenOptions::new().write(true).open(&path).expect("a data file");
         let length = file.metadata().expect("a size").len();
-        if length > 100_000 {
+        // The files of the later rows are smaller, and stay intact.
+        if length > 1_000_000 {
             file.write_all_at(&[0x55; 64], length / 2).expect("the file is damaged");
+            damaged.extend(path.rsplit('/').next().map(str::to_owned));
         }
     }
     plant.run("the damage backed up", &["backup", "--auto-approve"]);
-    plant.fail("the damage found", &["drill", "--auto-approve"], "in root.bulk from");
+    let drill = plant.fail("the damage found", &["drill", "--auto-approve"], "in root.bulk from");
+    let is_named =
+        |name: &String| drill.unwrapped().contains(&format!("original's file {name} of"));
+    assert!(damaged.iter().any(is_named), "{damaged:?}\n{}", drill.text);
     plant.assert_nothing_left(&store);
 }

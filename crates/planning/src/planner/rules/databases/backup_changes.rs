@@ -16,7 +16,7 @@ use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
 /// Returns the IDs of the backups that the next backup deletes.
-fn expiring(input: &PlanInput<'_>, backup: &BackupSpec) -> BTreeSet<String> {
+pub fn expiring(input: &PlanInput<'_>, backup: &BackupSpec) -> BTreeSet<String> {
     let version = input.observed.topology(&backup.cluster).map_or("", |topology| &topology.version);
     KnownBackups::read(input.stack, input.observed, backup).expiring(backup.keep, version)
 }

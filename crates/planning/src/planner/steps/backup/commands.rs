@@ -16,7 +16,9 @@ use crate::planner::rules::databases::{backups, release_limits};
 
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupRequest) {
     let names = match request {
-        BackupRequest::Create(names) | BackupRequest::List(names) => names.as_slice(),
+        BackupRequest::Create(names)
+        | BackupRequest::CreateInTurn(names)
+        | BackupRequest::List(names) => names.as_slice(),
         BackupRequest::Record { backup, .. } => std::slice::from_ref(backup),
         BackupRequest::Compare => {
             for cluster in &input.model.clusters {
@@ -43,10 +45,13 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
     let mut last: BTreeMap<String, StepId> = BTreeMap::new();
     for backup in names.iter().filter_map(|name| input.stack.backups.get(name)) {
         let Some(cluster) = input.model.cluster(&backup.cluster) else { continue };
-        let shared = [backup.cluster.clone(), backup.repository.title()];
+        let shared = match request {
+            BackupRequest::CreateInTurn(_) => vec![String::new()],
+            _ => vec![backup.cluster.clone(), backup.repository.title()],
+        };
         let after: BTreeSet<StepId> =
             shared.iter().filter_map(|resource| last.get(resource).cloned()).collect();
-        let end = if let BackupRequest::Create(_) = request {
+        let end = if request.creates_backups() {
             let Some(members) =
                 plan.findings.merge_checked(backups::check_backup(input, backup, cluster))
             else {
@@ -81,7 +86,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
             }
             chain.close(plan, Some(&backup.name))
         };
-        last.extend(shared.map(|resource| (resource, end.clone())));
+        last.extend(shared.into_iter().map(|resource| (resource, end.clone())));
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::backup::ExportMethod;
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Risk, StepId};
-use tsinfra_model::stack::{BackupRequest, BackupSpec};
+use tsinfra_model::stack::BackupSpec;
 use tsinfra_model::wording::{count, summarize_names};
 
 use super::chain::TaskChain;
@@ -15,7 +16,7 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::backups::StorageMembers;
-use crate::planner::rules::databases::durations;
+use crate::planner::rules::databases::{backup_changes, durations};
 
 /// Adds the steps of a backup, and returns the last one.
 pub fn steps(
@@ -30,7 +31,7 @@ pub fn steps(
     let mut chain = TaskChain::new(input, backup.address(), cluster, &backup.repository, after);
     chain.open(plan, running, true);
     let is_requested =
-        matches!(input.operation, Operation::Backup { request: BackupRequest::Create(_), .. });
+        matches!(input.operation, Operation::Backup { request, .. } if request.creates_backups());
     let survey = BackupTask::Survey { name: backup.name.clone(), is_safety_backup: !is_requested };
     chain.then(
         plan,
@@ -48,19 +49,20 @@ pub fn steps(
         ));
     }
     let cut = BackupTask::Cut { every_replica: may_differ || !suspect.is_empty(), down };
-    chain.then(
-        plan,
-        cut,
-        "export the data on each member, with the stack lock",
-        "the files must not change during the upload",
-    );
-    chain.estimate_next(plan.findings.merge_checked(durations::of_backup(input, backup)));
-    chain.then(
-        plan,
-        BackupTask::Upload,
-        "upload the files, and read the fingerprints again",
-        "clients may write during the cut",
-    );
+    let engine = cluster.engine.info().backups;
+    let estimate = plan.findings.merge_checked(durations::of_backup(input, backup));
+    if engine.is_some_and(|engine| matches!(engine.export_method(), ExportMethod::Slices(_))) {
+        chain.then(plan, cut, "divide the rows into time windows", "each export must be small");
+        chain.estimate_next(estimate);
+        let title = "export and upload each window that has changed";
+        chain.then(plan, BackupTask::Upload, title, "the repository has the other windows");
+    } else {
+        let title = "export the data on each member, with the stack lock";
+        chain.then(plan, cut, title, "the files must not change during the upload");
+        chain.estimate_next(estimate);
+        let title = "upload the files, and read the fingerprints again";
+        chain.then(plan, BackupTask::Upload, title, "clients may write during the cut");
+    }
     chain.then(
         plan,
         BackupTask::Commit,
@@ -70,7 +72,7 @@ pub fn steps(
     // Only `tsinfra backup` deletes backups. Before a risky step, the older ones are the most
     // valuable.
     if is_requested {
-        expire(input, plan, backup, cluster, &mut chain);
+        expire(input, plan, backup, &mut chain);
     }
     if !suspect.is_empty() {
         let names: Vec<&str> = suspect.iter().map(String::as_str).collect();
@@ -80,8 +82,7 @@ pub fn steps(
             summarize_names(&names)
         ));
     }
-    let omissions =
-        cluster.engine.info().backups.map(|backups| backups.omissions()).unwrap_or_default();
+    let omissions = engine.map(|engine| engine.omissions()).unwrap_or_default();
     plan.findings.note(format!("Backups of {address} do not contain: {}.", omissions.join("; ")));
     chain.close(plan, Some(&backup.name))
 }
@@ -90,7 +91,6 @@ fn expire(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     backup: &BackupSpec,
-    cluster: &ClusterModel<'_>,
     chain: &mut TaskChain<'_>,
 ) {
     let known = KnownBackups::read(input.stack, input.observed, backup);
@@ -111,8 +111,7 @@ fn expire(
     }
     let reviewed =
         known.suspects().into_iter().filter(|_| is_confirmed).map(|suspect| suspect.id).collect();
-    let ids =
-        known.expiring(backup.keep, cluster.topology.map_or("", |topology| &topology.version));
+    let ids = backup_changes::expiring(input, backup);
     let names: Vec<&str> = ids.iter().map(String::as_str).collect();
     let (title, risk) = match names.len() {
         0 => ("delete the files of old failed backups, if any".to_owned(), Risk::None),

@@ -36,7 +36,7 @@ impl SafetyMonitor {
         }
     }
 
-    /// Rule 11: only the lock holder starts an export or changes a database.
+    /// Rule 11: only the lock holder starts an export of files, or changes a database.
     pub(crate) fn check_data_request(
         &mut self,
         cluster: &SimCluster,
@@ -47,6 +47,8 @@ impl SafetyMonitor {
             // The members export concurrently, after one check of the lock. `BeforeExport` covers
             // that check.
             DataRequest::Operate(_, _, DataOperation::Clean | DataOperation::Export(..)) => {}
+            // A slice is read through queries.
+            DataRequest::Operate(_, _, DataOperation::ExportSlice(..)) => {}
             DataRequest::Operate(_, member, _) => {
                 self.check_lock_holder(cluster, holder, false, &member.pod);
             }

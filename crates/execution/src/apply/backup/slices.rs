@@ -1,0 +1,204 @@
+//! Exports and uploads a backup in slices, one at a time on each member that has a Job.
+//!
+//! A slice is fingerprinted first, and reused if the repository has the same rows. Otherwise it is
+//! exported and fingerprinted again. Only a slice that was equal both times is reused later.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::backup::fingerprint::StableFingerprint;
+use db_engine::backup::windows::{self, WindowRequest};
+use db_engine::backup::{
+    DatabaseDefinition, Definitions, Fingerprint, Slice, SliceExport, TimeRange, ranges,
+};
+use futures_util::future::join_all;
+use tsinfra_model::backup::catalog::Catalog;
+use tsinfra_model::backup::manifest::{BackupManifest, RangeFingerprint};
+use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
+use tsinfra_model::backup::slices::{self, SliceContent, SliceStore, StoredSlice};
+use tsinfra_model::backup::summary::BackupSummary;
+
+use super::task_run::{PendingBackup, TaskRun, Worker, failed, out_of_order};
+use super::{databases, repository};
+use crate::apply::outcome::StepOutcome;
+
+/// Divides the rows of each database into time windows.
+pub(super) async fn plan(
+    run: TaskRun<'_>,
+    engine: &dyn SliceExport,
+    catalog: &Catalog,
+    manifest: &BackupManifest,
+) -> Result<BTreeMap<String, Vec<TimeRange>>, StepOutcome> {
+    let (topology, _) = databases::observe(run).await?;
+    engine.check(&topology, &manifest.definitions).map_err(failed)?;
+    let (store, mut all) = (SliceStore::new(catalog, &manifest.backup.series), BTreeMap::new());
+    for database in &manifest.definitions.databases {
+        let name = &database.name;
+        let bounds = *manifest.extents.get(name).ok_or_else(out_of_order)?;
+        let (stored, now) = (&store.windows(name), manifest.backup.time);
+        let request = &WindowRequest { database, bounds, stored, now };
+        let read = databases::request(run, DataRequest::Windows(&run.action.database, request));
+        match run.watch(&format!("counting the rows of {name}"), read).await? {
+            DataResponse::Windows(windows) => all.insert(name.clone(), windows),
+            _ => return Err(out_of_order()),
+        };
+    }
+    Ok(all)
+}
+
+/// Adds every slice and the fingerprints of the windows to the manifest.
+pub(super) async fn upload(
+    run: TaskRun<'_>,
+    catalog: &Catalog,
+    backup: &mut PendingBackup,
+) -> Result<(), StepOutcome> {
+    let BackupManifest { definitions, backup: summary, extents, slices, fingerprints, .. } =
+        &mut backup.manifest;
+    let members = databases::members(run).await?;
+    let store = SliceStore::new(catalog, &summary.series);
+    let uploader = SliceUploader { run, summary, next_number: Cell::new(store.next_number), store };
+    let (mut timeless, mut timed) = (Vec::new(), Vec::new());
+    for database in &definitions.databases {
+        timeless.push(DatabaseWindow { database, range: TimeRange::TIMELESS });
+        let ranges = backup.windows.get(&database.name).ok_or_else(out_of_order)?;
+        timed.extend(ranges.iter().map(|range| DatabaseWindow { database, range: *range }));
+    }
+    let (started, total) = (run.context.world.elapsed(), timeless.len() + timed.len());
+    let mut done = 0;
+    // The child tables come first. They then include each table that has rows in a reused window.
+    for round in [&timeless, &timed].into_iter().flat_map(|all| all.chunks(members.len().max(1))) {
+        let exports = round.iter().zip(run.workers.iter().zip(&members));
+        let exports =
+            exports.map(|(window, (worker, member))| uploader.store(*window, worker, member));
+        let what = run.progress(started, done, total, "slices done");
+        // After a failure, the other slices of the round are still worth their upload.
+        let results = run.watch(&what, async { Ok(join_all(exports).await) }).await?;
+        for (DatabaseWindow { database, .. }, result) in round.iter().zip(results) {
+            let Exported { slice, parts } = result?;
+            backup.slices.extend(slice.as_ref().map(|slice| slice.number));
+            slices.extend(slice.map(|slice| slice.files));
+            let horizon = ranges::safe_horizon(database, summary.time).unwrap_or(i64::MIN);
+            let extent = extents.get(&database.name).ok_or_else(out_of_order)?;
+            // The rows without a timestamp are compared with their state after the whole backup.
+            let is_compared = |part: &RangeFingerprint| {
+                part.range != TimeRange::TIMELESS
+                    && part.range.start >= horizon
+                    && (part.values() > 0 || part.range.overlaps(*extent))
+            };
+            let compared = parts.into_iter().filter(is_compared);
+            fingerprints.entry(database.name.clone()).or_default().extend(compared);
+        }
+        done += round.len();
+    }
+    Ok(())
+}
+
+#[derive(Clone, Copy)]
+struct DatabaseWindow<'a> {
+    database: &'a DatabaseDefinition,
+    range: TimeRange,
+}
+
+struct Exported {
+    /// `None` if the window has no rows.
+    slice: Option<StoredSlice>,
+    parts: Vec<RangeFingerprint>,
+}
+
+struct SliceUploader<'a> {
+    run: TaskRun<'a>,
+    summary: &'a BackupSummary,
+    store: SliceStore,
+    next_number: Cell<u64>,
+}
+
+impl SliceUploader<'_> {
+    async fn store(
+        &self,
+        DatabaseWindow { database, range }: DatabaseWindow<'_>,
+        worker: &Worker,
+        member: &MemberHandle,
+    ) -> Result<Exported, StepOutcome> {
+        let Self { run, summary, .. } = *self;
+        let parts = match range {
+            TimeRange::TIMELESS => vec![range],
+            _ => windows::parts(database, range, summary.time),
+        };
+        let content = |rows: &[Fingerprint]| match rows {
+            [whole] => SliceContent::new(&database.name, range, &summary.version, whole),
+            _ => None,
+        };
+        let before = self.read(database, &parts).await?;
+        let tables = before.iter().flat_map(|rows| rows.keys().cloned()).collect();
+        let mut stored = content(&before).and_then(|content| self.store.find(&content)).cloned();
+        let slice = Slice { range, tables, is_reused: stored.is_some() };
+        let mut after = None;
+        if stored.is_none() && !slice.tables.is_empty() {
+            let export = DataOperation::ExportSlice(database, &slice);
+            let request = DataRequest::Operate(&run.action.database, member, export);
+            let response = run.context.world.access_data(&request).await;
+            response.map_err(|why| failed(format!("{}: {why}", member.pod.name)))?;
+            let after = after.insert(self.read(database, &parts).await?);
+            let stable = content(after).filter(|after| content(&before).as_ref() == Some(after));
+            let number = self.next_number.replace(self.next_number.get().saturating_add(1));
+            let tags = slices::tags(summary, number, stable.as_ref());
+            let files = repository::upload(run, worker, summary.series.site.clone(), tags).await?;
+            stored = Some(StoredSlice { number, files });
+        }
+        if let Some(stored) = &mut stored {
+            stored.files.units = vec![slice.into_unit(&database.name)];
+        }
+        let pairs = before.iter().zip(after.as_ref().unwrap_or(&before));
+        let parts = parts.into_iter().zip(pairs).map(|(range, (before, after))| RangeFingerprint {
+            range,
+            stable: StableFingerprint::between(before, after),
+        });
+        Ok(Exported { slice: stored, parts: parts.collect() })
+    }
+
+    async fn read(
+        &self,
+        database: &DatabaseDefinition,
+        parts: &[TimeRange],
+    ) -> Result<Vec<Fingerprint>, StepOutcome> {
+        let mut all = Vec::new();
+        for range in parts {
+            all.push(databases::fingerprint(self.run, database, *range).await?);
+        }
+        Ok(all)
+    }
+}
+
+/// Fails if a table has changed its columns, so that its slices may not fit one definition.
+pub(super) fn check_tables(before: &Definitions, after: &Definitions) -> Result<(), StepOutcome> {
+    for database in &before.databases {
+        let name = &database.name;
+        if let Some(key) = after.database(name).and_then(|after| database.altered_table(after)) {
+            return Err(failed(format!(
+                "a client altered `{key}` of {name} during the backup. Run the backup again: it \
+                 reuses the slices that are still valid"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if a slice was deleted since the backup began. Refreshes the catalog.
+pub(super) async fn check_stored(
+    run: TaskRun<'_>,
+    catalog: &mut Catalog,
+    manifest: &BackupManifest,
+) -> Result<(), StepOutcome> {
+    if manifest.slices.is_empty() {
+        return Ok(());
+    }
+    *catalog = repository::list(run).await?;
+    let stored = BTreeSet::from_iter(catalog.snapshots.iter().map(|snapshot| &snapshot.id));
+    match manifest.slices.iter().find(|files| !stored.contains(&files.snapshot)) {
+        Some(files) => Err(failed(format!(
+            "snapshot {} was deleted during the backup. Run the backup again",
+            files.snapshot
+        ))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,127 @@
+//! The two ways in which engines export their rows: as data files, or in slices through queries.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::windows::RangeSize;
+use super::{
+    Answers, DatabaseDefinition, Definitions, Instruction, QueryResult, TimeRange, UnsupportedName,
+};
+use crate::statement::Statement;
+use crate::topology::Topology;
+
+#[derive(Clone, Copy)]
+pub enum ExportMethod {
+    Files(&'static dyn FileExport),
+    Slices(&'static dyn SliceExport),
+}
+
+/// An export of the data files. All members export at once, while tsinfra holds the stack lock.
+pub trait FileExport: Sync {
+    /// Divides the data into units, each of which one member exports. Equal clusters must give
+    /// equal units, so that restic skips unchanged files. With `every_replica`, all replicas are
+    /// exported instead of one.
+    ///
+    /// # Errors
+    /// Why the data cannot be exported now, as a clause.
+    fn units(
+        &self,
+        topology: &Topology,
+        definitions: &Definitions,
+        every_replica: bool,
+    ) -> Result<Vec<ExportUnit>, Unexportable>;
+
+    /// The statements that run on each exporting member, before any member exports.
+    fn before_export(&self) -> Vec<Statement>;
+
+    /// The instructions with which a member writes each of its `units` to `STAGING/files/UNIT`.
+    /// `STAGING/files` exists and is empty.
+    fn export(&self, units: &[ExportUnit]) -> Vec<Instruction>;
+
+    /// The pattern of the small files that describe the data files.
+    fn index_pattern(&self) -> &'static str;
+
+    /// A script that prints the names of a unit's data files that may have values of a series in
+    /// `range`. `series` is a name in a fingerprint. The script needs only the unit's index files.
+    fn find_files(&self, unit: &ExportUnit, series: &str, range: TimeRange) -> Instruction;
+}
+
+/// An export through queries. Any member can export any slice, and none needs the stack lock.
+pub trait SliceExport: Sync {
+    /// # Errors
+    /// Why the data cannot be exported now, as a clause.
+    fn check(&self, topology: &Topology, definitions: &Definitions) -> Result<(), Unexportable>;
+
+    /// Estimates the size of the rows in `range`, without reading their values.
+    fn size(
+        &self,
+        database: &DatabaseDefinition,
+        range: TimeRange,
+        answers: &Answers,
+    ) -> QueryResult<RangeSize>;
+
+    /// The instructions with which a member writes a slice to [`Slice::DIRECTORY`] in
+    /// `STAGING/files`. `member_id` is the member's ID in the database.
+    fn export(
+        &self,
+        member_id: i64,
+        database: &DatabaseDefinition,
+        slice: &Slice,
+    ) -> Vec<Instruction>;
+}
+
+/// A part of one database that is exported, downloaded and imported as a whole.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ExportUnit {
+    /// The address of the member that exports the unit. Empty for a slice.
+    pub member: String,
+    /// The unit's directory. The name consists of ASCII letters, digits and `-`, and is unique in
+    /// its snapshot.
+    pub directory: String,
+    pub database: String,
+    /// `None` for a region, and for the whole databases of manifest formats 1 and 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slice: Option<Slice>,
+}
+
+/// The rows of one database in one time window.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Slice {
+    /// [`TimeRange::TIMELESS`] selects relational rows, or child tables with their tags.
+    pub range: TimeRange,
+    /// The names of the tables that have rows in the range.
+    pub tables: BTreeSet<String>,
+    /// True if an earlier backup has exported the slice, so that only its rows are current.
+    pub is_reused: bool,
+}
+
+impl Slice {
+    pub const DIRECTORY: &str = "slice";
+
+    pub fn into_unit(self, database: &str) -> ExportUnit {
+        ExportUnit {
+            member: String::new(),
+            directory: Self::DIRECTORY.to_owned(),
+            database: database.to_owned(),
+            slice: Some(self),
+        }
+    }
+}
+
+/// The reason why a cluster's data cannot be exported now, as a clause.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unexportable {
+    #[error("IoTDB did not list its regions")]
+    UnknownRegions,
+    #[error("{host} is down, and has the only replica of a vgroup of `{database}`")]
+    SoleReplicaDown { host: String, database: String },
+    #[error("no running member has a replica of region {region} of `{database}`")]
+    RegionDown { region: i64, database: String },
+    #[error("the name {0} has the same hash as a different name")]
+    HashCollision(String),
+    #[error("table {path} {problem}")]
+    Table { path: String, problem: &'static str },
+    #[error(transparent)]
+    Name(#[from] UnsupportedName),
+}
