@@ -406,6 +406,9 @@ fn write_backup(stack: &Stack, backup: &BackupSpec, page: &mut TextBuffer) {
     page.line(0, &format!("Backup `{}` of {cluster}, in {}", backup.name, repository.title()));
     page.line(1, &format!("credentials: Secret `{}`", repository.secret));
     page.pairs(1, "restic options:", &repository.options);
+    if let Some(limit) = repository.upload_limit {
+        page.line(1, &format!("upload limit: {}/s", tsinfra_model::wording::bytes(limit)));
+    }
     page.line(1, &format!("keep: {}", backup.keep));
     if let Some(limit) = backup.max_age_seconds {
         page.line(1, &format!("maximum age: {}", seconds(limit)));
