@@ -14,6 +14,7 @@ mod saved;
 pub mod unattended;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -104,23 +105,24 @@ impl<'a> ReconcileEvent<'a> {
                     .reasons(plan)
                     .into_iter()
                     .chain(missing)
-                    .chain(self.incomplete_backups())
+                    .chain(self.incomplete_backups().into_values())
                     .collect()
             }
             _ => Vec::new(),
         }
     }
 
-    /// Describes each backup that the apply has stored without the rows of some tables.
-    pub fn incomplete_backups(&self) -> Vec<String> {
+    /// Describes each backup that the apply has stored without the rows of some tables, by name.
+    pub fn incomplete_backups(&self) -> BTreeMap<String, String> {
         let describe = |result: &BackupResult| {
             let BackupResult::Created { backup, omitted_rows, .. } = result else { return None };
             let tables = crate::wording::escape_untrusted(&omitted_rows.join("; "));
             (!omitted_rows.is_empty()).then(|| {
-                format!(
+                let why = format!(
                     "backup {} is incomplete, which risks data loss: it has no rows of {tables}",
                     backup.id
-                )
+                );
+                (backup.series.name.clone(), why)
             })
         };
         self.backup_results().filter_map(describe).collect()

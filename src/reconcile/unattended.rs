@@ -4,18 +4,22 @@
 //! Each piece of work is an ordinary plan. `tasks` decides what is due, `perform` runs it within
 //! the allow-list and the window, and `findings` tracks what needs a person.
 
+mod attempts;
 mod findings;
 mod members;
 mod perform;
 mod situation;
 mod tasks;
 
+use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use findings::{Cause, Causes};
+use perform::Performed;
 use serde_json::{Value, json};
 use situation::{Installation, Situation, Skip};
+use tasks::{Task, Work};
 
 use super::Reconciler;
 use crate::desired::unattended::{cron_job_key, stored_stack};
@@ -165,11 +169,18 @@ impl UnattendedRun<'_> {
         let mut situation = Situation::observe(self.records(), installation).await?;
         for repair in &installation.settings.allow {
             let mut has_acted = false;
-            for task in tasks::due(*repair, &situation) {
+            let mut due = VecDeque::from(tasks::due(*repair, &situation));
+            // A task hands back only backups that it has not started, and always fewer in one task.
+            while let Some(task) = due.pop_front() {
                 if self.reconciler.stop.load(Ordering::Relaxed) {
                     return Err(Skip::Yielded("The run was interrupted.".to_owned()));
                 }
-                has_acted |= Box::pin(self.perform(installation, &situation, &task, notes)).await?;
+                let performed = self.perform(installation, &situation, &task, notes);
+                let Performed { has_started, remaining } = Box::pin(performed).await?;
+                has_acted |= has_started;
+                for names in remaining.into_iter().rev() {
+                    due.push_front(Task { work: Work::Scheduled(names), ..task });
+                }
             }
             if has_acted {
                 situation = Situation::observe(self.records(), installation).await?;

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod audit;
+mod many_backups;
 mod month;
 mod observer;
 mod process;

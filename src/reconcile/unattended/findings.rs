@@ -10,7 +10,6 @@ use super::tasks::{FULL_PERCENT, larger_size};
 use crate::advice::{self, Advice};
 use crate::backup::format_time;
 use crate::inventory::control::{Attention, Control};
-use crate::inventory::history::RunResult;
 use crate::k8s::fields::hex;
 use crate::model::cluster::ClusterModel;
 use crate::plan::Plan;
@@ -233,13 +232,7 @@ fn failed_schedules(
         .flat_map(|name| [Repair::Backup, Repair::Drill].map(|repair| (repair, name)));
     all.filter_map(|(repair, name)| {
         let key = Control::schedule_key(repair, name);
-        let is_same = |command: &str| {
-            command == repair.as_str() || command.split(' ').take(2).eq(key.split(' '))
-        };
-        let runs = history.runs.iter().rev().filter(|run| is_same(&run.command));
-        let mut failed = runs
-            .take_while(|run| run.result != RunResult::Complete)
-            .filter(|run| run.repair.is_some());
+        let mut failed = history.failed_runs(repair, name).filter(|run| run.repair.is_some());
         let last =
             failed.find(|run| control.last_done.get(&key).is_some_and(|at| *at >= run.started))?;
         let message = format!(

@@ -3,7 +3,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use super::findings::{Cause, incomplete_key, steps_key};
+use super::attempts::{ATTEMPTS_MAX, Attempt, PlanReport};
+use super::findings::{Cause, steps_key};
 use super::situation::{Installation, Situation, Skip};
 use super::tasks::{REPLACEMENT, Task, Work};
 use super::{RunNotes, UnattendedRun};
@@ -18,22 +19,25 @@ use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconcile
 use crate::stack::{BackupAt, BackupRequest, Repair};
 use crate::survey::{PlanRequest, requested};
 
-/// How often the same repair runs before it stops, and how often a scheduled backup or drill is
-/// tried.
-const ATTEMPTS_MAX: u32 = 2;
+#[derive(Default)]
+pub(super) struct Performed {
+    pub(super) has_started: bool,
+    /// The backups of a shared plan that have not started. Each list is a new task.
+    pub(super) remaining: Vec<Vec<String>>,
+}
 
 impl UnattendedRun<'_> {
-    /// Plans a task, and applies the plan if the limits permit it. Returns true if the plan
-    /// started.
+    /// Plans a task, and applies the plan if the limits permit it.
     pub(super) async fn perform(
         &self,
         installation: &Installation,
         situation: &Situation,
         task: &Task,
         notes: &mut RunNotes,
-    ) -> Result<bool, Skip> {
+    ) -> Result<Performed, Skip> {
         let (world, repair, stack) = (self.reconciler.world, task.repair, &installation.stack);
-        let name = if let Work::Scheduled(name) = &task.work { name.as_str() } else { "" };
+        let names = if let Work::Scheduled(names) = &task.work { names.as_slice() } else { &[] };
+        let name = if let [name] = names { name.as_str() } else { "" };
         let operation = match &task.work {
             Work::Converge(_) => Operation::Apply,
             Work::Restart(member) => requested::restart(world, stack, Some(member)).await?,
@@ -41,17 +45,18 @@ impl UnattendedRun<'_> {
             Work::Expand(sizes) => Operation::Expand(sizes.clone()),
             Work::Scheduled(_) if repair == Repair::Drill => Operation::Apply,
             Work::Scheduled(_) => Operation::Backup {
-                command: format!("backup STACK {name}"),
-                request: BackupRequest::Create(vec![name.to_owned()]),
+                command: format!("backup STACK {name}").trim_end().to_owned(),
+                request: BackupRequest::CreateInTurn(names.to_vec()),
             },
             Work::RemoveDrill(name) => {
-                return Box::pin(self.remove_drill(installation, name, notes)).await;
+                let has_started = Box::pin(self.remove_drill(installation, name, notes)).await?;
+                return Ok(Performed { has_started, ..Performed::default() });
             }
             Work::Blocked(why) => {
                 notes
                     .findings
                     .add(Cause::lasting(&format!("{repair} blocked: {why}"), why.clone()));
-                return Ok(false);
+                return Ok(Performed::default());
             }
         };
         let planning = PlanRequest { operation, ..installation.planning() };
@@ -66,39 +71,46 @@ impl UnattendedRun<'_> {
             if repair == Repair::ReplaceMember { &[repair, Repair::Backup][..] } else { &[repair] };
         let (policy, window) = (Some(situation.policy(kinds)), situation.window(repair));
         let limits = &RunLimits { policy, window, repair: Some(repair), is_part: false };
-        let (mut key, mut first_step) = (Control::schedule_key(repair, name), String::new());
+        let mut keys = Vec::from_iter(names.iter().map(|name| Control::schedule_key(repair, name)));
+        let mut first_step = String::new();
         if repair != Repair::Drill {
             let plan = request.plan(world).await?;
-            if !is_ready(&plan, limits, repair, world.now(), notes) {
-                return Ok(false);
+            // Halving finds the backups that cannot run, and lets the others run.
+            if names.len() > 1
+                && !is_ready(&plan, limits, repair, world.now(), &mut RunNotes::default())
+            {
+                let remaining = names.chunks(names.len().div_ceil(2)).map(<[_]>::to_vec).collect();
+                return Ok(Performed { has_started: false, remaining });
             }
-            if name.is_empty() {
-                key = steps_key(repair.as_str(), &plan, plan.steps.keys());
+            if !is_ready(&plan, limits, repair, world.now(), notes) {
+                return Ok(Performed::default());
+            }
+            if names.is_empty() {
+                keys.push(steps_key(repair.as_str(), &plan, plan.steps.keys()));
                 first_step.extend(
                     plan.steps.values().find(|step| !step.is_passive()).map(|step| &*step.title),
                 );
             }
         }
         let (control, _) = Situation::check_may_act(self.records(), installation).await?;
-        let attempt = control.attempts.get(&key).map_or(0, |attempts| attempts.count) + 1;
-        if attempt > ATTEMPTS_MAX {
-            return self.stop_repeating(task, &key, &first_step, notes).await.map(|()| false);
+        let attempt = Attempt::new(repair, keys, &control, world.now());
+        if attempt.number > ATTEMPTS_MAX {
+            self.stop_repeating(task, &attempt, &first_step, notes).await?;
+            return Ok(Performed::default());
         }
         // The attempt is counted first, so that a repair that kills the process cannot repeat
         // forever.
-        let started = world.now();
         self.update(|control| {
-            let attempts = control.attempts.entry(key.clone()).or_default();
-            (attempts.count, attempts.last_needed) = (attempt, started);
+            attempt.begin(control);
             if matches!(task.work, Work::Replace(_)) {
-                control.last_done.insert(REPLACEMENT.to_owned(), started);
+                control.last_done.insert(REPLACEMENT.to_owned(), attempt.started);
             }
         })
         .await?;
         let request = ReconcileRequest { invocation: self.invocation, ..request };
-        let problems = RefCell::new(Vec::new());
+        let report = RefCell::new(PlanReport::default());
         let on_event = |event: ReconcileEvent<'_>| {
-            problems.borrow_mut().extend(event.problems());
+            report.borrow_mut().add(event);
             (self.reconciler.on_event)(event);
         };
         let reconciler =
@@ -114,39 +126,16 @@ impl UnattendedRun<'_> {
                 .map(|(_, end)| end)
                 .map_err(|error| error.to_string()),
         };
-        let title = Control::schedule_key(repair, name).trim_end().to_owned();
-        let cause =
-            end.as_ref().err().cloned().or(problems.take().into_iter().next()).unwrap_or_default();
-        let (is_counted, mut sentence) = describe(end.as_ref().ok(), &title, &cause);
-        // The only problem of a finished backup is that it lacks rows. Another attempt would too.
-        let is_stored = repair == Repair::Backup && end == Ok(ReconcileEnd::Complete);
-        let incomplete = (is_stored && !cause.is_empty()).then(|| {
-            sentence = format!("`{title}` stored an incomplete backup.");
-            let message = format!("In backup.{name}, {cause}. Export those tables yourself.");
-            Cause::lasting(&incomplete_key(name), message)
-        });
-        let is_over = !name.is_empty()
-            && (end == Ok(ReconcileEnd::Complete) || is_counted && attempt == ATTEMPTS_MAX);
+        let results = attempt.results(names, &end, &report.take());
         let ended = world.now();
-        self.update(|control| {
-            control.attempts.entry(key.clone()).and_modify(|attempts| {
-                (attempts.count, attempts.last_needed) = (attempt - u32::from(!is_counted), ended)
-            });
-            if is_over {
-                finish_occurrence(control, &key, started);
-            }
-            if let Some(cause) = &incomplete {
-                cause.store(control, ended, true);
-            } else if is_stored {
-                control.attention.remove(&incomplete_key(name));
-            }
-        })
-        .await?;
+        self.update(|control| attempt.end(control, &results, ended)).await?;
+        let sentences = Vec::from_iter(results.iter().map(|result| result.sentence.clone()));
         if end == Ok(ReconcileEnd::Interrupted) {
-            return Err(Skip::Yielded(sentence));
+            return Err(Skip::Yielded(sentences.join(" ")));
         }
-        notes.sentences.push(sentence);
-        Ok(true)
+        notes.sentences.extend(sentences);
+        let rest = names.get(results.len()..).filter(|rest| !rest.is_empty());
+        Ok(Performed { has_started: true, remaining: Vec::from_iter(rest.map(<[_]>::to_vec)) })
     }
 
     async fn remove_drill(
@@ -177,20 +166,23 @@ impl UnattendedRun<'_> {
     async fn stop_repeating(
         &self,
         task: &Task,
-        key: &str,
+        attempt: &Attempt,
         step: &str,
         notes: &mut RunNotes,
     ) -> Result<(), Skip> {
         let (now, repair) = (self.reconciler.world.now(), task.repair);
         if matches!(task.work, Work::Scheduled(_)) {
-            return self.update(|control| finish_occurrence(control, key, now)).await;
+            return self.update(|control| attempt.give_up(control, now)).await;
         }
         let message = format!(
             "`{repair}` ran twice without lasting effect, and has stopped. It would {step} again. \
              Run `tsinfra history STACK` to see both runs. Fix the cause, and then run `tsinfra \
              resume STACK`."
         );
-        notes.findings.add(Cause::lasting(key, message));
+        attempt
+            .keys
+            .iter()
+            .for_each(|key| notes.findings.add(Cause::lasting(key, message.clone())));
         Ok(())
     }
 
@@ -198,11 +190,6 @@ impl UnattendedRun<'_> {
         let written = self.records().update(change).await?;
         written.ok_or_else(|| Skip::Failed("the stack has no state".to_owned()))
     }
-}
-
-fn finish_occurrence(control: &mut Control, key: &str, at: i64) {
-    control.attempts.remove(key);
-    control.last_done.insert(key.to_owned(), at);
 }
 
 /// Returns true if a task's plan can start now. Otherwise notes why it cannot.
@@ -238,28 +225,4 @@ fn is_ready(
         (None, _) => return plan.steps.values().any(|step| !step.is_passive()),
     }
     false
-}
-
-/// Returns whether a result counts as an attempt, and a sentence about it. A run that gave way to a
-/// person, or stopped at the end of the window, has not failed.
-fn describe(end: Option<&ReconcileEnd>, title: &str, cause: &str) -> (bool, String) {
-    match end {
-        Some(ReconcileEnd::Complete) => (true, format!("`{title}` is complete.")),
-        Some(ReconcileEnd::Interrupted) => (false, format!("`{title}` was interrupted.")),
-        Some(ReconcileEnd::Postponed(postponement)) => {
-            (false, format!("`{title}` is waiting. {}", postponement.why))
-        }
-        Some(ReconcileEnd::Halted(outcome)) if outcome.is_only_postponed() => {
-            (false, format!("`{title}` is waiting. {cause}"))
-        }
-        Some(ReconcileEnd::Halted(outcome))
-            if matches!(outcome.lock_error, Some(crate::apply::LockError::Taken(_))) =>
-        {
-            (false, format!("`{title}` did not start: {cause}."))
-        }
-        Some(ReconcileEnd::NotAllowed(_)) => {
-            (true, format!("`{title}` did not start, because its plan has changed."))
-        }
-        _ => (true, format!("`{title}` failed: {cause}.")),
-    }
 }

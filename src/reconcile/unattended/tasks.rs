@@ -45,8 +45,8 @@ pub(super) enum Work {
     Restart(String),
     Replace(String),
     Expand(BTreeMap<ObjectKey, String>),
-    /// A backup or a drill, with the name of its `[backup.NAME]`.
-    Scheduled(String),
+    /// One drill, or backups that share a plan, with the name of each `[backup.NAME]`.
+    Scheduled(Vec<String>),
     /// The removal of what a killed drill of this `[backup.NAME]` has left.
     RemoveDrill(String),
     /// The work is needed, but a condition rules it out. Holds the explanation.
@@ -94,14 +94,35 @@ pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
             // Only a scheduled drill has the permissions for its copy.
             let may_remove = repair == Repair::Drill && backup.drill.is_some();
             if is_scheduled(repair, backup, situation) {
-                Some(Work::Scheduled(backup.name.clone()))
+                Some(Work::Scheduled(vec![backup.name.clone()]))
             } else {
                 (may_remove && has_abandoned_drill(&situation.survey, backup))
                     .then(|| Work::RemoveDrill(backup.name.clone()))
             }
         })),
     }
+    if repair == Repair::Backup {
+        work = share_plan(work, situation);
+    }
     work.into_iter().map(|work| Task { repair, work }).collect()
+}
+
+/// Joins backups, because each plan reads the whole stack. A backup that has failed keeps its own
+/// plan, and so its own attempts and its own entries in the history.
+fn share_plan(due: Vec<Work>, Situation { control, history, .. }: &Situation) -> Vec<Work> {
+    let has_failed = |name: &String| {
+        let attempts = control.attempts.get(&Control::schedule_key(Repair::Backup, name));
+        attempts.is_some_and(|attempts| attempts.count > 0)
+            || history.failed_runs(Repair::Backup, name).next().is_some()
+    };
+    let (mut shared, mut others) = (Vec::new(), Vec::new());
+    for work in due {
+        match work {
+            Work::Scheduled(names) if !names.iter().any(has_failed) => shared.extend(names),
+            work => others.push(work),
+        }
+    }
+    (!shared.is_empty()).then_some(Work::Scheduled(shared)).into_iter().chain(others).collect()
 }
 
 /// Selects the part of the ordinary plan that consists of `repair` alone, as `--target` and

@@ -49,6 +49,8 @@ pub(super) struct ObservedWorld<'a> {
     /// The objects that were written outside actions, such as the state and the lock.
     pub(super) records: RefCell<Vec<ObjectKey>>,
     pub(super) events: RefCell<Vec<Value>>,
+    /// The number of objects and databases in all responses.
+    pub(super) reads: Cell<usize>,
 }
 
 impl ObservedWorld<'_> {
@@ -62,7 +64,9 @@ impl World for ObservedWorld<'_> {
     tsinfra::delegate_world!(me => me.sandbox; target, preview, timestamp, elapsed, delete_inventory);
 
     async fn observe(&self, scope: &ReadScope) -> Result<Observed, ReadError> {
-        self.inner().observe(scope).await
+        let observed = self.inner().observe(scope).await?;
+        self.reads.set(self.reads.get() + observed.objects.len() + observed.databases.len());
+        Ok(observed)
     }
 
     async fn perform(&self, action: &Action) -> Result<Option<StepOutput>, WriteError> {

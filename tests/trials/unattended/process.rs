@@ -47,6 +47,7 @@ pub(super) struct Process<T> {
     pub(super) performed: Vec<Performed>,
     pub(super) records: Vec<ObjectKey>,
     pub(super) events: Vec<Value>,
+    pub(super) reads: usize,
     pub(super) violations: Vec<String>,
 }
 
@@ -76,6 +77,7 @@ impl Site {
             performed: RefCell::default(),
             records: RefCell::default(),
             events: RefCell::default(),
+            reads: Cell::default(),
         };
         let on_event = |event: ReconcileEvent<'_>| match event {
             ReconcileEvent::Applying(plan) if plan.stack == "plant" => faulty.start_part(plan),
@@ -105,6 +107,7 @@ impl Site {
             performed: world.performed.take(),
             records: world.records.take(),
             events: world.events.take(),
+            reads: world.reads.get(),
             violations,
         }
     }

@@ -114,6 +114,16 @@ impl RunResult {
 }
 
 impl History {
+    /// Returns the backups or the drills of `[backup.NAME]` since its last complete one, newest
+    /// first. An unattended run of several backups concerns none of them.
+    pub fn failed_runs(&self, repair: Repair, name: &str) -> impl Iterator<Item = &RunEntry> {
+        let concerns = move |run: &&RunEntry| {
+            let covers_all = run.command == repair.as_str() && run.repair != Some(Repair::Backup);
+            covers_all || run.command.split(' ').take(2).eq([repair.as_str(), name])
+        };
+        self.runs.iter().rev().filter(concerns).take_while(|run| run.result != RunResult::Complete)
+    }
+
     /// Adds a run with the next number, or updates the run if an earlier call has added it. Returns
     /// the run's number.
     pub fn record(&mut self, mut run: RunEntry) -> u64 {
