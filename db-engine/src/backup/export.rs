@@ -62,7 +62,8 @@ pub trait SliceExport: Sync {
     ) -> QueryResult<RangeSize>;
 
     /// The instructions with which a member writes a slice to [`Slice::DIRECTORY`] in
-    /// `STAGING/files`. `member_id` is the member's ID in the database.
+    /// `STAGING/files`. `member_id` is the member's ID in the database. A script prints
+    /// [`Slice::SHORT`] if the files have fewer rows than it counted.
     fn export(
         &self,
         member_id: i64,
@@ -98,6 +99,7 @@ pub struct Slice {
 
 impl Slice {
     pub const DIRECTORY: &str = "slice";
+    pub const SHORT: &str = "short";
 
     pub fn into_unit(self, database: &str) -> ExportUnit {
         ExportUnit {

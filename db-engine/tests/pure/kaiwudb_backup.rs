@@ -288,6 +288,33 @@ fn a_slice_exports_and_imports_only_its_window_and_its_tables() {
 }
 
 #[test]
+fn a_tag_that_can_be_updated_affects_only_the_revision() {
+    let mut database = definitions().database("tsd").unwrap().clone();
+    database.tables.truncate(1);
+    let text = serde_json::to_string(&database)
+        .unwrap()
+        .replace("sid INT4 NOT NULL ", "sid INT4 NOT NULL, v VARCHAR(9) ");
+    let (database, mut query) = (serde_json::from_str(&text).unwrap(), String::new());
+    let [one, other] = ["5", "6"].map(|tags| {
+        let read = |answers: &Answers| {
+            backups().fingerprint(Checksums, &database, TimeRange { start: 0, end: 1 }, answers)
+        };
+        let respond = |text: &str| {
+            query = text.to_owned();
+            format!("a|b|c\n3|4|{tags}")
+        };
+        run(read, respond).unwrap().into_values().next().unwrap()
+    });
+    assert!(one.matches(&other) && one.revision != other.revision);
+    let hashed = Vec::from_iter(
+        query
+            .split("crc32c")
+            .map(|part| ["ts", "v", "sid"].map(|name| part.contains(&format!("\"{name}\"::")))),
+    );
+    assert_eq!(hashed[1..], [[true, false, true], [false, true, true]], "{query}");
+}
+
+#[test]
 fn a_checksum_is_exact_and_its_revision_covers_the_columns() {
     let mut database = definitions().database("tsd").unwrap().clone();
     database.tables.truncate(1);
@@ -295,7 +322,7 @@ fn a_checksum_is_exact_and_its_revision_covers_the_columns() {
         let read = |answers: &Answers| {
             backups().fingerprint(Checksums, database, TimeRange { start: 0, end: 1 }, answers)
         };
-        run(read, |_| format!("a|b\n{row}")).map(|all| all.into_values().next())
+        run(read, |_| format!("a|b|c\n{row}|5")).map(|all| all.into_values().next())
     };
     assert_eq!(read(&database, "0|0"), Ok(None));
     assert!(read(&database, "3|1e19").is_err());
@@ -350,7 +377,7 @@ fn a_new_name_must_be_safe_inside_a_string() {
     }
 }
 
-/// Runs the export script on the given files. Returns the content of `all.csv`, if any, or the error message.
+/// Runs the export script on the given files. Returns `short` if it prints that, the content of `all.csv`, or the error message.
 fn finish(kind: &str, counts: [&str; 2], rows: &[(&str, &str)]) -> Result<Option<String>, String> {
     let instructions = export("tsd");
     let Instruction::Script { text, arguments } = &instructions[3] else { panic!("not a script") };
@@ -368,6 +395,7 @@ fn finish(kind: &str, counts: [&str; 2], rows: &[(&str, &str)]) -> Result<Option
     let output = Command::new("bash").args(arguments).current_dir(&staging).output().unwrap();
     let all = fs::read_to_string(table.join("rows/all.csv")).ok();
     fs::remove_dir_all(staging).unwrap();
+    let all = if output.stdout == b"short\n" { Some("short".to_owned()) } else { all };
     if output.status.success() { Ok(all) } else { Err(String::from_utf8(output.stderr).unwrap()) }
 }
 
@@ -376,7 +404,8 @@ fn the_export_script_leaves_a_file_for_every_import() {
     let rows = [("n1.0.csv", "a\n"), ("n1.1.csv", "b\n"), ("n2.0.csv", "c\n")];
     assert_eq!(finish("relational", ["3\n", "3\n"], &rows), Ok(Some("a\nb\nc\n".into())));
     assert_eq!(finish("growing", ["2\n", "9\n"], &rows), Ok(None));
-    assert_eq!(finish("expiring", ["4\n", "4\n"], &rows), Ok(None));
+    assert_eq!(finish("expiring", ["4\n", "3\n"], &rows), Ok(None));
+    assert_eq!(finish("expiring", ["4\n", "4\n"], &rows), Ok(Some("short".into())));
     assert_eq!(finish("growing", ["0\n", "1\n"], &[]), Ok(Some("\n".into())));
 }
 

@@ -43,8 +43,8 @@ pub enum DataResponse {
     TimeBounds(Option<TimeRange>),
     Windows(Vec<TimeRange>),
     Fingerprint(Fingerprint),
-    Operate,
-    Files(Vec<String>),
+    /// The lines that the operation's scripts have printed.
+    Operate(Vec<String>),
     /// The database has rejected one definition of a [`DataOperation::Define`]. The earlier ones
     /// have run, and the later ones have not.
     Rejected {
@@ -76,8 +76,7 @@ pub enum DataOperation<'a> {
     ExportSlice(&'a DatabaseDefinition, &'a Slice),
     /// Loads a unit from the member's staging directory into a database.
     Import(&'a ExportUnit, &'a DatabaseDefinition),
-    /// Lists the data files of a unit that have values of a series in a time range. The response is
-    /// a [`DataResponse::Files`].
+    /// Lists the data files of a unit that have values of a series in a time range.
     FindFiles(&'a ExportUnit, &'a str, TimeRange),
     /// Creates objects of the named database, or global objects if the name is empty.
     Define {

@@ -5,7 +5,9 @@
 //! **Warning:** backups store these results. If an expression changes, every existing backup fails
 //! its next restore.
 
-use super::sql::{integer, qualify, quote, row_filter, time_filter};
+use std::collections::BTreeSet;
+
+use super::sql::{self, integer, qualify, quote, row_filter, time_filter};
 use crate::backup::fingerprint::fnv1a;
 use crate::backup::windows::RangeSize;
 use crate::backup::{
@@ -16,6 +18,9 @@ use crate::statement::Statement;
 
 /// The export of a table without rows takes as long as that of this many values.
 const VALUES_PER_TABLE: u64 = 500_000;
+
+/// By default, the cast of a float to text keeps only 15 digits.
+const ALL_DIGITS: &str = "SET extra_float_digits = 3";
 
 pub(super) fn size(
     database: &DatabaseDefinition,
@@ -39,26 +44,65 @@ pub(super) fn fingerprint(
 ) -> QueryResult<Fingerprint> {
     let digest = |table: &TableShape| {
         let Some(filter) = row_filter(table, range) else { return Ok(None) };
-        let list = |item: fn(&ColumnShape) -> String, separator: &str| {
-            Vec::from_iter(table.columns.iter().map(item)).join(separator)
-        };
-        let values = list(|column| format!("({} IS NOT NULL)::INT", quote(&column.name)), " + ");
-        let row = list(|column| format!(r"coalesce({}::STRING, '\N')", quote(&column.name)), ", ");
-        let from = qualify(&database.name, &table.name);
-        let [count, sum] = read(
-            &format!(
-                "SELECT coalesce(sum({values}), 0), coalesce(sum(crc32c(concat_ws('|', {row}))) % \
-                 {}, 0) FROM {from}{filter}",
-                i64::MAX
-            ),
-            answers,
-        )?;
-        let layout = list(|column| format!("{} {:?}", column.name, column.kind), ",");
-        let revision = Some(fnv1a(layout.bytes().chain(sum.to_le_bytes())));
+        let tags = Tags::of(database, table).unwrap_or_default();
+        let columns = || table.columns.iter();
+        let stable = || columns().filter(|column| !tags.is_mutable(&column.name));
+        let values =
+            stable().map(|column| format!(" + ({} IS NOT NULL)::INT", quote(&column.name)));
+        let query = format!(
+            "{ALL_DIGITS}; SELECT coalesce(sum({}{}), 0), {}, {} FROM {}{filter}",
+            table.columns.len() - stable().count(),
+            String::from_iter(values),
+            sum_of_hashes(stable()),
+            sum_of_hashes(columns().filter(|column| tags.all.contains(&column.name))),
+            qualify(&database.name, &table.name)
+        );
+        let [count, sum, tag_sum] = read(&query, answers)?;
+        let layout = columns().map(|column| format!("{} {:?},", column.name, column.kind));
+        let revision =
+            Some(fnv1a(format!("{} {sum} {tag_sum}", String::from_iter(layout)).bytes()));
         let digest = SeriesDigest { count, checksum: Some(sum), revision, ..Default::default() };
         Ok((count > 0).then(|| (table.name.clone(), digest)))
     };
     Ok(gather(database.tables.iter().map(digest))?.into_iter().flatten().collect())
+}
+
+fn sum_of_hashes<'a>(columns: impl Iterator<Item = &'a ColumnShape>) -> String {
+    let texts = columns.map(|column| format!(r", coalesce({}::STRING, '\N')", quote(&column.name)));
+    match String::from_iter(texts).as_str() {
+        "" => "0".to_owned(),
+        row => format!(r"coalesce(sum(crc32c(concat_ws(e'\x1f'{row}))) % {}, 0)", i64::MAX),
+    }
+}
+
+/// The names of the tags of a time-series table.
+#[derive(Default)]
+struct Tags {
+    all: BTreeSet<String>,
+    primary: BTreeSet<String>,
+}
+
+impl Tags {
+    fn of(database: &DatabaseDefinition, table: &TableShape) -> Option<Self> {
+        let key = format!("table {}", table.name);
+        let definition = database.definitions.iter().find(|definition| definition.key == key)?;
+        let text = definition.statement("d", "").text;
+        let tokens = sql::tokens(&text)?;
+        let mut lists = (0..tokens.len()).filter(|at| tokens[*at].text == "TAGS").map(|at| {
+            let list = &tokens[at + 1..sql::closing(&tokens, at + 1)?];
+            // A name follows the opening parenthesis or a comma.
+            let starts =
+                list.windows(2).enumerate().filter(|(at, pair)| *at == 0 || pair[0].text == ",");
+            Some(starts.map(|(_, pair)| pair[1].name()).collect())
+        });
+        Some(Self { all: lists.next()??, primary: lists.next()?? })
+    }
+
+    /// An update of such a tag changes every window of its device, even those that a running backup
+    /// has exported already. A restore therefore cannot compare these tags.
+    fn is_mutable(&self, column: &String) -> bool {
+        self.all.contains(column) && !self.primary.contains(column)
+    }
 }
 
 /// Runs a query whose result is one row of integers.

@@ -40,6 +40,7 @@ done
 # A row has at least one line. If rows are both added and removed during the export, the files can have fewer rows than
 # either count. Only a table that normally just grows must therefore reach the lower count.
 expected=$((before < after ? before : after))
+((lines >= expected)) || echo short
 if [[ $kind != growing ]]; then expected=$((expected > 0 ? 1 : 0)); fi
 ((lines >= expected)) || fail "the files have $lines lines, but the table had $before rows before the export and $after rows after it"
 

@@ -10,7 +10,7 @@ read -r -a options <<< "$3"
 shift $((4 + $4))
 
 # Rows can expire between a count and the export of the rows. A failed read loses whole blocks, which are normally larger.
-expired_rows=100
+expired_rows=100 is_short=''
 # taosd rejects all writes when less than 2 GiB are free (minimalDataDirGB). If less is free already, that setting is lower.
 write_limit=$((2 << 30)) margin=$((256 << 20))
 
@@ -35,7 +35,7 @@ check_dump() {
   local line counted=0 dumped=0 short='actual dump out: ([0-9]+), batch ([0-9]+)'
   local count='The number of tables of .* is ([0-9]+)!' total='total ([0-9]+) table\(s\) of stable: '
   while IFS= read -r line; do
-    if [[ $line =~ $short ]] && [ $((BASH_REMATCH[2] - BASH_REMATCH[1])) -le $expired_rows ]; then continue; fi
+    if [[ $line =~ $short ]] && [ $((BASH_REMATCH[2] - BASH_REMATCH[1])) -le $expired_rows ]; then is_short=1; continue; fi
     if [[ $line = *'ERROR: '* ]]; then problem="ERROR: ${line#*ERROR: }"; return 1; fi
     if [[ $line =~ $count ]]; then counted=$((counted + BASH_REMATCH[1])); fi
     if [[ $line =~ $total ]]; then dumped=$((dumped + BASH_REMATCH[1])); fi
@@ -61,6 +61,7 @@ clean_schema() {
 dump() {
   local attempt code
   for attempt in 1 2 3; do
+    is_short=''
     rm -rf "$unit/dump"
     mkdir "$unit/dump" || exit
     # Two threads instead of eight, because taosdump shares the CPU and memory limits of taosd.
@@ -112,6 +113,7 @@ write_csv() {
   # taos reports success even if the query fails after its first row, or if a write to the file fails.
   [ "$written" -ge "$counted" ] || count "$source"
   [ $((written + expired_rows)) -ge "$counted" ] || fail "taos exported only $written of $counted rows from $from"
+  [ "$written" -ge "$counted" ] || is_short=1
   [ "$written" != 0 ] || return 0
   [ "$(wc -l < "$file")" = $((written + 1)) ] || fail "$file does not contain the $written rows from $from"
   # INSERT skips the header line, but CREATE TABLE rejects it.
@@ -131,5 +133,6 @@ for ((files = 0; $# >= 5; files++)); do
 done
 rm -r "$unit/counts"
 guard
+[ -z "$is_short" ] || echo short
 # The import checks this list, which also marks the unit as complete.
 (cd "$unit" && printf '%s\n' dump.rows *.load | while read -r name; do [ ! -e "$name" ] || echo "$name"; done > contents)

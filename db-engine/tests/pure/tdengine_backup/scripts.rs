@@ -36,7 +36,7 @@ impl Staging {
     }
 
     /// Returns the script's error output if it fails.
-    fn run(&self, instructions: &[Instruction], scenario: &str) -> Result<(), String> {
+    fn run(&self, instructions: &[Instruction], scenario: &str) -> Result<String, String> {
         let [Instruction::Script { text, arguments }] = instructions else {
             panic!("not one script")
         };
@@ -49,13 +49,13 @@ impl Staging {
             .output()
             .unwrap();
         if finished.status.success() {
-            Ok(())
+            Ok(String::from_utf8(finished.stdout).unwrap())
         } else {
             Err(String::from_utf8(finished.stderr).unwrap())
         }
     }
 
-    fn export(&self, scenario: &str) -> Result<(), String> {
+    fn export(&self, scenario: &str) -> Result<String, String> {
         // Without an NCHAR column, the table needs no CSV file.
         let plain = serde_json::json!(shop()).to_string().replace("NCHAR", "VARCHAR");
         let plain = serde_json::from_str(&plain).unwrap();
@@ -78,7 +78,8 @@ fn an_incomplete_dump_fails_although_taosdump_exits_with_code_0() {
     let staging = Staging::new("incomplete");
     let short =
         |rows| format!("during() {{ echo 'ERROR: actual dump out: {rows}, batch 5000' >&2; }}");
-    assert_eq!(staging.export(&short(4990)), Ok(()));
+    assert_eq!(staging.export("during() { :; }"), Ok(String::new()));
+    assert_eq!(staging.export(&short(4990)), Ok("short\n".to_owned()));
     for (scenario, message) in [
         (&*short(904), "actual dump out: 904"),
         ("listed=3; during() { :; }", "counted 2 child tables, but listed 3"),
@@ -116,7 +117,7 @@ fn an_import_must_load_every_row_and_runs_no_line_of_a_comment() {
         );
         staging.run(&backups().import(1, &unit(), &target), &fake)
     };
-    assert_eq!(import(5000), Ok(()));
+    assert_eq!(import(5000), Ok(String::new()));
     assert!(import(4999).unwrap_err().contains("imported only 4999 of 5000 rows"));
 }
 

@@ -246,7 +246,7 @@ async fn operate(
     let (engine, logins) = (engine(scope)?, logins(api, scope).await?);
     let mut members = transports(api, scope).await?;
     members.retain(|transport| transport.name() == member.pod.name);
-    let mut session = None;
+    let (mut session, mut printed) = (None, Vec::new());
     let mut pending =
         VecDeque::from(operation.instructions(engine, member.id, &password::generate()?));
     let total = pending.len();
@@ -287,11 +287,7 @@ async fn operate(
                     let cause = logins.redact_error(worker::cause(&text));
                     return Err(ExecError::ScriptFailed(cause).into());
                 }
-                if let DataOperation::FindFiles(..) = operation {
-                    return Ok(DataResponse::Files(
-                        output.stdout.lines().map(Into::into).collect(),
-                    ));
-                }
+                printed.extend(output.stdout.lines().map(str::to_owned));
                 if let DataOperation::Import(_, target) = operation {
                     let next = engine.after_import_script(target, &member.version, &output.stdout);
                     pending = next.into_iter().map(Instruction::Sql).chain(pending).collect();
@@ -299,7 +295,7 @@ async fn operate(
             }
         }
     }
-    Ok(DataResponse::Operate)
+    Ok(DataResponse::Operate(printed))
 }
 
 async fn run_worker(

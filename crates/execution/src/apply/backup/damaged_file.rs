@@ -37,7 +37,9 @@ pub(super) async fn describe(
             repository::command(run, what, WorkerCommand::Download { snapshot, directory, only })
                 .await?;
             let find = DataOperation::FindFiles(unit, &suspect.name, range);
-            if let DataResponse::Files(names) = databases::operate(run, what, member, find).await? {
+            if let DataResponse::Operate(names) =
+                databases::operate(run, what, member, find).await?
+            {
                 let place = format!("region {} on {}", unit.directory, host(&unit.member));
                 found.extend(names.iter().map(|name| format!("{name} of {place}")));
             }

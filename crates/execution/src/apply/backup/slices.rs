@@ -137,8 +137,16 @@ impl SliceUploader<'_> {
             let export = DataOperation::ExportSlice(database, &slice);
             let request = DataRequest::Operate(&run.action.database, member, export);
             let response = run.context.world.access_data(&request).await;
-            response.map_err(|why| failed(format!("{}: {why}", member.pod.name)))?;
+            let response = response.map_err(|why| failed(format!("{}: {why}", member.pod.name)))?;
             let after = after.insert(self.read(database, &parts).await?);
+            let is_short = matches!(&response, DataResponse::Operate(lines) if lines.iter().any(|line| line == Slice::SHORT));
+            // Only rows that expire or are deleted during the export explain a shortfall.
+            if is_short && *after == before {
+                return Err(failed(format!(
+                    "the export of {} on {} lacks rows. Check the member's log and its free space",
+                    database.name, member.pod.name
+                )));
+            }
             let stable = content(after).filter(|after| content(&before).as_ref() == Some(after));
             let number = self.next_number.replace(self.next_number.get().saturating_add(1));
             let tags = slices::tags(summary, number, stable.as_ref());

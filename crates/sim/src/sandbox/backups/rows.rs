@@ -50,7 +50,7 @@ pub(super) fn serve(
     if let DataRequest::Operate(_, member, DataOperation::Clean) = request {
         let staging = staging(cluster, scope, member)?;
         cluster.backups.clean(Some(&staging));
-        return Ok(DataResponse::Operate);
+        return Ok(DataResponse::Operate(Vec::new()));
     }
     let topology = match view {
         DatabaseView::Available(topology) => topology,
@@ -89,7 +89,7 @@ pub(super) fn serve(
         }
         DataRequest::Operate(_, member, operation) => {
             operate(cluster, scope, topology, member, operation)?;
-            DataResponse::Operate
+            DataResponse::Operate(Vec::new())
         }
         DataRequest::Definitions(..)
         | DataRequest::Query(..)
