@@ -75,15 +75,13 @@ impl UnattendedRun<'_> {
         let mut first_step = String::new();
         if repair != Repair::Drill {
             let plan = request.plan(world).await?;
-            // Halving finds the backups that cannot run, and lets the others run.
-            if names.len() > 1
-                && !is_ready(&plan, limits, repair, world.now(), &mut RunNotes::default())
-            {
-                let remaining = names.chunks(names.len().div_ceil(2)).map(<[_]>::to_vec).collect();
-                return Ok(Performed { has_started: false, remaining });
-            }
+            let (is_shared, mut unreported) = (names.len() > 1, RunNotes::default());
+            let notes = if is_shared { &mut unreported } else { &mut *notes };
             if !is_ready(&plan, limits, repair, world.now(), notes) {
-                return Ok(Performed::default());
+                // Halving finds the backups that cannot run, and lets the others run.
+                let halves = is_shared.then(|| names.chunks(names.len().div_ceil(2)));
+                let remaining = halves.into_iter().flatten().map(<[_]>::to_vec).collect();
+                return Ok(Performed { has_started: false, remaining });
             }
             if names.is_empty() {
                 keys.push(steps_key(repair.as_str(), &plan, plan.steps.keys()));

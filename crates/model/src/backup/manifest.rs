@@ -178,7 +178,7 @@ impl BackupManifest {
     /// Returns a range that contains every row of a database in the backup.
     pub fn extent(&self, database: &DatabaseDefinition) -> TimeRange {
         // Format 1.0 has no extents. A backup of that format took less than a day.
-        let end = self.backup.time.saturating_add(86_400).saturating_mul(database.ticks_per_second);
+        let end = database.ticks(self.backup.time.saturating_add(86_400));
         let known =
             self.extents.get(&database.name).copied().unwrap_or(TimeRange { start: i64::MIN, end });
         // Queries hide expired rows, but the files may still have them.

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::catalog::Catalog;
+use super::catalog::{Catalog, SnapshotSize};
 use super::manifest::MemberFiles;
 
 /// The progress of an upload or a download.
@@ -40,8 +40,8 @@ pub enum ResticOutputError {
 #[derive(Deserialize)]
 struct BackupReport {
     snapshot_id: String,
-    total_files_processed: u64,
-    total_bytes_processed: u64,
+    #[serde(flatten)]
+    size: SnapshotSize,
     data_added: u64,
 }
 
@@ -63,8 +63,8 @@ pub fn snapshot_id(output: &str) -> Result<String, ResticOutputError> {
 /// # Errors
 /// The output is invalid, or restic has left out some files.
 pub fn uploaded(output: &str) -> Result<MemberFiles, ResticOutputError> {
-    let BackupReport { snapshot_id, total_files_processed, total_bytes_processed, data_added } =
-        report(output)?;
+    let BackupReport { snapshot_id, size, data_added } = report(output)?;
+    let SnapshotSize { total_files_processed, total_bytes_processed } = size;
     let expected = output.lines().next().unwrap_or_default().trim();
     if expected != total_files_processed.to_string() {
         return Err(ResticOutputError::Incomplete {

@@ -16,7 +16,7 @@ use crate::backup::{
 };
 use crate::statement::Statement;
 
-/// The export of a table without rows takes as long as that of this many values.
+/// An estimate of the values whose export takes as long as that of one more table.
 const VALUES_PER_TABLE: u64 = 500_000;
 
 /// By default, the cast of a float to text keeps only 15 digits.

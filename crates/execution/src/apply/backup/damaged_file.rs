@@ -60,29 +60,33 @@ async fn narrow(
     whole: TimeRange,
 ) -> Result<Option<TimeRange>, StepOutcome> {
     let (mut damaged, mut parts) = (None, vec![whole]);
-    'rounds: for _ in 0..=ROUNDS {
-        for part in std::mem::take(&mut parts) {
-            let stored = compare::read(run, FingerprintMethod::Statistics, database, part, 0).await;
-            // The statistics of a part of a page need its values, which may be unreadable.
-            let is_damaged = match stored {
-                Ok(stored) => {
-                    let values = stored.values().map(|digest| digest.count).sum();
-                    let method = FingerprintMethod::Decoded;
-                    let decoded = compare::read(run, method, database, part, values).await?;
-                    let differs = |(name, digest)| {
-                        !decoded.get(name).is_some_and(|found| found.matches(digest))
-                    };
-                    stored.iter().any(differs)
-                }
-                Err(StepOutcome::Refused(_)) => false,
-                Err(outcome) => return Err(outcome),
-            };
-            if is_damaged {
-                (damaged, parts) = (Some(part), part.split(PARTS));
-                continue 'rounds;
-            }
-        }
-        break;
+    for _ in 0..=ROUNDS {
+        let Some(part) = first_damaged(run, database, &parts).await? else { break };
+        (damaged, parts) = (Some(part), part.split(PARTS));
     }
     Ok(damaged)
+}
+
+async fn first_damaged(
+    run: TaskRun<'_>,
+    database: &DatabaseDefinition,
+    parts: &[TimeRange],
+) -> Result<Option<TimeRange>, StepOutcome> {
+    for &part in parts {
+        let stored =
+            match compare::read(run, FingerprintMethod::Statistics, database, part, 0).await {
+                // The statistics of a part of a page need its values, which may be unreadable.
+                Err(StepOutcome::Refused(_)) => continue,
+                stored => stored?,
+            };
+        let values = stored.values().map(|digest| digest.count).sum();
+        let decoded =
+            compare::read(run, FingerprintMethod::Decoded, database, part, values).await?;
+        let differs =
+            |(name, digest)| !decoded.get(name).is_some_and(|found| found.matches(digest));
+        if stored.iter().any(differs) {
+            return Ok(Some(part));
+        }
+    }
+    Ok(None)
 }
