@@ -80,6 +80,18 @@ fn imported_clusters_survive_faults() {
         (first("take over PersistentVolumeClaim/tsdb/taosdata-tdengine-2"), Fault::RequestLost);
     let orphaned = (STATE_SAVED_AGAIN, Fault::SetOrphaned);
     assert_survives(&operations, "tdengine-manifests: take over", &[lost, orphaned]);
+    // The pods are deleted with their StatefulSet before the log PVCs are taken over.
+    let deleted =
+        (first("take over PersistentVolumeClaim/tsdb/power-tdengine-taosdata"), Fault::SetDeleted);
+    let killed = (
+        first("take over PersistentVolumeClaim/tsdb/power-tdengine-taoslog-power-tdengine-1"),
+        Fault::CrashBefore,
+    );
+    assert_survives(&operations, "tdengine-chart: take over", &[deleted, killed]);
+    // Two manual scale-ins also stop a member that must receive a vgroup.
+    let scaled =
+        [2, 17].map(|nth| (Request { words: "tell/tdengine/vgroup/2", nth }, Fault::Scaled));
+    assert_survives(&operations, "tdengine-manifests: scale in", &scaled);
     // The moves need a repair first, and the repair needs a ConfigNode that was scaled away.
     let scaled = (Request { nth: 4, ..LOCK_TAKEN }, Fault::Scaled);
     let replaced = (Request { nth: 8, ..LOCK_TAKEN }, Fault::AnotherDatabase);

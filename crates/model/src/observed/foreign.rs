@@ -168,11 +168,6 @@ pub fn awaiting_takeover<'a>(
     stack: &'a Stack,
     observed: &'a Observed,
 ) -> impl Iterator<Item = &'a Cluster> {
-    // The takeover lists each PVC in the state before it labels that PVC.
-    let is_listed = |key: &ObjectKey, live: &LiveObject| {
-        let item = observed.inventory.as_ref().and_then(|state| state.items.get(key));
-        item.is_some_and(|item| item.uid == live.uid())
-    };
     let is_due = move |cluster: &&Cluster| {
         let state = observed.inventory.as_ref().and_then(|state| state.clusters.get(&cluster.name));
         let has_begun = state.is_some_and(|state| state.is_taking_over);
@@ -195,7 +190,8 @@ pub fn awaiting_takeover<'a>(
             || has_begun
                 && objects(stack, observed, cluster).iter().any(|(key, live)| {
                     is_unlabeled(live)
-                        && (key.kind != Kind::PersistentVolumeClaim || is_listed(key, live))
+                        && (key.kind != Kind::PersistentVolumeClaim
+                            || related::is_listed(observed, key, live))
                 })
     };
     stack.clusters.values().filter(is_due)

@@ -1,7 +1,8 @@
-//! Postpones a scale-in while the members to be removed are still needed. There are three cases:
+//! Postpones a scale-in while the members to be removed are still needed. There are four cases:
 //!
 //! - The database is down. Draining needs the database, so the plan first restores all members.
 //! - A member was stopped during its removal, and the removal cannot finish without it.
+//! - A manual scale-in has also stopped a member that must receive the data.
 //! - A voting member was removed but rejoined before its StatefulSet shrank. The remaining voters
 //!   may need it for a quorum.
 //!
@@ -27,6 +28,11 @@ pub fn members(stack: &Stack, observed: &Observed) -> BTreeMap<ObjectKey, u32> {
         for pool in cluster.pools.values() {
             let set = stack.stateful_set(&cluster.name, &pool.name);
             let members = match (observed.objects.get(&set), listed) {
+                (Some(live), Some(topology))
+                    if has_stopped_receiver(pool, &set, live, topology) =>
+                {
+                    size_from_claims(stack, observed, &set, listed)
+                }
                 (Some(live), Some(topology)) => size_to_finish_removal(&set, live, topology),
                 (Some(_), None) if pool.role == Role::Control => {
                     let is_fully_ready = is_fully_ready(stack, observed, cluster, pool);
@@ -46,6 +52,17 @@ pub fn members(stack: &Stack, observed: &Observed) -> BTreeMap<ObjectKey, u32> {
 
 fn replicas(set: &LiveObject) -> u32 {
     set.as_set().replicas().and_then(|count| u32::try_from(count).ok()).unwrap_or(0)
+}
+
+/// True if a StatefulSet is too small for a member that both the stack and the database list.
+fn has_stopped_receiver(
+    pool: &Pool,
+    set: &ObjectKey,
+    live: &LiveObject,
+    topology: &Topology,
+) -> bool {
+    (replicas(live)..pool.nodes)
+        .any(|ordinal| topology.lists_host(&names::pod_name(&set.name, ordinal.into())))
 }
 
 /// Returns the replica count that a StatefulSet needs to restart stopped members whose removal

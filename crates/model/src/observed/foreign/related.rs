@@ -62,13 +62,23 @@ pub fn objects<'a>(
         observed.objects.contains_key(&ObjectKey::namespaced(Kind::Pod, &stack.namespace, pod))
             || observed.topology(&cluster.name).is_some_and(|topology| topology.lists_host(pod))
     };
-    let claims = sets.iter().flat_map(|set| observed.claims_of(set)).map(|(key, _)| key.clone());
-    let claims = claims.filter(|key| stack.names.member_of_claim(key).is_some_and(is_member));
+    // A takeover that has begun keeps its PVCs, even if their pods were deleted since.
+    let claims = sets.iter().flat_map(|set| observed.claims_of(set)).filter(|(key, live)| {
+        stack.names.member_of_claim(key).is_some_and(is_member) || is_listed(observed, key, live)
+    });
+    let claims = claims.map(|(key, _)| key.clone());
     let budgets = replaced_kinds().flat_map(|kind| selecting(observed, kind, &pods));
     let budgets = budgets.map(|(key, _)| key.clone());
     let keys: Vec<ObjectKey> =
         claims.chain(services).chain(budgets).chain(sets.iter().cloned()).collect();
     keys.iter().filter_map(|key| observed.objects.get_key_value(key)).collect()
+}
+
+/// True if the state has this object, and not for its deletion. A takeover lists each PVC in the
+/// state before it labels that PVC.
+pub(super) fn is_listed(observed: &Observed, key: &ObjectKey, live: &LiveObject) -> bool {
+    let item = observed.inventory.as_ref().and_then(|state| state.items.get(key));
+    item.is_some_and(|item| item.uid == live.uid() && !item.is_deleting && !item.released)
 }
 
 /// Returns a Service's ports with numeric targets. tsinfra's pod template has different port names
