@@ -25,7 +25,7 @@ const PRIME: i64 = 16_777_213;
 
 const TWO_POW_52: i64 = 1 << 52;
 
-/// taosdump takes as long for a table without rows as for this many rows.
+/// An estimate of the rows that take taosdump as long as one more child table.
 const ROWS_PER_TABLE: u64 = 500;
 
 pub(super) fn size(
@@ -58,9 +58,17 @@ pub(super) fn fingerprint(
 ) -> QueryResult<Fingerprint> {
     let read = |table: &TaosTable| {
         let source = source(database, table, range);
-        let chunks = table.columns.chunks(digest::COLUMNS_PER_QUERY);
-        let sums = gather(chunks.map(|columns| read_sums(table, &source, columns, answers)))?;
-        let mut digest = combine(table, &sums.concat());
+        let sums = |position: &str| {
+            let chunks = table.columns.chunks(digest::COLUMNS_PER_QUERY);
+            let sums = chunks.map(|columns| read_sums(position, &source, columns, answers));
+            gather(sums).map(|sums| sums.concat())
+        };
+        let time = format!("{} % {PRIME}", low_bits(&sql::identifier(&table.time)));
+        // The rows of a composite key can share a timestamp. Only the revision covers the key's
+        // second column, because backups have stored checksums without it.
+        let key = table.columns.iter().skip(1).find(|column| column.is_key);
+        let by_key = key.map(|key| sums(&format!("{time} + ({}) % {PRIME}", number(key))));
+        let mut digest = combine(table, &sums(&time)?, &by_key.transpose()?.unwrap_or_default());
         // The values that a restore rounds are compared with a tolerance.
         if digest.count > 0 {
             let rounded = Vec::from_iter(table.columns.iter().filter(|one| table.rounds(one)));
@@ -79,16 +87,16 @@ struct ColumnSum<'a> {
     sum: i64,
 }
 
+/// `position` is an expression that differs between the rows of one table.
 fn read_sums<'a>(
-    table: &TaosTable,
+    position: &str,
     source: &str,
     columns: &'a [TaosColumn],
     answers: &Answers,
 ) -> QueryResult<Vec<ColumnSum<'a>>> {
-    let time = format!("{} % {PRIME}", low_bits(&sql::identifier(&table.time)));
     let (mut inner, mut outer) = (String::new(), String::new());
     for (at, column) in columns.iter().enumerate() {
-        let term = format!("POW(({}) % {PRIME} + {time}, 2) % {PRIME}", number(column));
+        let term = format!("POW(({}) % {PRIME} + {position}, 2) % {PRIME}", number(column));
         let name = column.quoted();
         inner += &format!(", COUNT({name}) AS c{at}, SUM(CAST({term} AS BIGINT)) AS s{at}");
         outer +=
@@ -114,7 +122,7 @@ fn read_sums<'a>(
     Ok(sums.collect())
 }
 
-fn combine(table: &TaosTable, sums: &[ColumnSum<'_>]) -> SeriesDigest {
+fn combine(table: &TaosTable, sums: &[ColumnSum<'_>], by_key: &[ColumnSum<'_>]) -> SeriesDigest {
     let bytes = |sum: &ColumnSum<'_>| [sum.count.to_le_bytes(), sum.sum.to_le_bytes()].concat();
     let exact = sums.iter().filter(|sum| !table.rounds(sum.column));
     let layout =
@@ -130,7 +138,7 @@ fn combine(table: &TaosTable, sums: &[ColumnSum<'_>]) -> SeriesDigest {
         count: sums.iter().map(|sum| sum.count).fold(labels, u64::saturating_add),
         checksum: Some(fnv1a(exact.flat_map(bytes))),
         revision: (!sums.iter().any(is_hidden))
-            .then(|| fnv1a(layout.bytes().chain(sums.iter().flat_map(bytes)))),
+            .then(|| fnv1a(layout.bytes().chain(sums.iter().chain(by_key).flat_map(bytes)))),
         ..SeriesDigest::default()
     }
 }

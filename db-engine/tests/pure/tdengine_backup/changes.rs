@@ -17,7 +17,9 @@ INSERT INTO $.a USING $.s TAGS (1) VALUES (@1, 1, 9007199254740992, true, 1, 0.3
 INSERT INTO $.a (ts, i) VALUES (@3, 9)
 INSERT INTO $.b USING $.s TAGS (2) (ts, i) VALUES (@1, 2)
 CREATE TABLE $.p (ts TIMESTAMP, price DECIMAL(20, 4), d DOUBLE)
-INSERT INTO $.p VALUES (@1, 1.5, 0.3)";
+INSERT INTO $.p VALUES (@1, 1.5, 0.3)
+CREATE TABLE $.k (ts TIMESTAMP, k VARCHAR(9) PRIMARY KEY, i INT)
+INSERT INTO $.k VALUES (@1, 'a', 1) (@1, 'b', 2)";
 
 const CHANGES: &str = "\
 INSERT INTO $.a (ts, i) VALUES (@1, 5) (@2, 1)
@@ -39,6 +41,7 @@ INSERT INTO $.a (ts, v) VALUES (@1, 'ba')
 INSERT INTO $.a (ts, n) VALUES (@1, '北')
 INSERT INTO $.p (ts, price) VALUES (@1, 1.5001)
 INSERT INTO $.p (ts, d) VALUES (@1, 0.30000000000000004)
+INSERT INTO $.k VALUES (@1, 'a', 2) (@1, 'b', 1)
 DELETE FROM $.a WHERE ts = @3
 ALTER STABLE $.s ADD COLUMN e INT
 ALTER STABLE $.s ADD TAG u INT";
@@ -97,7 +100,7 @@ fn every_change_of_a_value_changes_the_revision() {
         assert!(seen.insert(revisions()), "{line}");
     }
     let last = revisions();
-    assert!(last.len() == 2 && !last.contains(&None));
+    assert!(last.len() == 3 && !last.contains(&None));
     for line in [
         "FLUSH DATABASE $",
         "ALTER TABLE $.a SET TAG t = 7",
