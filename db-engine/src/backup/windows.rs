@@ -2,7 +2,7 @@
 //!
 //! The windows of earlier backups keep their boundaries, so that an unchanged window can be reused.
 
-use super::{DatabaseDefinition, QueryResult, TimeRange, gather, ranges};
+use super::{DatabaseDefinition, Fingerprint, QueryResult, TableShape, TimeRange, gather, ranges};
 
 /// The most values in a window: about 1 GB of dump files, or 2 GB of CSV.
 pub const VALUES_MAX: u64 = 100_000_000;
@@ -132,4 +132,20 @@ fn join(windows: Vec<Window>, limit: u64) -> Vec<Window> {
 pub fn parts(database: &DatabaseDefinition, window: TimeRange, now: i64) -> Vec<TimeRange> {
     let recent = RECENT_SECONDS.map(|age| database.ticks(now.saturating_sub(age)));
     window.cut(recent.into_iter().chain(ranges::safe_horizon(database, now)))
+}
+
+/// Divides the rows without a timestamp, whose fingerprint is `rows`. Each large relational table is
+/// a slice of its own, and the first slice has everything else. A table is never divided, because
+/// only a single export reads a consistent state of it.
+pub fn timeless_slices(
+    database: &DatabaseDefinition,
+    rows: &Fingerprint,
+) -> Vec<DatabaseDefinition> {
+    let is_large = |table: &TableShape| {
+        table.time_column.is_none()
+            && rows.get(&table.name).is_some_and(|digest| digest.count >= VALUES_MIN)
+    };
+    let (large, others): (Vec<_>, Vec<_>) = database.tables.iter().cloned().partition(is_large);
+    let groups = [others].into_iter().chain(large.into_iter().map(|table| vec![table]));
+    groups.map(|tables| DatabaseDefinition { tables, ..database.clone() }).collect()
 }

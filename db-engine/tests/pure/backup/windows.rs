@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use db_engine::backup::windows::{self, RangeSize, VALUES_MAX, WindowRequest};
-use db_engine::backup::{DatabaseDefinition, TimeRange};
+use db_engine::backup::{DatabaseDefinition, SeriesDigest, TableShape, TimeRange};
 use proptest::prelude::*;
 
 use super::NOW;
@@ -130,4 +130,24 @@ fn many_tables_get_fewer_windows() {
     let windows =
         request.plan(&|range| Ok(RangeSize { values: values(&all, range), overhead: 400_000_000 }));
     assert_eq!(windows.unwrap().iter().filter(|window| values(&all, **window) > 0).count(), 3);
+}
+
+#[test]
+fn only_a_large_relational_table_is_a_slice_of_its_own() {
+    let tables =
+        [("large", None, 1_000_000), ("small", None, 999_999), ("timed", Some("ts"), 9_000_000)];
+    let shapes = tables.map(|(name, time, _)| TableShape {
+        name: name.to_owned(),
+        time_column: time.map(str::to_owned),
+        columns: Vec::new(),
+    });
+    let rows =
+        tables.map(|(name, _, count)| (name.to_owned(), SeriesDigest::new(count, Vec::new())));
+    let slices = windows::timeless_slices(
+        &DatabaseDefinition { tables: shapes.into(), ..database() },
+        &rows.into(),
+    );
+    let names =
+        slices.iter().map(|slice| Vec::from_iter(slice.tables.iter().map(|table| &*table.name)));
+    assert_eq!(Vec::from_iter(names), [vec!["small", "timed"], vec!["large"]]);
 }

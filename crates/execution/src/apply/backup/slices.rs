@@ -57,12 +57,16 @@ pub(super) async fn upload(
     let members = databases::members(run).await?;
     let store = SliceStore::new(catalog, &summary.series);
     let uploader = SliceUploader { run, summary, next_number: Cell::new(store.next_number), store };
-    let (mut timeless, mut timed) = (Vec::new(), Vec::new());
+    let (mut groups, mut timed) = (Vec::new(), Vec::new());
     for database in &definitions.databases {
-        timeless.push(DatabaseWindow { database, range: TimeRange::TIMELESS });
+        let surveyed = backup.before.get(&database.name).and_then(|ranges| ranges.first());
+        groups.extend(windows::timeless_slices(database, &surveyed.ok_or_else(out_of_order)?.1));
         let ranges = backup.windows.get(&database.name).ok_or_else(out_of_order)?;
         timed.extend(ranges.iter().map(|range| DatabaseWindow { database, range: *range }));
     }
+    let timeless =
+        groups.iter().map(|database| DatabaseWindow { database, range: TimeRange::TIMELESS });
+    let timeless = Vec::from_iter(timeless);
     let (started, total) = (run.context.world.elapsed(), timeless.len() + timed.len());
     let mut done = 0;
     // The child tables come first. They then include each table that has rows in a reused window.
