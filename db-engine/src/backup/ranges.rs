@@ -13,6 +13,10 @@ use super::DatabaseDefinition;
 /// days and a year.
 const STEPS: [i64; 5] = [60, 3_600, 86_400, 2_592_000, 31_536_000];
 
+/// Each range costs IoTDB about 1 ms per series, even without rows. With more series than this,
+/// a database gets only a few of the boundaries.
+const SERIES_MAX: usize = 2_000;
+
 /// Rows that expire within this many seconds are not fingerprinted, because they could expire
 /// during the backup.
 const EXPIRY_MARGIN: i64 = 3_600;
@@ -86,8 +90,14 @@ pub fn divide(database: &DatabaseDefinition, bounds: TimeRange, now: i64) -> Vec
     let horizon = safe_horizon(database, now);
     let start = bounds.start.max(horizon.unwrap_or(i64::MIN));
     let end = bounds.end.min(database.ticks(now.saturating_add(1)));
-    let newest = STEPS.map(|step| end.saturating_sub(database.ticks(step)));
+    let series: usize = database.tables.iter().map(|table| table.columns.len()).sum();
+    let (newest, oldest) = if series > SERIES_MAX {
+        let [_, hour, day, month, _] = STEPS;
+        (vec![database.ticks(now.saturating_sub(hour))], vec![day, month])
+    } else {
+        (STEPS.map(|step| end.saturating_sub(database.ticks(step))).into(), STEPS.into())
+    };
     let oldest =
-        horizon.map(|horizon| STEPS.map(|step| horizon.saturating_add(database.ticks(step))));
-    TimeRange { start, end }.cut(newest.into_iter().chain(oldest.into_iter().flatten()))
+        oldest.into_iter().filter_map(|step| Some(horizon?.saturating_add(database.ticks(step))));
+    TimeRange { start, end }.cut(newest.into_iter().chain(oldest))
 }

@@ -201,3 +201,34 @@ fn long_lists_are_read_in_pages_and_checked() {
             .contains("changed while they were listed")
     );
 }
+
+#[test]
+fn many_series_are_fingerprinted_in_few_ranges() {
+    let column = ColumnShape { name: "s".to_owned(), kind: ValueKind::Number };
+    let divide = |series: usize, retention_seconds| {
+        let table = TableShape {
+            name: String::new(),
+            time_column: None,
+            columns: vec![column.clone(); series],
+        };
+        let database = DatabaseDefinition {
+            retention_seconds,
+            ticks_per_second: 1,
+            tables: vec![table],
+            ..Default::default()
+        };
+        db_engine::backup::ranges::divide(
+            &database,
+            TimeRange { start: 0, end: i64::MAX },
+            super::NOW,
+        )
+    };
+    assert_eq!(divide(2_000, None).len(), 6);
+    // The expiry of the oldest rows must not exclude the whole history from a comparison.
+    let expiring = divide(2_001, Some(90 * 86_400));
+    assert_eq!((expiring.len(), expiring[0].end - expiring[0].start), (4, 86_400));
+    assert_eq!(
+        divide(2_001, None),
+        TimeRange { start: 0, end: super::NOW + 1 }.cut([super::NOW - 3600])
+    );
+}

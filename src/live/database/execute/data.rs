@@ -1,14 +1,18 @@
 //! Serves the requests of backups and restores: long queries, statements for one member, and
 //! scripts in pods.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use db_engine::backup::{Answers, Backups, ExportMethod, Instruction, QueryResult, Unanswered};
+use db_engine::backup::{
+    Answers, Backups, ExportMethod, FingerprintMethod, Instruction, QueryResult, Unanswered,
+};
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::engine::{CommandOutput, MalformedOutput, Request};
 use db_engine::statement::{Answer, Mode, NotAccepted, Statement};
+use futures_util::future::try_join_all;
 use tokio::time::{sleep, timeout};
 
 use crate::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
@@ -38,6 +42,11 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// between.
 const ATTEMPTS_MAX: u32 = 10;
 const BUSY_PAUSE: Duration = Duration::from_secs(3);
+
+/// The most members that run the light queries of one read at once, and the number of queries for
+/// which one more connection is worthwhile.
+const SESSIONS_MAX: usize = 4;
+const QUERIES_PER_SESSION: usize = 16;
 
 /// Shorter than a third of the lock's duration, because the lock is renewed between heartbeats.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -94,13 +103,14 @@ pub(crate) async fn access(
             DataResponse::Query(run_command(api, scope, pod, statement).await?)
         }
         DataRequest::Definitions(scope, None) => DataResponse::Definitions(
-            read(api, scope, |engine, answers| engine.definitions(answers)).await?,
+            read(api, scope, 1, |engine, answers| engine.definitions(answers)).await?,
         ),
         DataRequest::Definitions(scope, Some(database)) => DataResponse::Definitions(
-            read(api, scope, |engine, answers| engine.definitions_of(database, answers)).await?,
+            read(api, scope, 1, |engine, answers| engine.definitions_of(database, answers)).await?,
         ),
         DataRequest::TimeBounds(scope, database) => DataResponse::TimeBounds(
-            read(api, scope, |engine, answers| engine.time_bounds(database, answers)).await?,
+            read(api, scope, SESSIONS_MAX, |engine, answers| engine.time_bounds(database, answers))
+                .await?,
         ),
         DataRequest::Windows(scope, request) => {
             let ExportMethod::Slices(slices) = engine(scope)?.export_method() else {
@@ -109,14 +119,16 @@ pub(crate) async fn access(
             let plan = |_: &dyn Backups, answers: &Answers| {
                 request.plan(&|range| slices.size(request.database, range, answers))
             };
-            DataResponse::Windows(read(api, scope, plan).await?)
+            DataResponse::Windows(read(api, scope, 1, plan).await?)
         }
-        DataRequest::Fingerprint(scope, database, range, method) => DataResponse::Fingerprint(
-            read(api, scope, |engine, answers| {
+        DataRequest::Fingerprint(scope, database, range, method) => {
+            // A query that reads values is heavy enough alone.
+            let sessions = if method == FingerprintMethod::Statistics { SESSIONS_MAX } else { 1 };
+            let fingerprint = |engine: &dyn Backups, answers: &Answers| {
                 engine.fingerprint(method, database, range, answers)
-            })
-            .await?,
-        ),
+            };
+            DataResponse::Fingerprint(read(api, scope, sessions, fingerprint).await?)
+        }
         DataRequest::Operate(scope, member, operation) => {
             operate(api, scope, member, operation).await?
         }
@@ -210,10 +222,12 @@ async fn send(session: &mut Session<'_>, statement: &Statement) -> Result<Answer
     }
 }
 
-/// Runs the queries that `evaluate` requests, until it has a result.
+/// Runs the queries that `evaluate` requests, until it has a result. Up to `sessions_max` members
+/// share the queries.
 async fn read<T>(
     api: &ApiClient,
     scope: &DatabaseScope,
+    sessions_max: usize,
     evaluate: impl Fn(&dyn Backups, &Answers) -> QueryResult<T>,
 ) -> Result<T, DataAccessError> {
     let (engine, mut answers) = (engine(scope)?, Answers::default());
@@ -222,17 +236,37 @@ async fn read<T>(
         return Ok(result);
     }
     let (members, logins) = (transports(api, scope).await?, logins(api, scope).await?);
-    let mut session = connect(api, scope, &members, &logins).await?;
+    let mut sessions = vec![connect(api, scope, &members, &logins).await?];
+    let mut spare = members.chunks(1).skip(1).take(sessions_max - 1);
     loop {
         // Each round adds a response, and a read needs finitely many.
-        for query in match next {
+        let queries = match next {
             Ok(result) => return Ok(result),
             Err(Unanswered::Failed(why)) => return Err(DataAccessError::Database(why)),
             Err(Unanswered::Queries(queries)) => queries,
-        } {
-            let answer = send(&mut session, &query).await?;
-            answers.0.insert(query, answer);
+        };
+        while queries.len() > sessions.len() * QUERIES_PER_SESSION
+            && let Some(member) = spare.next()
+        {
+            // The other members take the share of one that does not respond.
+            sessions.extend(connect(api, scope, member, &logins).await.ok());
         }
+        let pending = RefCell::new(queries.into_iter());
+        let take = || pending.borrow_mut().next();
+        let work = async |session: &mut Session<'_>| {
+            let mut received = Vec::new();
+            while let Some(query) = take() {
+                let answer = send(session, &query).await?;
+                received.push((query, answer));
+            }
+            Ok::<_, DataAccessError>(received)
+        };
+        answers.0.extend(
+            try_join_all(sessions.iter_mut().map(|session| work(session)))
+                .await?
+                .into_iter()
+                .flatten(),
+        );
         next = evaluate(engine, &answers);
     }
 }

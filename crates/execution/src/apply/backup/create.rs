@@ -112,9 +112,12 @@ pub(super) async fn upload(
     let uploads =
         members.iter().map(|(address, files)| upload_member(run, summary, address, files));
     let rows = async {
-        Ok((compare_with_before(run, &backup).await?, databases::definitions(run, None).await?))
+        let fingerprints = compare_with_before(run, &backup).await?;
+        let later = databases::definitions(run, None).await?;
+        let extents = widen_extents(run, backup.manifest.extents.clone(), &later).await?;
+        Ok((fingerprints, later, extents))
     };
-    let (members, (fingerprints, later)) =
+    let (members, (fingerprints, later, extents)) =
         run.watch("uploading", try_join(try_join_all(uploads), rows)).await?;
     let manifest = &mut backup.manifest;
     manifest.members = members.into_iter().collect();
@@ -125,7 +128,7 @@ pub(super) async fn upload(
         slices::check_tables(&manifest.definitions, &later)?;
     }
     update_statements(&mut manifest.definitions, &later);
-    run.watch("reading the time ranges", widen_extents(run, &mut manifest.extents, &later)).await?;
+    manifest.extents = extents;
     let (stable_values, changed_values) = manifest.counts();
     manifest.backup.bytes = manifest.files().map(|files| files.bytes).sum();
     manifest.backup.values = stable_values + changed_values;
@@ -135,9 +138,9 @@ pub(super) async fn upload(
 /// Extends the extents from before the cut by the rows that clients have written since.
 async fn widen_extents(
     run: TaskRun<'_>,
-    extents: &mut BTreeMap<String, TimeRange>,
+    mut extents: BTreeMap<String, TimeRange>,
     later: &Definitions,
-) -> Result<(), StepOutcome> {
+) -> Result<BTreeMap<String, TimeRange>, StepOutcome> {
     for database in &later.databases {
         if let Some(extent) = extents.get_mut(&database.name)
             && let Some(now) = databases::time_bounds(run, database).await?
@@ -147,7 +150,7 @@ async fn widen_extents(
                 TimeRange { start: before.start.min(now.start), end: before.end.max(now.end) };
         }
     }
-    Ok(())
+    Ok(extents)
 }
 
 async fn upload_member(
