@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::PodFixture;
+use crate::bed;
 use crate::process::pause;
 
 const TTL: Duration = Duration::from_secs(120);
@@ -13,11 +14,12 @@ const TTL: Duration = Duration::from_secs(120);
 #[test]
 #[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
 fn real_database_backup_is_an_archive_and_shows_damage() {
+    let python = bed::build("pods/build-client").expect("the vendor's client is installed");
     let (plant, store) = PodFixture::with_backups("archive");
     plant.sql("SET CONFIGURATION 'enable_seq_space_compaction'='false' 'enable_unseq_space_compaction'='false' 'enable_cross_space_compaction'='false'");
-    plant.fill(1, 0..20_000);
-    plant.fill(1, 400_000..402_000);
-    plant.fill(1, 1_000_000..1_002_000);
+    plant.fill(&python, 1, 0..20_000);
+    plant.fill(&python, 1, 400_000..402_000);
+    plant.fill(&python, 1, 1_000_000..1_002_000);
     plant.sql("CREATE TIMESERIES root.bulk.lossy.f WITH DATATYPE=FLOAT, ENCODING=RLE");
     plant.sql("INSERT INTO root.bulk.lossy(time, f) VALUES (1, 1.23456), (2, 7.777777)");
     plant.sql("T CREATE DATABASE recent");

@@ -4,12 +4,15 @@
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use tsinfra::k8s::object::Kind;
 
 use super::PodFixture;
 use super::store::{REPOSITORY, Store};
+use crate::bed;
 use crate::parallel::print_uncaptured;
 use crate::pods::nodes::files_under;
 use crate::process::pause;
@@ -32,18 +35,9 @@ fn backup_benchmark() {
     // Each value takes about 8 bytes, because the values do not compress.
     let (values, series) = (size("TSINFRA_VALUES", 40_000_000), size("TSINFRA_SERIES", 20));
     let (rows, devices) = (values / series, series / SERIES_PER_DEVICE);
-    let mut plant = PodFixture::enter("speed");
-    let store = Store::start(&plant.bed);
-    plant.become_stack("speed", 2, &store);
-    // With compaction, the second backup would also upload the files that compaction has rewritten.
-    let settings =
-        ["seq", "unseq", "cross"].map(|kind| format!("enable_{kind}_space_compaction = false\n"));
-    plant.edit(
-        "wal_buffer_size",
-        &format!("{}query_timeout_threshold = 4000\nwal_buffer_size", settings.concat()),
-    );
-    plant.add_backup_table().apply("created");
-    plant.fill(devices, 0..rows);
+    let python = bed::build("pods/build-client").expect("the vendor's client is installed");
+    let (mut plant, store) = PodFixture::for_benchmark("speed");
+    plant.fill(&python, devices, 0..rows);
     plant.log_step("filled");
     plant.start_writing();
     let first = plant.measure("first backup", &["backup"]);
@@ -69,7 +63,7 @@ fn backup_benchmark() {
         first - 1.5 * upload
     ));
 
-    plant.fill(devices, rows..rows + rows / 100);
+    plant.fill(&python, devices, rows..rows + rows / 100);
     plant.measure("backup after 1% new rows", &["backup"]);
     plant.stop_writing();
 
@@ -95,6 +89,29 @@ fn backup_benchmark() {
     plant.measure("drill", &["drill"]);
 }
 
+/// Compares two sizes in one run, because the speed of a shared host changes between runs.
+#[test]
+#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+fn later_backups_at_two_sizes() {
+    let python = bed::build("pods/build-client").expect("the vendor's client is installed");
+    let (mut plant, _store) = PodFixture::for_benchmark("growth");
+    plant.start_writing();
+    let (rows, mut end) = (size("TSINFRA_VALUES", 40_000_000) / SERIES_PER_DEVICE, 0);
+    let [small, large] = [rows, 10 * rows].map(|rows| {
+        plant.fill(&python, 1, end..rows);
+        plant.measure(&format!("backup of {rows} rows"), &["backup"]);
+        let mut times = [0, 1, 2].map(|at| {
+            end = rows + (at + 1) * rows / 100;
+            plant.fill(&python, 1, end - rows / 100..end);
+            plant.measure("backup after 1% new rows", &["backup"])
+        });
+        times.sort_by(f64::total_cmp);
+        print_uncaptured(&format!("median: {:.1} s", times[1]));
+        times[1]
+    });
+    print_uncaptured(&format!("ten times the data takes {:.2} times as long", large / small));
+}
+
 /// Returns the directory of one replica of `root.bulk`.
 fn bulk_directory(store: &Store, stack: &str) -> PathBuf {
     let mut files = store.disks(stack).into_iter().flat_map(|disk| files_under(&disk.join("data")));
@@ -105,6 +122,21 @@ fn bulk_directory(store: &Store, stack: &str) -> PathBuf {
 }
 
 impl PodFixture {
+    fn for_benchmark(name: &'static str) -> (Self, Store) {
+        let mut plant = PodFixture::enter(name);
+        let store = Store::start(&plant.bed);
+        plant.become_stack(name, 2, &store);
+        // With compaction, the second backup would also upload the files that compaction has rewritten.
+        let settings = ["seq", "unseq", "cross"]
+            .map(|kind| format!("enable_{kind}_space_compaction = false\n"));
+        plant.edit(
+            "wal_buffer_size",
+            &format!("{}query_timeout_threshold = 4000\nwal_buffer_size", settings.concat()),
+        );
+        plant.add_backup_table().apply("created");
+        (plant, store)
+    }
+
     /// Runs a command, and prints its figures. Returns its duration in seconds.
     fn measure(&self, what: &str, command: &[&str]) -> f64 {
         let started = Instant::now();
@@ -134,25 +166,15 @@ impl PodFixture {
         took
     }
 
-    /// Writes a row to each device at each of these times. The database derives most values from one series.
-    pub(super) fn fill(&self, devices: u64, times: Range<u64>) {
-        for chunk in Vec::from_iter(times).chunks(10_000) {
-            let values: Vec<String> =
-                chunk.iter().map(|time| format!("({time}, {time}.5)")).collect();
-            let (start, end) = (chunk[0], chunk[chunk.len() - 1]);
-            self.sql(&format!("INSERT INTO root.source.d(time, s) VALUES {}", values.join(",")));
-            for device in 0..devices {
-                let series = (0..SERIES_PER_DEVICE).map(|at| device * SERIES_PER_DEVICE + at + 1);
-                let (values, names): (Vec<_>, Vec<_>) =
-                    series.map(|at| (format!("sin(s * {at}.1)"), format!("s{at}"))).unzip();
-                self.sql(&format!(
-                    "SELECT {} INTO ALIGNED root.bulk.d{device}({}) FROM root.source.d WHERE time >= {start} AND time <= {end}",
-                    values.join(", "),
-                    names.join(", ")
-                ));
-            }
-        }
-        self.sql("DELETE DATABASE root.source");
+    /// Writes a row of random values to each device at each of these times, and flushes them.
+    pub(super) fn fill(&self, python: &Path, devices: u64, times: Range<u64>) {
+        let pods = self.client.objects(Kind::Pod);
+        let (_, pod) = pods.iter().find(|(key, _)| key.name == "db-data-0").expect("a DataNode");
+        let mut client = Command::new(python);
+        client.args(["-c", include_str!("../../fill.py")]);
+        client.arg(pod.text("/status/podIP").expect("an address"));
+        client.args([devices, SERIES_PER_DEVICE, times.start, times.end].map(|it| it.to_string()));
+        assert!(client.status().expect("Python runs").success());
         self.flush();
     }
 }
