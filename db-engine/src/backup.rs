@@ -17,7 +17,9 @@ pub use definitions::{
     ColumnShape, DatabaseDefinition, Definition, DefinitionPart, Definitions, OmittedRows,
     RestoreStage, TableShape, ValueKind,
 };
-pub use export::{ExportMethod, ExportUnit, FileExport, Slice, SliceExport, Unexportable};
+pub use export::{
+    ExportMethod, ExportUnit, FileExport, LoadPosition, Slice, SliceExport, Unexportable,
+};
 pub use fingerprint::{Fingerprint, FingerprintMethod, SeriesDigest};
 pub use ranges::TimeRange;
 

@@ -9,11 +9,12 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use db_engine::engine::CommandOutput;
+use db_engine::iotdb::Iotdb;
 use serde_json::Value;
 use tempfile::TempDir;
 use tsinfra::backup::job::host_name;
-use tsinfra::backup::restic;
 use tsinfra::backup::worker::{LOCKED, NO_REPOSITORY, SCRIPT, WorkerCommand, is_damage};
+use tsinfra::backup::{batches, restic};
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::stack::Repository;
 
@@ -71,7 +72,10 @@ impl Worker {
     }
 
     fn run(&self, command: &WorkerCommand) -> CommandOutput {
-        let output = self.shell(SCRIPT).args(command.arguments().0).output().unwrap();
+        let (arguments, input) = command.arguments();
+        fs::write(self.path("input"), input).unwrap();
+        let input = fs::File::open(self.path("input")).unwrap();
+        let output = self.shell(SCRIPT).args(arguments).stdin(input).output().unwrap();
         let [stdout, stderr] =
             [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
         CommandOutput { exit_code: output.status.code().unwrap().into(), stdout, stderr }
@@ -206,7 +210,8 @@ fn unreachable_store_ends_with_its_cause() {
 fn check_and_download_find_a_flipped_byte() {
     let worker = Worker::initialized();
     let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
-    let download = WorkerCommand::Download { snapshot, directory: "1".to_owned(), only: None };
+    let download =
+        WorkerCommand::Download { snapshot, directory: "1".to_owned(), only: String::new() };
     for command in [&CHECK, &download] {
         worker.succeed(command);
     }
@@ -236,12 +241,56 @@ fn missing_or_truncated_pack_is_damage() {
         let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
         let pack = worker.largest_pack();
         if is_deleted { fs::remove_file(pack) } else { fs::write(pack, "short") }.unwrap();
-        for command in
-            [CHECK, WorkerCommand::Download { snapshot, directory: "1".to_owned(), only: None }]
-        {
+        for command in [
+            CHECK,
+            WorkerCommand::Download { snapshot, directory: "1".to_owned(), only: String::new() },
+        ] {
             let output = worker.run(&command);
             assert!(is_damage(&output), "{command:?}: {output:?}");
         }
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn a_batch_has_only_its_data_files_and_their_companions() {
+    let worker = Worker::initialized();
+    // The sparse file fills a batch.
+    let fill = "mkdir -p staging/files/1/sequence/0/0 staging/files/1/unsequence/0/0 && cd staging/files/1 \
+        && truncate -s 1G sequence/0/0/7-2-0-0.tsfile && cd unsequence/0/0 \
+        && for name in 7-1-0-0.tsfile 7-1-0-0.tsfile.resource 7-1-0-0.tsfile.mods2; do echo rows >$name; done";
+    assert!(worker.shell(fill).status().unwrap().success());
+    let upload = WorkerCommand::Upload {
+        host: "east".to_owned(),
+        limit: None,
+        tags: vec!["a=b".to_owned()],
+    };
+    let files = restic::uploaded(&worker.succeed(&upload)).unwrap();
+    let list = worker.succeed(&WorkerCommand::Files { snapshot: files.snapshot.clone() });
+    let divided = batches::divide(&Iotdb, &files, &list).unwrap();
+    let [_, last] = divided["1"].as_slice() else { panic!("{divided:?}") };
+    worker.succeed(&WorkerCommand::Download {
+        snapshot: files.snapshot,
+        directory: "1".to_owned(),
+        only: last.join("\n"),
+    });
+    let found =
+        worker.shell("cd staging/files/1 && find * -type f | sort").output().unwrap().stdout;
+    let expected =
+        ["", ".mods2", ".resource"].map(|end| format!("unsequence/0/0/7-1-0-0.tsfile{end}\n"));
+    assert_eq!(String::from_utf8(found).unwrap(), expected.concat());
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn an_outage_during_the_check_is_not_damage() {
+    let worker = Worker::initialized();
+    for (error, is_damaged) in
+        [("dial tcp: connect: connection refused", false), ("pack is missing", true)]
+    {
+        worker.wrap(&format!(r#"case "$*" in *" check "*) echo "{error}" >&2; exit 1 ;; esac"#));
+        let output = worker.run(&CHECK);
+        assert!(output.exit_code != 0 && is_damage(&output) == is_damaged, "{output:?}");
     }
 }
 
@@ -363,18 +412,18 @@ fn prune_of_one_site_spares_the_upload_of_another() {
             tags: vec!["a=b".to_owned()],
         };
         let slow = "--limit-upload 3000 --pack-size 4 ";
-        let mut upload = in_pod(&east, "east", &upload).env("OPTIONS", slow).spawn().unwrap();
+        let mut upload =
+            in_pod(&east, "east", &upload).env("OPTIONS", slow).process_group(0).spawn().unwrap();
+        let group = format!("-{}", upload.id());
+        let signal = |name| Command::new("kill").args([name, "--", &group]).status().unwrap();
         while packs() == before {
             assert!(upload.try_wait().unwrap().is_none(), "{:?}", upload.wait_with_output());
             pause(Duration::from_millis(50));
         }
-        assert!(
-            in_pod(&west, "west", &WorkerCommand::Open { create: false })
-                .output()
-                .unwrap()
-                .status
-                .success()
-        );
+        // On a busy machine, opening the repository can take longer than the upload.
+        assert!(signal("-STOP").success());
+        let opened = in_pod(&west, "west", &WorkerCommand::Open { create: false }).output();
+        assert!(signal("-CONT").success() && opened.unwrap().status.success());
         assert!(upload.try_wait().unwrap().is_none(), "the upload has ended before the race");
         for command in [WorkerCommand::Forget { snapshots: vec![old] }, WorkerCommand::Prune] {
             let output = in_pod(&west, "west", &command).output().unwrap();
@@ -384,7 +433,11 @@ fn prune_of_one_site_spares_the_upload_of_another() {
         uploads.push((restic::uploaded(&output).unwrap().snapshot, sum));
     }
     for (snapshot, sum) in uploads {
-        east.succeed(&WorkerCommand::Download { snapshot, directory: "1".to_owned(), only: None });
+        east.succeed(&WorkerCommand::Download {
+            snapshot,
+            directory: "1".to_owned(),
+            only: String::new(),
+        });
         assert_eq!(east.shell("sha256sum <staging/files/1/data").output().unwrap().stdout, sum);
     }
 }

@@ -5,6 +5,7 @@ mod k8s;
 mod leaders;
 mod observed;
 mod render;
+mod backup_batches;
 mod backup_choice;
 mod backup_jobs;
 mod backup_slices;

@@ -10,6 +10,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tsinfra::apply::event::StepEventKind;
+use tsinfra::backup::batches::BATCH_BYTES;
 use tsinfra::backup::catalog::{Catalog, ResticSnapshot};
 use tsinfra::backup::scratch;
 use tsinfra::backup::summary::BackupSummary;
@@ -264,6 +265,38 @@ fn restore_survives_faults() {
             _ => Ok(()),
         }
     });
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+fn a_killed_restore_of_large_regions_continues_with_its_next_batch() {
+    let (mut source, stack) = (backed_up(), read("restore = { from = \"backup.nightly\" }"));
+    let mut needed = 0;
+    for rows in source.backups.rows.values_mut().flat_map(|databases| databases.values_mut()) {
+        let first = rows.values_mut().map(|series| {
+            series.bytes = BATCH_BYTES * 2 / 3;
+            series.clone()
+        });
+        let copies =
+            Vec::from_iter(first.enumerate().map(|(at, series)| (format!("x{at}"), series)));
+        rows.extend(copies);
+        needed += rows.len();
+    }
+    let scene = TrialContext::new(&source, &read(""));
+    assert_eq!(run(&scene, &read(""), Command::Backup, None).end, Some(ReconcileEnd::Complete));
+    let source = scene.sandbox.snapshot();
+    let effects =
+        run(&TrialContext::new(&elsewhere(&source), &stack), &stack, Command::Apply, None).effects;
+    for effect in (0..effects).step_by(5) {
+        let scene = TrialContext::new(&elsewhere(&source), &stack);
+        run(&scene, &stack, Command::Apply, Some((effect, CrashAfter)));
+        scene.advance(JOB_LIFETIME);
+        assert_eq!(run(&scene, &stack, Command::Apply, None).end, Some(ReconcileEnd::Complete));
+        assert!(has_rows_of(&scene.sandbox.snapshot(), &source), "{effect}");
+        // Each of the two members may repeat one batch.
+        let imports = scene.journal.take().iter().filter(|line| line.contains("import on")).count();
+        assert!((needed..=needed + 2).contains(&imports), "{effect}: {imports} of {needed}");
+    }
 }
 
 /// The monitor watches the temporary stack, so any change to an object of the original breaks rule 1.

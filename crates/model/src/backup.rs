@@ -11,6 +11,7 @@ pub mod retention;
 pub mod cache;
 pub mod manifest;
 pub mod slices;
+pub mod batches;
 pub mod choice;
 pub mod contents;
 pub mod worker;

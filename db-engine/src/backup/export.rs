@@ -39,12 +39,24 @@ pub trait FileExport: Sync {
     /// `STAGING/files` exists and is empty.
     fn export(&self, units: &[ExportUnit]) -> Vec<Instruction>;
 
+    /// Returns the position of a data file in the order in which a unit's files must be loaded, or
+    /// `None` for a file that belongs to a data file. The path of such a file starts with that of
+    /// its data file. `path` is relative to the unit's directory.
+    fn load_position(&self, path: &str) -> Option<LoadPosition>;
+
     /// The pattern of the small files that describe the data files.
     fn index_pattern(&self) -> &'static str;
 
     /// A script that prints the names of a unit's data files that may have values of a series in
     /// `range`. `series` is a name in a fingerprint. The script needs only the unit's index files.
     fn find_files(&self, unit: &ExportUnit, series: &str, range: TimeRange) -> Instruction;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LoadPosition {
+    /// True if the file's values replace those of every file without this flag.
+    pub has_late_rows: bool,
+    pub version: u64,
 }
 
 /// An export through queries. Any member can export any slice, and none needs the stack lock.

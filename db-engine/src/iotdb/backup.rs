@@ -19,8 +19,8 @@ use super::regions::has_tables;
 use super::repair::load_statement;
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, FileExport,
-    Fingerprint, FingerprintMethod, Instruction, QueryResult, TimeRange, Unanswered, Unexportable,
-    UnsupportedName,
+    Fingerprint, FingerprintMethod, Instruction, LoadPosition, QueryResult, TimeRange, Unanswered,
+    Unexportable, UnsupportedName,
 };
 use crate::engine::Topology;
 use crate::placement::layout::RegionKind;
@@ -207,6 +207,16 @@ impl FileExport for Iotdb {
     fn export(&self, units: &[ExportUnit]) -> Vec<Instruction> {
         let arguments = units.iter().map(|unit| unit.directory.clone()).collect();
         vec![Instruction::Script { text: EXPORT, arguments }]
+    }
+
+    /// `import.sh` gives the files of one batch the same order.
+    fn load_position(&self, path: &str) -> Option<LoadPosition> {
+        let name = path.strip_suffix(".tsfile")?.rsplit('/').next()?;
+        let version = name.split('-').nth(1).and_then(|version| version.parse().ok());
+        Some(LoadPosition {
+            has_late_rows: path.starts_with("unsequence/"),
+            version: version.unwrap_or(0),
+        })
     }
 
     fn index_pattern(&self) -> &'static str {

@@ -229,13 +229,19 @@ const RULES: &[Rule] = &[
     ], &[]),
     Rule(23, "Evidence against a backup changes `status` at once.", &[
         ("a lost repository", &["safety::lost_repository_is_reported_until_a_drill_passes"]),
-        ("damage", &["restic::missing_or_truncated_pack_is_damage", "restic::check_that_overlaps_a_prune_is_repeated"]),
+        ("damage", &["restic::missing_or_truncated_pack_is_damage", "restic::check_that_overlaps_a_prune_is_repeated",
+            "restic::an_outage_during_the_check_is_not_damage", "backup_slices::a_damaged_slice_marks_every_backup_that_has_it"]),
     ], &[]),
     Rule(24, "Backups continue while members are down, if all data is available.", &[
         ("a member is down", &["safety::every_engine_is_backed_up_while_a_member_is_down"]),
         ("stalled replication", &["every_operation::stalled_replication_blocks_no_backup"]),
     ], &[]),
-
+    Rule(25, "A backup or a restore works in parts of bounded size.", &[
+        ("queries", &["scale::decoded_queries_are_bounded_and_add_up", "scale::long_lists_are_read_in_pages_and_checked"]),
+        ("slices", &["windows::windows_are_bounded_and_cover_every_row"]),
+        ("batches", &["backup_batches::batches_are_bounded_and_have_each_file_once_in_the_order_of_loading",
+            "backups::a_killed_restore_of_large_regions_continues_with_its_next_batch"]),
+    ], &[]),
 ];
 
 fn exists(test: &str) -> bool {

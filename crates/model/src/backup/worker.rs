@@ -43,12 +43,16 @@ pub enum WorkerCommand {
         /// The limit in bytes per second.
         limit: Option<u64>,
     },
+    /// Prints the size and the path of each file in a snapshot.
+    Files {
+        snapshot: String,
+    },
     /// Replaces the contents of the staging directory with one directory of a snapshot.
     Download {
         snapshot: String,
         directory: String,
-        /// The pattern of the files to download, instead of all.
-        only: Option<&'static str>,
+        /// The patterns of the files to download, one per line. Empty for all files.
+        only: String,
     },
     /// Stores a document, given in Base64, as a snapshot. Prints restic's summary.
     Write {
@@ -85,8 +89,10 @@ impl WorkerCommand {
             Self::Upload { host, tags, limit } => {
                 words(&["upload", host, &tags.join(","), &(limit.unwrap_or(0) / 1024).to_string()])
             }
+            Self::Files { snapshot } => words(&["files", snapshot]),
             Self::Download { snapshot, directory, only } => {
-                words(&["download", snapshot, directory, only.unwrap_or_default()])
+                let part = if only.is_empty() { "all" } else { "some" };
+                return (words(&["download", snapshot, directory, part]), only);
             }
             Self::Write { tags, document } => {
                 return (words(&["write", &tags.join(",")]), document);

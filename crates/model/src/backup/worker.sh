@@ -76,7 +76,12 @@ upload)
     rm "$tmp/progress"
     clean
     ;;
+files)
+    $restic ls --no-lock --long "$1" | awk '/^-/ { print $4, $7 }'
+    ;;
 download)
+    only=''
+    [ "$3" = all ] || { cat >"$tmp/patterns" && only="--include-file=$tmp/patterns"; }
     rm -rf "$STAGING/files"
     stage
     # No database needs extended attributes, and root cannot set `security.*` without CAP_SYS_ADMIN. restic 0.17 lacks the option.
@@ -84,7 +89,7 @@ download)
     *--exclude-xattr*) attributes='--exclude-xattr=*' ;;
     *) attributes='' ;;
     esac
-    $restic restore --json --verify $attributes ${3:+--include "$3"} --target "$STAGING/files/$2" "$1:files/$2" >"$tmp/progress"
+    $restic restore --json --verify $attributes $only --target "$STAGING/files/$2" "$1:files/$2" >"$tmp/progress"
     rm "$tmp/progress"
     # As root, restic restores the owner that the files had in the source cluster.
     mkdir -p "$STAGING/files/$2"

@@ -1,4 +1,4 @@
-# Prepares the files of one region for LOAD, and checks the result. Runs in the staging directory of a DataNode.
+# Prepares one batch of the files of a region for LOAD, and checks the result. Runs in the staging directory of a DataNode.
 #   arrange UNIT   move the files of files/UNIT into the directory that LOAD reads
 #   tables NAME... delete the files that have no rows of these tables, and print the other tables in the remaining files;
 #                  link the files with a dropped column into a second directory, and then print `columns`
@@ -17,6 +17,8 @@ arrange)
     # kind by its version.
     number=1000000000
     for kind in sequence unsequence; do
+        # A batch may have files of only one kind.
+        mkdir -p "files/$2/$kind"
         list=$(find "files/$2/$kind" -name '*.tsfile' | sed 's|.*/[0-9]*-\([0-9]*\)-[^/]*$|\1 &|' | sort -n)
         while read -r _ file; do
             [[ -n $file ]] || continue

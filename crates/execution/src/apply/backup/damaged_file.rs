@@ -32,7 +32,7 @@ pub(super) async fn describe(
     for files in restore.manifest.files() {
         for unit in files.units.iter().filter(|unit| unit.database == suspect.source) {
             let (snapshot, directory) = (files.snapshot.clone(), unit.directory.clone());
-            let only = Some(engine.index_pattern());
+            let only = engine.index_pattern().to_owned();
             let what = "searching for the damaged file";
             repository::command(run, what, WorkerCommand::Download { snapshot, directory, only })
                 .await?;

@@ -1,15 +1,16 @@
 //! The first part of a restore: creates the backup's definitions, and loads its files.
 
+use std::collections::BTreeMap;
+
 use db_engine::backup::{DatabaseDefinition, RestoreStage};
 use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
 use tsinfra_model::backup::task::RestoreTarget;
 
 use super::define::define;
-use super::parts::{self, Part};
 use super::restore_progress::{RestoreProgress, marks, reset_marks};
 use super::task_run::{TaskRun, failed};
-use super::{client_rows, databases};
+use super::{client_rows, databases, parts};
 use crate::apply::outcome::StepOutcome;
 
 /// Deletes what an unfinished restore has created.
@@ -48,7 +49,7 @@ pub(super) async fn run(
     let existing = restore.live_definitions(run).await?;
     let live = define(run, &member, &mut restore, RestoreStage::First, existing.clone()).await?;
     let live = define(run, &member, &mut restore, RestoreStage::BeforeRows, live).await?;
-    let selected = Vec::from_iter(
+    let selected = BTreeMap::from_iter(
         restore.databases().into_iter().map(|(name, database)| (name.to_owned(), database)),
     );
     let ticks = |database: &DatabaseDefinition| {
@@ -62,25 +63,12 @@ pub(super) async fn run(
              precision of its source"
         )));
     }
-    let units = restore
-        .manifest
-        .files()
-        .flat_map(|files| files.units.iter().map(move |unit| (files, unit)));
-    let units = units.filter_map(|(files, unit)| {
-        Some((files, unit, &selected.iter().find(|(source, _)| *source == unit.database)?.1))
-    });
-    let parts = units.enumerate().map(|(at, (files, unit, target))| Part {
-        mark: format!("{}.{at}", restore.mark),
-        snapshot: &files.snapshot,
-        unit,
-        target,
-    });
-    let pending = parts.filter(|part| {
-        !marks.contains(&part.mark) || existing.database(&part.target.name).is_none()
-    });
-    parts::load(run, catalog, &restore.manifest.backup, pending.collect()).await?;
+    let mut pending = parts::list(run, catalog, &restore, &selected).await?;
+    pending
+        .retain(|part| !part.is_loaded(&marks) || existing.database(&part.target.name).is_none());
+    parts::load(run, catalog, &restore.manifest.backup, pending).await?;
     let live = restore.live_definitions(run).await?;
-    for (_, wanted) in selected.iter().filter(|_| restore.target != RestoreTarget::Existing) {
+    for wanted in selected.values().filter(|_| restore.target != RestoreTarget::Existing) {
         if let Some(found) = live.database(&wanted.name) {
             let mut wanted = wanted.clone();
             // Clients can reach a database that `tsinfra restore` fills.

@@ -1,26 +1,72 @@
-//! Downloads and imports the units of a backup, one at a time on each member that has a Job.
+//! Downloads and imports the parts of a backup, one at a time on each member that has a Job.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::backup::{DatabaseDefinition, ExportUnit};
+use db_engine::backup::{DatabaseDefinition, ExportMethod, ExportUnit};
 use futures_util::future::join_all;
+use tsinfra_model::backup::batches::{self, FileBatch};
 use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::request::{DataOperation, DataRequest, MemberHandle};
 use tsinfra_model::backup::summary::BackupSummary;
 use tsinfra_model::backup::worker::{WorkerCommand, is_damage};
 
-use super::task_run::{TaskRun, Worker, out_of_order};
+use super::restore_progress::RestoreProgress;
+use super::task_run::{TaskRun, Worker, failed, out_of_order};
 use super::{databases, jobs, repository};
 use crate::apply::outcome::StepOutcome;
 
-/// A unit that is not loaded yet.
+/// A unit, or one batch of its files.
 pub(super) struct Part<'a> {
     /// The mark that records its load.
-    pub(super) mark: String,
-    pub(super) snapshot: &'a str,
-    pub(super) unit: &'a ExportUnit,
+    mark: String,
+    /// The mark of the unit's last batch. Earlier releases set and read only this mark.
+    unit_mark: String,
+    snapshot: &'a str,
+    unit: &'a ExportUnit,
+    batch: FileBatch,
     pub(super) target: &'a DatabaseDefinition,
+}
+
+/// Returns the parts that restore the `targets`, which are keyed by their names in the backup.
+pub(super) async fn list<'a>(
+    run: TaskRun<'_>,
+    catalog: &mut Catalog,
+    restore: &'a RestoreProgress,
+    targets: &'a BTreeMap<String, DatabaseDefinition>,
+) -> Result<Vec<Part<'a>>, StepOutcome> {
+    let (mut parts, mut numbers) = (Vec::new(), 0_usize..);
+    for files in restore.manifest.files() {
+        let units = files.units.iter();
+        let units =
+            Vec::from_iter(units.filter_map(|unit| Some((unit, targets.get(&unit.database)?))));
+        let mut divided = BTreeMap::new();
+        if let ExportMethod::Files(engine) = run.engine()?.export_method()
+            && !units.is_empty()
+            && !batches::is_small(files)
+        {
+            let command = WorkerCommand::Files { snapshot: files.snapshot.clone() };
+            let backup = &restore.manifest.backup;
+            let list = repository::read(run, catalog, "listing the files", backup, command).await?;
+            divided = batches::divide(engine, files, &list).map_err(failed)?;
+        }
+        for ((unit, target), number) in units.into_iter().zip(&mut numbers) {
+            let batches = divided.remove(&unit.directory).unwrap_or_else(|| vec![FileBatch::new()]);
+            let (last, unit_mark) = (batches.len() - 1, format!("{}.{number}", restore.mark));
+            parts.extend(batches.into_iter().enumerate().map(|(at, batch)| {
+                let mark = if at == last { unit_mark.clone() } else { format!("{unit_mark}.{at}") };
+                Part {
+                    mark,
+                    unit_mark: unit_mark.clone(),
+                    snapshot: &files.snapshot,
+                    unit,
+                    batch,
+                    target,
+                }
+            }));
+        }
+    }
+    Ok(parts)
 }
 
 pub(super) async fn load(
@@ -30,12 +76,11 @@ pub(super) async fn load(
     mut pending: Vec<Part<'_>>,
 ) -> Result<(), StepOutcome> {
     let members = databases::members(run).await?;
-    let (total, started, is_damaged) =
-        (pending.len(), run.context.world.elapsed(), Cell::new(false));
+    let (total, started, damaged) = (pending.len(), run.context.world.elapsed(), Cell::new(None));
     while !pending.is_empty() {
         let done = total - pending.len();
-        // The replicas of one region load in their order, because the value that is loaded last
-        // wins. So do slices, which all have the same directory.
+        // The batches and replicas of one region load in their order, because the value that is
+        // loaded last wins. So do slices, which all have the same directory.
         let mut directories = BTreeSet::new();
         let next = pending.extract_if(.., |part| {
             directories.len() < members.len() && directories.insert(&part.unit.directory)
@@ -43,10 +88,9 @@ pub(super) async fn load(
         let parts: Vec<Part<'_>> = next.collect();
         let what = run.progress(started, done, total, "parts loaded");
         let loads = parts.iter().zip(run.workers.iter().zip(&members));
-        let loads =
-            loads.map(|(part, (worker, member))| part.load(run, worker, member, &is_damaged));
+        let loads = loads.map(|(part, (worker, member))| part.load(run, worker, member, &damaged));
         let results = run.watch(&what, async { Ok(join_all(loads).await) }).await?;
-        if is_damaged.get() {
+        if damaged.get().is_some() {
             repository::record_damage(run, catalog, backup).await;
         }
         results.into_iter().collect::<Result<(), _>>()?;
@@ -54,21 +98,26 @@ pub(super) async fn load(
     Ok(())
 }
 
-impl Part<'_> {
+impl<'a> Part<'a> {
+    pub(super) fn is_loaded(&self, marks: &BTreeSet<String>) -> bool {
+        marks.contains(&self.mark) || marks.contains(&self.unit_mark)
+    }
+
+    /// Sets `damaged` to the snapshot if the repository has lost any of its data.
     async fn load(
         &self,
         run: TaskRun<'_>,
         worker: &Worker,
         member: &MemberHandle,
-        is_damaged: &Cell<bool>,
+        damaged: &Cell<Option<&'a str>>,
     ) -> Result<(), StepOutcome> {
         let download = WorkerCommand::Download {
             snapshot: self.snapshot.to_owned(),
             directory: self.unit.directory.clone(),
-            only: None,
+            only: self.batch.join("\n"),
         };
         let output = jobs::try_command(run, worker, &download).await?;
-        is_damaged.set(is_damaged.get() || is_damage(&output));
+        damaged.set(damaged.get().or(is_damage(&output).then_some(self.snapshot)));
         jobs::stdout(run, worker, &download, output).await?;
         run.context.lock.ok_or_else(out_of_order)?.confirm().await?;
         let import = DataOperation::Import(self.unit, self.target);

@@ -1,6 +1,6 @@
 //! The state that the steps of one restore share.
 //!
-//! A mark on the loading member's volume records each loaded unit, so an interrupted restore
+//! A mark on the loading member's volume records each loaded part, so an interrupted restore
 //! continues with the same backup.
 
 use std::collections::BTreeSet;

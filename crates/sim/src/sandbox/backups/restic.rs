@@ -9,7 +9,7 @@ use tsinfra_model::backup::worker::{LOCKED, NO_REPOSITORY, WorkerCommand};
 use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::k8s::object::ObjectKey;
 
-use super::state::{SimBackups, SimFiles, SimRepository, SimSnapshot, SimWorker, size};
+use super::state::{SimBackups, SimFiles, SimRepository, SimRows, SimSnapshot, SimWorker, size};
 use crate::sandbox::cluster::SimCluster;
 use crate::sandbox::databases::SimDataError;
 
@@ -55,6 +55,17 @@ fn total(files: &SimFiles) -> u64 {
     files.values().map(size).fold(0, u64::saturating_add)
 }
 
+/// Each series of a unit is one data file.
+fn file_path(at: usize) -> String {
+    format!("/sequence/0/0/0-{at}-0-0.tsfile")
+}
+
+fn select(rows: &SimRows, patterns: &str) -> SimRows {
+    let all = rows.clone().into_iter().enumerate();
+    let selected = all.filter(|(at, _)| patterns.is_empty() || patterns.contains(&file_path(*at)));
+    selected.map(|(_, series)| series).collect()
+}
+
 /// Locks the repository if the command transfers files, and returns the duration of the transfer.
 pub(super) fn begin_transfer(
     cluster: &mut SimCluster,
@@ -68,11 +79,11 @@ pub(super) fn begin_transfer(
     let Some(worker) = workers.get_mut(pod) else { return Duration::ZERO };
     let Some(repository) = repositories.get_mut(&worker.repository) else { return Duration::ZERO };
     let bytes = match command {
-        WorkerCommand::Download { snapshot, directory, .. } => repository
+        WorkerCommand::Download { snapshot, directory, only } => repository
             .snapshots
             .get(snapshot)
             .and_then(|snapshot| snapshot.files.get(directory))
-            .map(size),
+            .map(|rows| size(&select(rows, only))),
         _ => worker
             .staging
             .as_ref()
@@ -163,14 +174,22 @@ fn execute(
             let snapshot = SimSnapshot { tags, document, files: SimFiles::new() };
             output = store(open(backups, worker, false)?, id, snapshot);
         }
-        WorkerCommand::Download { snapshot, directory, .. } => {
+        WorkerCommand::Files { snapshot } => {
+            let stored = open(backups, worker, false)?.snapshots.get(snapshot);
+            for (directory, rows) in &stored.ok_or_else(|| missing(snapshot))?.files {
+                output.extend(rows.values().enumerate().map(|(at, series)| {
+                    format!("{} /files/{directory}{}\n", series.bytes, file_path(at))
+                }));
+            }
+        }
+        WorkerCommand::Download { snapshot, directory, only } => {
             let stored = open(backups, worker, false)?.snapshots.get(snapshot);
             let rows = stored.and_then(|snapshot| snapshot.files.get(directory));
             let rows = rows.ok_or_else(|| missing(&format!("{snapshot}:files/{directory}")))?;
             if is_corrupt && !rows.is_empty() {
                 return Err(SimResticError::Corrupt);
             }
-            staging.files = [(directory.clone(), rows.clone())].into();
+            staging.files = [(directory.clone(), select(rows, only))].into();
         }
         WorkerCommand::Read { snapshot } => {
             let stored = open(backups, worker, false)?.snapshots.get(snapshot);
