@@ -6,7 +6,7 @@ use db_engine::backup::{SeriesDigest, TimeRange};
 use proptest::prelude::*;
 use tsinfra::backup::catalog::{Catalog, ResticSnapshot, SnapshotKind};
 use tsinfra::backup::slices::{self, SliceContent, SliceNumbers, SliceStore};
-use tsinfra::backup::summary::{BackupSeries, BackupSummary};
+use tsinfra::backup::summary::{BackupFlag, BackupSeries, BackupSummary, Verification};
 
 const WEEK: i64 = 7 * 86_400;
 
@@ -95,4 +95,29 @@ proptest! {
         // With more ranges than a tag holds, a few unused slices stay.
         prop_assert!(deleted == unused || kept.len() > 256);
     }
+}
+
+#[test]
+fn a_damaged_slice_marks_every_backup_that_has_it() {
+    let all = [("a", [1, 2]), ("b", [1, 3]), ("c", [3, 4])];
+    let snapshots = all.map(|(id, numbers)| manifest(id, &numbers.into())).into();
+    let mut catalog = Catalog { snapshots };
+    catalog.snapshots.push(slice("east", 1, None));
+    let mut tags = backup("a", "east").tags(SnapshotKind::Damage);
+    tags.extend(catalog.slice_tag("1"));
+    catalog.snapshots.push(ResticSnapshot::new("d".into(), tags));
+    let damaged = catalog.backups().into_iter().map(|backup| backup.has(BackupFlag::Damaged));
+    assert_eq!(Vec::from_iter(damaged), [true, true, false]);
+    let deletes_record = |catalog: &Catalog| {
+        let [_, deleted] =
+            catalog.snapshots_to_delete(&backup("", "east").series, &["a".to_owned()].into(), 0);
+        deleted.contains(&"d".to_owned())
+    };
+    assert!(!deletes_record(&catalog));
+
+    let verified = Some(Verification { time: 1, restore_seconds: 1 });
+    let drill = BackupSummary { verified, ..backup("b", "east") }.tags(SnapshotKind::Drill);
+    catalog.snapshots.push(ResticSnapshot::new("v".into(), drill));
+    assert!(!catalog.backups().iter().any(|backup| backup.has(BackupFlag::Damaged)));
+    assert!(deletes_record(&catalog));
 }

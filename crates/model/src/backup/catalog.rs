@@ -84,7 +84,8 @@ pub enum SnapshotKind {
     Slice,
     Manifest,
     Drill,
-    /// The record that a restore found the backup damaged. It cancels the earlier drills.
+    /// The record that a restore found the backup damaged. It cancels the earlier drills. With the
+    /// number of a slice, it applies to every backup that has this slice.
     Damage,
     /// The record of [`BackupFlag::Reviewed`].
     Review,
@@ -166,10 +167,15 @@ impl Catalog {
         }
         let mut flags: BTreeMap<&str, Vec<BackupFlag>> = BTreeMap::new();
         for damage in self.of_kind(SnapshotKind::Damage) {
-            let (id, time) = (damage.tag("backup").unwrap_or_default(), damage.number(FOUND));
-            if drills.get(id).is_none_or(|drill| Some(drill.time) <= time) {
-                drills.remove(id);
-                flags.entry(id).or_default().push(BackupFlag::Damaged);
+            let ids = Vec::from_iter(
+                damage.tag("backup").into_iter().chain(self.backups_with_slice(damage)),
+            );
+            let mut verified = ids.iter().filter_map(|id| drills.get(id));
+            if verified.all(|drill| Some(drill.time) <= damage.number(FOUND)) {
+                for id in ids {
+                    drills.remove(id);
+                    flags.entry(id).or_default().push(BackupFlag::Damaged);
+                }
             }
         }
         for review in self.of_kind(SnapshotKind::Review) {
@@ -235,6 +241,8 @@ impl Catalog {
             .of_kind(SnapshotKind::Manifest)
             .filter_map(|snapshot| snapshot.tag("backup"))
             .collect();
+        let damaged = self.backups().into_iter().filter(|backup| backup.has(BackupFlag::Damaged));
+        let damaged = &BTreeSet::from_iter(damaged.map(|backup| backup.id)) - expired;
         let is_deleted = |snapshot: &&ResticSnapshot| {
             let Some((id, time)) = snapshot.tag("backup").zip(snapshot.number::<i64>("time"))
             else {
@@ -244,6 +252,8 @@ impl Catalog {
             snapshot.tag(KIND).is_some()
                 && snapshot.series().is_some_and(|own| series.includes(&own))
                 && (expired.contains(id) || is_orphan)
+                // The record of a damaged slice stays with the other backups that have the slice.
+                && !self.backups_with_slice(snapshot).iter().any(|id| damaged.contains(*id))
         };
         let (manifests, others): (Vec<_>, Vec<_>) = self
             .snapshots

@@ -17,6 +17,8 @@ use crate::k8s::fields::hex;
 /// The most ranges of numbers in a manifest's tag, which is part of a URL.
 const RUNS_MAX: usize = 256;
 
+const NUMBER: &str = "number";
+
 /// The tag that `restic repair snapshots` adds to a snapshot that has lost files.
 const REPAIRED: &str = "repaired";
 
@@ -52,7 +54,7 @@ impl SliceNumbers {
     }
 
     fn contains(&self, slice: &ResticSnapshot) -> bool {
-        let number = slice.number("number");
+        let number = slice.number(NUMBER);
         number.is_some_and(|number| self.0.iter().any(|run| run.contains(&number)))
     }
 }
@@ -94,10 +96,14 @@ fn hash(text: &str) -> String {
     hex(&Sha256::digest(text))[..32].to_owned()
 }
 
+fn number_tag(number: u64) -> String {
+    format!("{NUMBER}={number}")
+}
+
 /// Returns the tags of a new slice. Without a `content`, no later backup reuses the slice.
 pub fn tags(backup: &BackupSummary, number: u64, content: Option<&SliceContent>) -> Vec<String> {
     let mut tags = backup.tags(SnapshotKind::Slice);
-    tags.push(format!("number={number}"));
+    tags.push(number_tag(number));
     if let Some(SliceContent { database, range: TimeRange { start, end }, revision }) = content {
         tags.extend([format!("database={database}"), format!("revision={revision}")]);
         tags.extend([format!("start={start}"), format!("end={end}")]);
@@ -129,7 +135,7 @@ impl SliceStore {
         let named = catalog.slice_numbers(series, |_| true).0;
         let last = named.iter().map(|run| *run.end()).filter(|end| *end < u64::MAX).max();
         let all = catalog.of_series(SnapshotKind::Slice, series);
-        let numbered = all.filter_map(|slice| Some((slice.number::<u64>("number")?, slice)));
+        let numbered = all.filter_map(|slice| Some((slice.number::<u64>(NUMBER)?, slice)));
         let numbered = BTreeMap::from_iter(numbered);
         let last = last.max(numbered.keys().next_back().copied()).unwrap_or(0);
         let reusable = numbered.into_iter().filter_map(|(number, slice)| {
@@ -180,6 +186,22 @@ impl Catalog {
     fn slice_numbers(&self, series: &BackupSeries, selects: impl Fn(&str) -> bool) -> SliceNumbers {
         let manifests = self.of_series(SnapshotKind::Manifest, series);
         SliceNumbers::of(manifests.filter(|one| selects(one.tag("backup").unwrap_or_default())))
+    }
+
+    /// Returns the tag with which a record refers to a snapshot, if that is a slice.
+    pub fn slice_tag(&self, snapshot: &str) -> Option<String> {
+        let slice = self.of_kind(SnapshotKind::Slice).find(|slice| slice.id == snapshot)?;
+        slice.number(NUMBER).map(number_tag)
+    }
+
+    /// Returns the IDs of the backups that have the slice to which a record refers.
+    pub(super) fn backups_with_slice(&self, record: &ResticSnapshot) -> Vec<&str> {
+        let Some(series) = record.tag(NUMBER).and(record.series()) else { return Vec::new() };
+        let manifests = self.of_kind(SnapshotKind::Manifest).filter(|manifest| {
+            manifest.series().as_ref() == Some(&series)
+                && SliceNumbers::of([*manifest].into_iter()).contains(record)
+        });
+        manifests.filter_map(|manifest| manifest.tag("backup")).collect()
     }
 
     /// Returns the slices that only the `expired` backups name, and the old ones of failed backups.

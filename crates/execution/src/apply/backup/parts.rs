@@ -91,7 +91,7 @@ pub(super) async fn load(
         let loads = loads.map(|(part, (worker, member))| part.load(run, worker, member, &damaged));
         let results = run.watch(&what, async { Ok(join_all(loads).await) }).await?;
         if damaged.get().is_some() {
-            repository::record_damage(run, catalog, backup).await;
+            repository::record_damage(run, catalog, backup, damaged.get()).await;
         }
         results.into_iter().collect::<Result<(), _>>()?;
     }

@@ -99,9 +99,16 @@ pub(super) async fn record(
     Ok(BackupResult::Verified { backup })
 }
 
-/// Marks a backup as damaged. If the store is read-only, only the copy of the list gets the mark.
-pub(super) async fn record_damage(run: TaskRun<'_>, catalog: &mut Catalog, backup: &BackupSummary) {
+/// Marks a backup as damaged, and all others that have the damaged `snapshot`. If the store is
+/// read-only, only the copy of the list gets the mark.
+pub(super) async fn record_damage(
+    run: TaskRun<'_>,
+    catalog: &mut Catalog,
+    backup: &BackupSummary,
+    snapshot: Option<&str>,
+) {
     let mut tags = backup.tags(SnapshotKind::Damage);
+    tags.extend(snapshot.and_then(|snapshot| catalog.slice_tag(snapshot)));
     tags.push(format!("{FOUND}={}", run.context.world.now()));
     if write_record(run, catalog, tags.clone()).await.is_err() {
         catalog.snapshots.push(ResticSnapshot::new(String::new(), tags));
@@ -119,7 +126,7 @@ pub(super) async fn read(
     let worker = run.first_worker()?;
     let output = run.watch(what, jobs::try_command(run, worker, &command)).await?;
     if is_damage(&output) {
-        record_damage(run, catalog, backup).await;
+        record_damage(run, catalog, backup, None).await;
     }
     jobs::stdout(run, worker, &command, output).await
 }

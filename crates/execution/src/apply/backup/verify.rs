@@ -30,7 +30,7 @@ pub(super) async fn run(
         // Clients can write to a single restored database, so its rows prove nothing about the
         // backup.
         if restore.part.is_none() {
-            repository::record_damage(run, catalog, &restore.manifest.backup).await;
+            repository::record_damage(run, catalog, &restore.manifest.backup, None).await;
         }
         // The next run loads every unit again, from the same backup.
         reset_marks(run, &restore.mark).await?;
