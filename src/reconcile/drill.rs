@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::journal::RunJournal;
 use super::lookup::QuietRun;
 use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
-use crate::backup::cache::{BackupCache, BackupProblem};
+use crate::backup::cache::{BackupCache, BackupProblem, KnownBackups};
 use crate::backup::contents::BackupLookup;
 use crate::backup::scratch;
 use crate::backup::task::BackupResult;
@@ -18,6 +18,7 @@ use crate::inventory::history::CommandKind;
 use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
+use crate::planner::rules::databases::durations;
 use crate::stack::{BackupAt, BackupRequest, BackupSpec, RestorePurpose, Stack};
 use crate::survey::drill::DrillStacks;
 use crate::survey::{self, PlanError, PlanRequest};
@@ -173,6 +174,8 @@ impl DrillRun<'_> {
         let Some(copies) = copies(BackupAt::Id(id.clone()))? else {
             return Ok(ReconcileEnd::Refused);
         };
+        let known = KnownBackups::read(&survey.stack, &survey.observed, original_names);
+        durations::of_drill(&known, backup, &id).iter().for_each(|note| on_part(note));
         let outcome = Box::pin(self.restore(&copies, BackupLookup::Found(contents))).await?;
         match outcome {
             CopyOutcome { end: ReconcileEnd::Complete, restore_seconds: Some(seconds), .. } => {

@@ -248,7 +248,14 @@ fn plans_estimate_their_duration_and_warn_of_the_limit() {
         0,
         "takes about 2 hours, as estimated from the last drill",
     );
+    site.expect("drill --auto-approve", 0, "The restore takes about 2 hours");
     site.expect("backup --auto-approve", 0, "An unattended run ends after");
+}
+
+#[test]
+fn backup_plan_shows_what_the_upload_limit_allows() {
+    let site = Site::backed_up(STACK, "upload_limit = \"1Mi\"\n");
+    site.expect("backup --auto-approve", 0, "1 MiB/s, which is 84.3 GiB per day");
 }
 
 #[test]

@@ -99,7 +99,8 @@ impl<'a> TaskRun<'a> {
     ) -> String {
         let spent = self.context.world.elapsed().saturating_sub(started).as_secs();
         let left = (spent * (total - done) as u64).checked_div(done as u64);
-        let left = left.map(|seconds| format!(", about {} left", approximate_duration(seconds)));
+        let left =
+            left.map(|seconds| format!(", about {} left in total", approximate_duration(seconds)));
         format!("{done} of {total} {what}{}", left.unwrap_or_default())
     }
 

@@ -3,7 +3,7 @@
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::job;
 use tsinfra_model::stack::{BackupSpec, DatabaseRestore, RestoreSource};
-use tsinfra_model::wording::approximate_duration;
+use tsinfra_model::wording::{approximate_duration, bytes};
 
 use crate::desired::unattended;
 use crate::planner::facts::databases::restores;
@@ -17,7 +17,15 @@ const NOTED_SECONDS: u64 = 60;
 pub fn of_backup(input: &PlanInput<'_>, backup: &BackupSpec) -> Checked<u64> {
     let known = KnownBackups::read(input.stack, input.observed, backup);
     let seconds = known.newest().and_then(|newest| newest.seconds);
-    report(seconds, "The backup", "the last backup", backup.schedule.is_some())
+    let mut estimate = report(seconds, "The backup", "the last backup", backup.schedule.is_some());
+    if let Some(limit) = backup.repository.upload_limit {
+        estimate.findings.note(format!(
+            "`upload_limit` allows each member to upload {}/s, which is {} per day.",
+            bytes(limit),
+            bytes(limit.saturating_mul(86_400))
+        ));
+    }
+    estimate
 }
 
 /// Returns the duration of the last drill in seconds, scaled to the size of the backup to restore.
@@ -26,17 +34,27 @@ pub fn of_restore(
     source: &RestoreSource,
     part: Option<&DatabaseRestore>,
 ) -> Checked<u64> {
-    let backup = restores::declared_backup(input, source);
-    let seconds = backup.and_then(|backup| {
-        let all = KnownBackups::read(input.stack, input.observed, backup).all;
-        let drilled = all.iter().rfind(|backup| backup.verified.is_some())?;
-        let chosen =
-            all.iter().find(|backup| source.id.as_ref() == Some(&backup.id)).unwrap_or(drilled);
-        let scale = chosen.bytes.max(1) as f64 / drilled.bytes.max(1) as f64;
-        Some((drilled.verified?.restore_seconds as f64 * scale) as u64)
-    });
+    let Some(backup) = restores::declared_backup(input, source) else {
+        return Checked { value: None, findings: Findings::default() };
+    };
+    let known = KnownBackups::read(input.stack, input.observed, backup);
     let subject = if part.is_some() { "A restore of the whole backup" } else { "The restore" };
-    report(seconds, subject, "the last drill", backup.is_some_and(|backup| backup.drill.is_some()))
+    let seconds = restore_seconds(&known, source.id.as_deref());
+    report(seconds, subject, "the last drill", backup.drill.is_some())
+}
+
+/// Returns the notes about a drill of the backup `id`. The plans of a drill cannot estimate its
+/// restore, because their temporary stack declares no backup.
+pub fn of_drill(known: &KnownBackups, backup: &BackupSpec, id: &str) -> Vec<String> {
+    let seconds = restore_seconds(known, Some(id));
+    report(seconds, "The restore", "the last drill", backup.drill.is_some()).findings.notes
+}
+
+fn restore_seconds(KnownBackups { all, .. }: &KnownBackups, id: Option<&str>) -> Option<u64> {
+    let drilled = all.iter().rfind(|backup| backup.verified.is_some())?;
+    let chosen = all.iter().find(|backup| id == Some(&backup.id)).unwrap_or(drilled);
+    let scale = chosen.bytes.max(1) as f64 / drilled.bytes.max(1) as f64;
+    Some((drilled.verified?.restore_seconds as f64 * scale) as u64)
 }
 
 fn report(seconds: Option<u64>, subject: &str, basis: &str, is_scheduled: bool) -> Checked<u64> {
