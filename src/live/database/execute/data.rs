@@ -261,12 +261,8 @@ async fn read<T>(
             }
             Ok::<_, DataAccessError>(received)
         };
-        answers.0.extend(
-            try_join_all(sessions.iter_mut().map(|session| work(session)))
-                .await?
-                .into_iter()
-                .flatten(),
-        );
+        let received = try_join_all(sessions.iter_mut().map(work)).await?;
+        answers.0.extend(received.into_iter().flatten());
         next = evaluate(engine, &answers);
     }
 }
