@@ -24,7 +24,7 @@ pub use import::{COPY_THE_DATA, EffectiveSetting, ForeignConfig, ForeignContaine
 pub use info::{EngineInfo, EngineTerms, HasEngineInfo, RoleTitle};
 pub use membership::{DiagnosisStep, MembershipChanges};
 pub use monitoring::{Alert, Exporter, MEMBERS, MEMORY_LIMIT, Monitoring, Panel};
-pub use movement::{GroupMove, Movement};
+pub use movement::{GroupMove, GroupPolicy, Movement};
 pub(crate) use protocol::check_no_colon;
 pub use protocol::{
     CommandOutput, GrpcCall, HttpRequest, LoginCacheSetting, MalformedOutput, PodCommand, Protocol,
@@ -35,7 +35,7 @@ pub use replication::{LagSource, Replication, Setting, UNCLEAN_STOP};
 pub use settings::{EngineSettings, InvalidSetting};
 pub use stack_keys::{CountKey, CountKind, DatabaseKeys, EngineCount, OptionConflict};
 pub use topology_queries::{Outage, OutageCause, ResponseError, TopologyQueries};
-pub use workloads::{StopDelay, Workloads};
+pub use workloads::{RegionBuffers, StopDelay, Workloads};
 
 pub use crate::topology::{
     Login, MemberState, ObservedDatabase, Topology, TopologyMember, TopologyPart, Voter, host,

@@ -9,6 +9,7 @@ pub mod decommission;
 pub mod force_remove;
 pub mod memory;
 mod moves;
+mod groups;
 pub mod regions;
 pub mod releases;
 pub mod repair;
@@ -27,8 +28,8 @@ use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
 use crate::database_change::DatabaseChange;
 use crate::engine::{
     Bootstrap, Engine, EngineInfo, HasEngineInfo, HttpRequest, LoginCacheSetting,
-    MembershipChanges, Protocol, Request, ResponseError, Topology, TopologyQueries, Unsupported,
-    Workloads, check_no_colon,
+    MembershipChanges, Protocol, RegionBuffers, Request, ResponseError, Topology, TopologyQueries,
+    Unsupported, Workloads, check_no_colon,
 };
 use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, SqlDialect, Statement};
@@ -83,13 +84,8 @@ impl Workloads for Iotdb {
         memory::min_bytes(role)
     }
 
-    fn region_capacity(
-        &self,
-        cluster: &ClusterSpec,
-        pool: &PoolSpec,
-        replicas: u64,
-    ) -> Option<u64> {
-        workload::region_capacity(cluster, pool, replicas)
+    fn region_buffers(&self, cluster: &ClusterSpec, pool: &PoolSpec) -> Option<RegionBuffers> {
+        workload::region_buffers(cluster, pool)
     }
 }
 
@@ -152,6 +148,7 @@ impl TopologyQueries for Iotdb {
         let lists = responses.get(stability::detail_statements(&topology).len() - 1..);
         let options = databases::read(lists.unwrap_or_default(), &topology.version);
         topology.database_options = topology.or_unknown(TopologyPart::Databases, options);
+        topology.group_counts = databases::group_counts(lists.unwrap_or_default());
         stability::read(responses, topology)
     }
 

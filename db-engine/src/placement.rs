@@ -16,6 +16,7 @@ pub mod forecast;
 pub mod obstacle;
 pub mod layout;
 pub mod replica_map;
+pub mod slots;
 pub mod leaders;
 pub mod rounds;
 pub mod separate;

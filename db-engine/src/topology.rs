@@ -71,7 +71,7 @@ pub struct Topology {
     #[serde(skip)]
     pub data_groups: Arc<BTreeMap<i64, DataGroup>>,
     /// The number of data region groups that each database is configured to reach as data is
-    /// written (IoTDB, tree model).
+    /// written (IoTDB).
     #[serde(skip)]
     pub group_counts: BTreeMap<String, u64>,
     /// The highest replica count in KaiwuDB's zone configurations, which `databases` does not show.

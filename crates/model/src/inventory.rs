@@ -27,7 +27,7 @@ use crate::stack::{DatabaseRestore, Retention};
 
 /// The state format that this program writes. It reads any state with the same major version.
 /// Unknown fields from a later minor version are ignored, and dropped on the next write.
-pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 14 };
+pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 15 };
 
 /// The state of a stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -133,6 +133,9 @@ pub struct ClusterState {
     /// original setting.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_migration_limited: bool,
+    /// True if tsinfra has changed IoTDB's region group policy, and still has to restore it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_group_policy_changed: bool,
     /// True if tsinfra lowered the WAL file size to clear stalled replication, and still has to
     /// restore the original size.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

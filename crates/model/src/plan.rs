@@ -55,7 +55,7 @@ use crate::stack::addresses::{RenameMap, ResourceAddress};
 /// ignored, so such fields must be for display only. [`Step`], [`PlanBasis`] and the types in them
 /// are the exception: an unknown field, action, precondition or wait rejects the whole file, so
 /// that no step runs partly understood and no check is skipped.
-pub const PLAN_FORMAT: Format = Format { major: 1, minor: 19 };
+pub const PLAN_FORMAT: Format = Format { major: 1, minor: 20 };
 
 /// A complete description of an apply, computed in advance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -401,16 +401,6 @@ impl Plan {
     pub fn rebalances(&self, impact: &RegionImpact) -> bool {
         self.steps.values().any(|step| match &step.until {
             Until::Database { cluster, fact: DatabaseCondition::ReplicasOn { .. } } => {
-                self.called(cluster) == impact.cluster
-            }
-            _ => false,
-        })
-    }
-
-    /// Returns whether the plan adds region groups for new series to the cluster of `impact`.
-    pub fn adds_groups(&self, impact: &RegionImpact) -> bool {
-        self.steps.values().any(|step| match &step.until {
-            Until::Database { cluster, fact: DatabaseCondition::GroupCount { .. } } => {
                 self.called(cluster) == impact.cluster
             }
             _ => false,

@@ -28,7 +28,9 @@ use crate::planner::findings::NoteObjects;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{backup_changes, releases, replication, setting_changes};
 use crate::planner::rules::maintenance::stopped_clusters;
-use crate::planner::rules::membership::{capacity, down_members, failed_members, memory, restarts};
+use crate::planner::rules::membership::{
+    capacity, down_members, failed_members, memory, region_memory, restarts,
+};
 use crate::planner::rules::objects::{
     admission, consent, job_images, omissions, renamed, warnings,
 };
@@ -79,6 +81,7 @@ fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
         draft.findings.merge(restarts::refuse_other_changes(input, draft));
         draft.findings.merge(restarts::note_pending(input, draft));
         draft.findings.merge(setting_changes::report(input, draft));
+        draft.findings.merge(region_memory::refuse(input, &draft.changes));
         draft.findings.merge(memory::warn(input, draft));
         draft.findings.merge(capacity::warn(input));
         draft.findings.merge(omissions::warn_forgotten_inputs(input, &draft.changes));

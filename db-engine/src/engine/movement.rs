@@ -22,6 +22,20 @@ pub struct GroupMove<'a> {
     pub to: &'a BTreeSet<String>,
 }
 
+/// How a database adds region groups for future writes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupPolicy {
+    /// True if a database gets exactly its configured number of groups. Otherwise the number
+    /// depends on the members and the devices.
+    pub is_fixed: bool,
+    /// True if a database gets all groups that [`Movement::raise_group_count`] allows.
+    pub creates_raised_groups: bool,
+    /// The change that must precede [`Movement::raise_group_count`], if any.
+    pub unlock: Option<DatabaseChange>,
+    /// The change that undoes `unlock`.
+    pub restore: DatabaseChange,
+}
+
 pub trait Movement {
     /// Checks that the cluster's settings and its topology, if known, support this `scale_out`
     /// mode.
@@ -41,11 +55,20 @@ pub trait Movement {
         None
     }
 
+    /// `None` if the engine splits existing groups with [`Movement::split_group`] instead.
+    fn group_policy(
+        &self,
+        _version: &str,
+        _settings: &BTreeMap<String, String>,
+    ) -> Option<GroupPolicy> {
+        None
+    }
+
     /// The change that raises a database's region group count from `_current` to `_wanted`, for
-    /// future writes only. `None` if the engine splits existing groups with
-    /// [`Movement::split_group`] instead.
+    /// future writes only. `None` if that is impossible for this release and database.
     fn raise_group_count(
         &self,
+        _version: &str,
         _database: &str,
         _current: u64,
         _wanted: u64,

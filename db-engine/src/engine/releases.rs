@@ -43,12 +43,6 @@ pub trait Releases {
         Ok(())
     }
 
-    /// Whether this release accepts the statement of
-    /// [`Movement::raise_group_count`](crate::engine::Movement::raise_group_count).
-    fn can_raise_group_count(&self, _version: &str) -> bool {
-        true
-    }
-
     /// A warning for a cluster whose members get this new value of an environment variable at their
     /// next restart.
     fn variable_change_warning(&self, _variable: &str, _value: &str) -> Option<String> {

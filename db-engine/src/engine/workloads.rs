@@ -38,10 +38,9 @@ pub trait Workloads {
         None
     }
 
-    /// A lower bound on how many more data regions fit in the memory of a member that holds `_held`
-    /// replicas of any kind. `None` if only the disk, or a setting that the database reports,
-    /// limits the number of regions.
-    fn region_capacity(&self, _cluster: &ClusterSpec, _pool: &PoolSpec, _held: u64) -> Option<u64> {
+    /// The memory that a member reserves for its regions. `None` if only the disk, or a setting
+    /// that the database reports, limits the number of regions.
+    fn region_buffers(&self, _cluster: &ClusterSpec, _pool: &PoolSpec) -> Option<RegionBuffers> {
         None
     }
 
@@ -62,4 +61,21 @@ pub enum StopDelay {
     FirstElection,
     /// The pod keeps running for as long as a leader election may need the pod's DNS name.
     StableLeader,
+}
+
+/// The bytes that a member reserves for each region before it opens the region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RegionBuffers {
+    pub schema: u64,
+    pub data: u64,
+    /// The limit for all regions together.
+    pub available: u64,
+}
+
+impl RegionBuffers {
+    /// Returns a lower bound on how many more data regions fit beside `held` replicas of any kind.
+    pub fn room(self, held: u64) -> u64 {
+        let reserved = held.saturating_mul(self.schema.max(self.data));
+        self.available.saturating_sub(reserved).checked_div(self.data).unwrap_or(u64::MAX)
+    }
 }

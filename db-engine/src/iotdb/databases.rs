@@ -87,9 +87,21 @@ fn check_path(name: &str) -> Option<Result<(), Unsupported>> {
 pub(super) fn statements(version: &str) -> Vec<Statement> {
     let release = releases::for_version(version);
     let rules = release.has_ttl_rules.then(|| Statement::read(ALL_TTL.text));
-    let tables =
-        release.has_tables.then(|| Statement::read(TABLE_DATABASES.text).with_table_dialect());
+    let list = if release.sets_max_group_count { DATABASES_DETAILS } else { TABLE_DATABASES };
+    let tables = release.has_tables.then(|| Statement::read(list.text).with_table_dialect());
     rules.into_iter().chain(tables).collect()
+}
+
+/// Returns each database's maximum number of data region groups, from the same responses as
+/// [`read`]. Only scale-out plans use the numbers, so a missing one is not an error.
+pub(super) fn group_counts(responses: &[Answer]) -> BTreeMap<String, u64> {
+    let counts = |response| {
+        let rows = Rows::new(DATABASES_DETAILS, Some(response)).ok()?;
+        let counts = rows.column("MaxDataRegionGroupNum", |cell| Some(cell.as_u64())).ok()?;
+        let all = rows.strings("Database").ok()?.into_iter().zip(counts);
+        Some(Vec::from_iter(all.filter_map(|(name, count)| Some((name.to_owned(), count?)))))
+    };
+    responses.iter().filter_map(counts).flatten().collect()
 }
 
 /// Parses the responses to [`DATABASES_DETAILS`] and [`statements`] into each database's options.

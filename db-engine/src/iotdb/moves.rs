@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::ScaleOut;
 use crate::database_change::{DatabaseChange, DatabaseCondition};
-use crate::engine::{GroupMove, Movement, Topology, Unsupported, host};
-use crate::iotdb::{Iotdb, releases};
+use crate::engine::{GroupMove, GroupPolicy, Movement, Topology, Unsupported, host};
+use crate::iotdb::{Iotdb, groups, releases};
 use crate::statement::Statement;
 
 /// Returns the reason if regions of one of `kinds` (`schema`, `data`) cannot be migrated. IoTDB
@@ -65,27 +65,22 @@ impl Movement for Iotdb {
         }
     }
 
+    fn group_policy(
+        &self,
+        version: &str,
+        settings: &BTreeMap<String, String>,
+    ) -> Option<GroupPolicy> {
+        Some(groups::policy(version, settings))
+    }
+
     fn raise_group_count(
         &self,
+        version: &str,
         database: &str,
         current: u64,
         wanted: u64,
     ) -> Option<DatabaseChange> {
-        let text = format!("ALTER DATABASE {database} WITH DATA_REGION_GROUP_NUM={wanted}");
-        Some(DatabaseChange {
-            name: format!("groups/{database}"),
-            title: format!(
-                "increase the data region groups of {database} from {current} to {wanted} (new \
-                 series only): `{text}`"
-            ),
-            reason: "IoTDB cannot split an existing region".to_owned(),
-            member: None,
-            statement: Some(Statement::change(text)),
-            condition: DatabaseCondition::GroupCount {
-                database: database.to_owned(),
-                groups: wanted,
-            },
-        })
+        groups::raise(version, database, current, wanted)
     }
 
     fn move_group(&self, group: &GroupMove<'_>, reason: &str) -> Vec<DatabaseChange> {

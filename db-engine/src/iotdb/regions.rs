@@ -3,14 +3,15 @@
 //! Since 2.0, IoTDB has two data models, and the statement lists the regions of only one: `root.*`
 //! databases in the tree dialect, and all others in the table dialect (recorded).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::backup::sql::is_below;
 use crate::engine::{MemberState, ResponseError, Topology, TopologyMember};
 use crate::iotdb::queries::{ALL_TTL, REGIONS, VARIABLES, state};
 use crate::iotdb::releases;
 use crate::placement::layout::{MoveRole, RegionKind};
-use crate::placement::replica_map::{Partitions, ReplicaMap, ReportedReplica};
+use crate::placement::replica_map::{Partitions, ReplicaMap, ReportedReplica, SlotCounts};
+use crate::placement::slots::SERIES_SLOTS;
 use crate::rows::Rows;
 use crate::statement::{Answer, ResultTable, Statement};
 
@@ -81,50 +82,46 @@ fn data_nodes(topology: &Topology) -> Vec<(&String, &TopologyMember)> {
 pub fn read(responses: &[Answer], topology: &Topology) -> Result<ReplicaMap, ResponseError> {
     let (region_responses, rest) =
         responses.split_at(region_statements(topology).len().min(responses.len()));
-    let (replica_map, written) = parse_regions(region_responses, topology)?;
-    let interval = interval(&Rows::non_empty(VARIABLES, rest.first())?)?;
+    let replica_map = parse_regions(region_responses, topology)?;
     let seconds =
         Rows::non_empty(ALL_TTL, rest.get(1)).ok().and_then(|rows| retention(&rows, &replica_map));
-    let partitions = interval.map(|interval| {
-        let retained =
-            seconds.map(|seconds| u32::try_from(seconds.div_ceil(interval)).unwrap_or(u32::MAX));
-        Partitions { interval, written, retained: retained.map(|count| count.max(1)) }
-    });
+    let written = replica_map.slots.values().map(partition_count).max().unwrap_or(0);
+    let partitions = partitions(&Rows::non_empty(VARIABLES, rest.first())?, written, seconds)?;
     Ok(ReplicaMap { partitions, ..replica_map })
 }
 
-/// Parses the responses to [`region_statements`] for the same topology. Also returns the number of
-/// time partitions with data.
+/// Parses the responses to [`region_statements`] for the same topology.
 ///
 /// # Errors
 /// See [`read`].
 pub(super) fn parse_regions(
     responses: &[Answer],
     topology: &Topology,
-) -> Result<(ReplicaMap, u64), ResponseError> {
+) -> Result<ReplicaMap, ResponseError> {
     let members = data_nodes(topology);
     let invalid_column =
         |column| ResponseError::Column { statement: REGIONS.text.to_owned(), column };
-    let (mut all, mut written) = (Vec::new(), 0);
+    let (mut all, mut slots) = (Vec::new(), BTreeMap::new());
     for response in responses {
         if matches!(response, Answer::ResultTable(ResultTable { rows, .. }) if rows.is_empty()) {
             continue;
         }
         let rows = Rows::non_empty(REGIONS, Some(response))?;
-        let slots = rows.counts("TimeSlotNum")?.into_iter().zip(rows.counts("SeriesSlotNum")?);
-        written = slots.map(|(time, series)| partitions(time, series)).fold(written, u64::max);
+        let counts = rows.counts("TimeSlotNum")?.into_iter().zip(rows.counts("SeriesSlotNum")?);
+        let counts = counts.map(|(time, series)| SlotCounts { series, time });
+        slots.extend(rows.ids("RegionId")?.into_iter().zip(counts));
         all.extend(parse_replicas(&rows, &members, invalid_column)?);
     }
     let members = members.into_iter().map(|(address, member)| (address.clone(), move_role(member)));
     let replica_map =
         ReplicaMap::new(members.collect(), all).map_err(|_| invalid_column("DataNodeId"))?;
-    Ok((replica_map, written))
+    Ok(ReplicaMap { slots, ..replica_map })
 }
 
 /// Returns a lower bound on a region group's time partitions. `TimeSlotNum` counts a partition once
 /// per series slot with data in it (recorded with 2.0.7: both counts were 6 with one partition).
-fn partitions(time_slots: u64, series_slots: u64) -> u64 {
-    time_slots.div_ceil(series_slots.max(1))
+fn partition_count(slots: &SlotCounts) -> u64 {
+    slots.time.div_ceil(slots.series.max(1))
 }
 
 /// Returns the longest retention of any data in seconds, or `None` if it is infinite or unknown.
@@ -143,9 +140,13 @@ fn retention(rows: &Rows<'_>, replica_map: &ReplicaMap) -> Option<u64> {
     milliseconds?.into_iter().max().map(|millis| millis.div_ceil(1000))
 }
 
-/// Returns `TimePartitionInterval` in seconds. IoTDB reports it in the cluster's timestamp
+/// Reads the partitioning from `SHOW VARIABLES`, which has times in the cluster's timestamp
 /// precision.
-fn interval(rows: &Rows<'_>) -> Result<Option<u64>, ResponseError> {
+fn partitions(
+    rows: &Rows<'_>,
+    written: u64,
+    retention_seconds: Option<u64>,
+) -> Result<Option<Partitions>, ResponseError> {
     let (names, values) = (rows.strings("Variable")?, rows.column("Value", |cell| cell.as_str())?);
     let value = |name: &str| Some(values[names.iter().position(|variable| *variable == name)?]);
     let ticks_per_second = match value("TimestampPrecision") {
@@ -153,8 +154,20 @@ fn interval(rows: &Rows<'_>) -> Result<Option<u64>, ResponseError> {
         Some("ns") => 1_000_000_000,
         _ => 1_000,
     };
-    let interval = value("TimePartitionInterval").and_then(|ticks| ticks.parse::<u64>().ok());
-    Ok(interval.map(|interval| interval / ticks_per_second).filter(|interval| *interval > 0))
+    // Older releases print `DataRegionPerDataNode` as a decimal.
+    let number = |name: &str| value(name)?.trim_end_matches(".0").parse::<i64>().ok();
+    let count = |name: &str| u64::try_from(number(name)?).ok();
+    let seconds = |name: &str| Some(number(name)? / ticks_per_second);
+    let interval = seconds("TimePartitionInterval").filter(|interval| *interval > 0);
+    Ok(interval.map(i64::unsigned_abs).map(|interval| Partitions {
+        interval,
+        origin: seconds("TimePartitionOrigin").unwrap_or(0),
+        series_slots: count("SeriesSlotNum").unwrap_or(SERIES_SLOTS),
+        regions_per_member: count("DataRegionPerDataNode").unwrap_or(0),
+        written,
+        retained: retention_seconds
+            .map(|seconds| u32::try_from(seconds.div_ceil(interval)).unwrap_or(u32::MAX).max(1)),
+    }))
 }
 
 fn parse_replicas(

@@ -33,8 +33,9 @@ pub struct IotdbRelease {
     pub removes_members: bool,
     /// Whether the client port listens only on `dn_rpc_address`, not on all interfaces.
     pub binds_rpc_address: bool,
-    /// Whether the release supports `ALTER DATABASE ... WITH DATA_REGION_GROUP_NUM`.
-    pub sets_group_count: bool,
+    /// Whether `ALTER DATABASE` sets `MAX_DATA_REGION_GROUP_NUM` instead of
+    /// `DATA_REGION_GROUP_NUM`, and both dialects list that maximum.
+    pub sets_max_group_count: bool,
     /// Whether `rest_query_default_row_size_limit` caps the `row_limit` of a REST query.
     pub caps_row_limit: bool,
     /// Whether the REST service accepts a cached login without checking the password again.
@@ -72,7 +73,7 @@ pub(super) const V1_3_0: IotdbRelease = IotdbRelease {
     migrates_in_table_dialect: false,
     removes_members: false,
     binds_rpc_address: false,
-    sets_group_count: true,
+    sets_max_group_count: false,
     caps_row_limit: false,
     caches_logins: true,
     lists_min_group_counts: true,
@@ -99,10 +100,10 @@ const V1_3_3: IotdbRelease = IotdbRelease {
 const V1_3_5: IotdbRelease =
     IotdbRelease { since: "1.3.5", binds_rpc_address: true, sends_memory_size: true, ..V1_3_3 };
 
-/// IoTDB 1.3.8 (inferred) drops `DATA_REGION_GROUP_NUM` and caps REST rows: backports 18391 and
+/// IoTDB 1.3.8 (inferred) replaces `DATA_REGION_GROUP_NUM` and caps REST rows: backports 18391 and
 /// 18197, merged after 1.3.7.
 const V1_3_8: IotdbRelease =
-    IotdbRelease { since: "1.3.8", sets_group_count: false, caps_row_limit: true, ..V1_3_5 };
+    IotdbRelease { since: "1.3.8", sets_max_group_count: true, caps_row_limit: true, ..V1_3_5 };
 
 /// IoTDB 2.0 adds tables. As recorded, 2.0.1-beta listens on all interfaces and migrates all
 /// regions in the tree dialect.
@@ -133,13 +134,13 @@ const V2_0_10: IotdbRelease = IotdbRelease {
     ..V2_0_7
 };
 
-/// IoTDB 2.0.11 and 2.0.12 lack `DATA_REGION_GROUP_NUM` (pull request 17988) and the minimum group
-/// counts (17738), cap REST row limits (18149) and restrict `LOAD` (18271). 2.0.10 has none of
+/// IoTDB 2.0.11 and 2.0.12 replace `DATA_REGION_GROUP_NUM` (pull request 17988), lack the minimum
+/// group counts (17738), cap REST row limits (18149) and restrict `LOAD` (18271). 2.0.10 has none of
 /// these changes. That 2.0.11 has them is inferred from their dates and from apache/iotdb-docs,
 /// pull request 1203.
 const V2_0_11: IotdbRelease = IotdbRelease {
     since: "2.0.11",
-    sets_group_count: false,
+    sets_max_group_count: true,
     caps_row_limit: true,
     lists_min_group_counts: false,
     loads_from_data_dir: false,
@@ -199,10 +200,6 @@ impl Releases for Iotdb {
             ),
             "stop all writes to the cluster until the upgrade has finished",
         )))
-    }
-
-    fn can_raise_group_count(&self, version: &str) -> bool {
-        for_version(version).sets_group_count
     }
 
     fn variable_change_warning(&self, variable: &str, value: &str) -> Option<String> {

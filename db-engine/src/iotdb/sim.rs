@@ -7,6 +7,7 @@
 //! until it is loaded. `rows` tracks the rows that a replica lacks.
 
 mod databases;
+mod groups;
 mod joining;
 mod member;
 mod nodes;
@@ -35,7 +36,6 @@ use serde::{Deserialize, Serialize};
 use crate::engine::{self, Login, MemberState, Topology};
 use crate::iotdb::compute::READ_ONLY;
 use crate::iotdb::queries::VERSION;
-use crate::iotdb::releases;
 use crate::iotdb::replication::WAL_FILE_SIZE;
 pub use crate::placement::replica_map::Load;
 use crate::statement::{Answer, Mode, SqlDialect, Statement};
@@ -303,7 +303,9 @@ impl IotdbSim {
             }
             _ if is_mutation && upper.starts_with("ALTER USER") => self.set_password(text),
             _ if is_mutation && upper.starts_with("MIGRATE") => self.migrate(&words, now_ms),
-            _ if is_mutation && upper.starts_with("ALTER") => self.alter(&version, &words),
+            _ if is_mutation && upper.starts_with("ALTER") => {
+                self.set_group_count(&version, &words)
+            }
             _ if is_mutation && upper.starts_with("SET SYSTEM") => {
                 self.set_status(recipient, &upper)
             }
@@ -325,45 +327,6 @@ impl IotdbSim {
         let Some(at) = at else { return refused(508, format!("Path [{path}] does not exist")) };
         self.databases.remove(at);
         Answer::Accepted
-    }
-
-    /// Runs `ALTER DATABASE root.x WITH DATA_REGION_GROUP_NUM=n`. Later writes would create the new
-    /// groups, which is not simulated.
-    fn alter(&mut self, version: &str, words: &[&str]) -> Answer {
-        if !releases::for_version(version).sets_group_count {
-            return refused(700, "mismatched input 'DATA_REGION_GROUP_NUM'".to_owned());
-        }
-        let Some(index) =
-            words.get(2).and_then(|name| self.databases.iter().position(|is| is == name))
-        else {
-            let name = words.get(2).copied().unwrap_or_default();
-            let message = format!("Failed to alter database. The Database {name} doesn't exist.");
-            return refused(500, message);
-        };
-        let number =
-            words.get(4).and_then(|assignment| assignment.split_once('=')?.1.parse::<u64>().ok());
-        let Some(number) = number else {
-            return refused(700, "line 1:51 mismatched input expecting INTEGER_LITERAL".to_owned());
-        };
-        let current = self.group_count(index);
-        if number <= current {
-            return refused(
-                525,
-                format!(
-                    "Failed to alter database. The DataRegionGroupNum could only be increased. \
-                     Current DataRegionGroupNum: {current}, Alter DataRegionGroupNum: {number}"
-                ),
-            );
-        }
-        self.group_counts.insert(self.databases[index].clone(), number);
-        Answer::Accepted
-    }
-
-    /// Returns the target number of data region groups of the database at `index`.
-    fn group_count(&self, index: usize) -> u64 {
-        let configured = self.databases.get(index).and_then(|name| self.group_counts.get(name));
-        let (_, data) = self.regions.group_counts(index);
-        configured.copied().unwrap_or(2).max(data)
     }
 
     /// Runs `SET SYSTEM TO READONLY` or `RUNNING` on all DataNodes, or with `ON LOCAL` only on
@@ -435,7 +398,7 @@ fn is_change(upper: &str) -> bool {
             | [Some("REMOVE"), Some("DATANODE" | "CONFIGNODE"), ..]
             | [Some("ALTER"), Some("USER"), Some("ROOT"), Some("SET")]
             | [Some("MIGRATE"), Some("REGION"), ..]
-            | [Some("ALTER"), Some("DATABASE"), Some(_), Some("WITH")]
+            | [Some("ALTER"), Some("DATABASE"), Some(_), Some("WITH" | "SET")]
             | [Some("SET"), Some("SYSTEM"), Some("TO"), Some("READONLY" | "RUNNING")]
             | [Some("SET"), Some("CONFIGURATION"), Some(_), _]
     )

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::engine::{MemberState, ResponseError, Topology, TopologyMember, Voter, host};
 use crate::iotdb::queries::{CONFIG_NODES, DATABASES_DETAILS, REGIONS, state};
 use crate::iotdb::regions;
+use crate::placement::replica_map::ReplicaMap;
 use crate::rows::Rows;
 use crate::statement::{Answer, Statement};
 use crate::topology::{DataGroup, TopologyPart};
@@ -83,21 +84,10 @@ pub fn read(responses: &[Answer], mut topology: Topology) -> Result<Topology, Re
     let region_responses = responses.get(1..end).filter(|_| !listed.is_empty());
     let replicas =
         region_responses.and_then(|responses| regions::parse_regions(responses, &topology).ok());
-    let replicas = replicas.and_then(|(replicas, _)| replicas.into_shared());
-    let databases = responses.get(end);
-    // Only scale-out plans use the group counts, so missing counts are not an error.
-    let group_counts = group_counts(databases).unwrap_or_default();
+    let replicas = replicas.and_then(ReplicaMap::into_shared);
     data_groups.retain(|_, group| group.holders.len() > 1);
-    let topology = Topology { data_groups: data_groups.into(), group_counts, ..topology };
+    let topology = Topology { data_groups: data_groups.into(), ..topology };
     Ok(Topology { voters, out_of_sync, moving, leaderless, replicas, groups, ..topology })
-}
-
-/// Returns each database's target number of data region groups. IoTDB creates groups until it
-/// reaches the target.
-fn group_counts(response: Option<&Answer>) -> Result<BTreeMap<String, u64>, ResponseError> {
-    let rows = Rows::new(DATABASES_DETAILS, response)?;
-    let (names, max_counts) = (rows.strings("Database")?, rows.counts("MaxDataRegionGroupNum")?);
-    Ok(names.into_iter().map(str::to_owned).zip(max_counts).collect())
 }
 
 fn voters(

@@ -33,6 +33,7 @@ use std::collections::BTreeMap;
 pub(super) use access::add_mqtt;
 
 use crate::cluster::{ClusterSpec, Durability, PoolSpec, Role, VolumeContent};
+use crate::engine::RegionBuffers;
 use crate::engine::{Protocol as _, Replication as _};
 use crate::iotdb::memory::{self, JvmMemory};
 use crate::iotdb::settings::{ALL_INTERFACES, POD_DNS_NAME, RESERVED, RPC_ADDRESS};
@@ -264,10 +265,8 @@ fn env(
     std::iter::once(pod_name).chain(rest).collect()
 }
 
-/// Returns how many more data regions fit in the direct memory of a DataNode that holds `replicas`
-/// region replicas. The buffer sizes come from the settings, and each existing replica counts as
-/// the larger region type.
-pub fn region_capacity(cluster: &ClusterSpec, pool: &PoolSpec, replicas: u64) -> Option<u64> {
+/// Returns the direct memory that a DataNode's regions reserve. The sizes come from the settings.
+pub fn region_buffers(cluster: &ClusterSpec, pool: &PoolSpec) -> Option<RegionBuffers> {
     if pool.role == Role::Control {
         return None;
     }
@@ -279,11 +278,19 @@ pub fn region_capacity(cluster: &ClusterSpec, pool: &PoolSpec, replicas: u64) ->
     let schema = bytes("schema_region_ratis_log_appender_buffer_size_max", memory::RATIS_BUFFER);
     let data = if has_ratis_data_regions(cluster, pool) {
         bytes("data_region_ratis_log_appender_buffer_size_max", memory::RATIS_BUFFER)
+    } else if has_no_wal_buffer(cluster, pool) {
+        0
     } else {
         bytes(WAL_BUFFER_SIZE, memory.wal_buffer().unwrap_or(memory::WAL_BUFFER))
     };
-    let reserved = replicas.saturating_mul(schema.max(data));
-    memory.region_buffer_bytes().saturating_sub(reserved).checked_div(data)
+    Some(RegionBuffers { schema, data, available: memory.region_buffer_bytes() })
+}
+
+/// See `DataRegion.getAcquireDirectBufferMemCost` in IoTDB 2.0.12.
+fn has_no_wal_buffer(cluster: &ClusterSpec, pool: &PoolSpec) -> bool {
+    let setting = |name| pool.setting(cluster, name).unwrap_or_default().trim();
+    setting(replication::WAL_MODE) == "DISABLE"
+        || setting(replication::PROTOCOL).ends_with("SimpleConsensus")
 }
 
 fn has_ratis_data_regions(cluster: &ClusterSpec, pool: &PoolSpec) -> bool {

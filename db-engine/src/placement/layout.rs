@@ -200,7 +200,7 @@ impl Layout {
     ///
     /// # Errors
     /// [`InvalidGroup`]. The layout is then unchanged.
-    pub fn reserve_space(&mut self, reserved: &[Replica]) -> Result<(), InvalidGroup> {
+    fn reserve_space(&mut self, reserved: &[Replica]) -> Result<(), InvalidGroup> {
         let index = to_u32(self.group_count());
         self.push(Group { kind: RegionKind::Data, database: 0, leader: None }, reserved)?;
         self.reserved_group = Some(index);

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::placement::layout::{
     Group, InvalidGroup, Layout, LayoutMember, MoveRole, RegionKind, Replica,
 };
@@ -20,14 +22,31 @@ pub struct ReplicaMap {
     pub has_sizes: bool,
     /// The database's time partition interval and partition counts, if the database reports them.
     pub partitions: Option<Partitions>,
+    /// The size of each group's part of the partition table, by group ID. Empty if the database
+    /// has no such table.
+    pub slots: BTreeMap<i64, SlotCounts>,
     pub layout: Layout,
 }
 
-/// A database's time partitioning. Each partition's writes go to one region group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SlotCounts {
+    /// The series slots that have ever written to the group.
+    pub series: u64,
+    /// The time partitions of all these slots together.
+    pub time: u64,
+}
+
+/// A cluster's partitioning. The writes of one series slot in one time partition go to one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Partitions {
     /// The length of a partition in seconds.
     pub interval: u64,
+    /// The start of any one partition, in Unix seconds.
+    pub origin: i64,
+    /// The number of slots into which each database hashes its devices.
+    pub series_slots: u64,
+    /// The data regions per member that the database aims for, or 0 for half the member's CPUs.
+    pub regions_per_member: u64,
     /// The largest number of partitions in any group.
     pub written: u64,
     /// The number of partitions retained. `None` if some are retained forever, as far as the
@@ -113,7 +132,8 @@ impl ReplicaMap {
             layout.push(group, &replicas)?;
         }
         let groups = groups.into_keys().collect();
-        Ok(Self { members: names, groups, databases, has_sizes, partitions: None, layout })
+        let (partitions, slots) = (None, BTreeMap::new());
+        Ok(Self { members: names, groups, databases, has_sizes, partitions, slots, layout })
     }
 
     /// Returns the map for a topology, or `None` if there are no region groups.

@@ -1,229 +1,129 @@
-//! Properties of the forecast of new members' shares, compared with a simulation of each time partition.
+//! The prediction of IoTDB's partition table, compared with a real cluster, and the forecast of the members' loads, compared with
+//! a simulation of each time partition.
 
-use db_engine::placement::forecast::{
-    BalanceForecast, ForecastMember, NeverBalanced, ROWS_MAX, WriteLoad, forecast,
-};
+use std::collections::VecDeque;
+
+use db_engine::placement::forecast::{BalanceForecast, ForecastMember};
+use db_engine::placement::layout::{MoveRole, RegionKind};
+use db_engine::placement::replica_map::{Partitions, ReplicaMap, ReportedReplica, SlotCounts};
+use db_engine::placement::slots::{SlotTable, predict};
 use proptest::prelude::*;
 
 use crate::config::proptest_config;
 
-/// Members for which a partition divides evenly: each unit of weight receives 7 bytes.
-fn members() -> impl Strategy<Value = Vec<ForecastMember>> {
-    let member = (0..2_000_u64, 1..4_u64, any::<bool>());
-    prop::collection::vec(
-        member.prop_map(|(bytes, weight, is_new)| ForecastMember { bytes, weight, is_new }),
-        1..7,
-    )
+/// One database with a schema group, and data groups of `replicas` replicas on adjacent members.
+fn database(members: usize, replicas: usize, active: u64, slots: &[u64]) -> ReplicaMap {
+    let all = std::iter::once(active).chain(slots.iter().copied());
+    let reported = all.clone().enumerate().flat_map(|(group, series)| {
+        (0..replicas).map(move |at| ReportedReplica {
+            group: group as i64,
+            kind: if group == 0 { RegionKind::Schema } else { RegionKind::Data },
+            database: "root.fleet".to_owned(),
+            member: ((group * replicas + at) % members).to_string(),
+            bytes: Some(if group == 0 { 0 } else { series * 30 }),
+            is_leader: at == 0,
+        })
+    });
+    let members = (0..members).map(|member| (member.to_string(), MoveRole::Balanced));
+    let slots = (0..).zip(all.map(|series| SlotCounts { series, time: series * 3 })).collect();
+    ReplicaMap { slots, ..ReplicaMap::new(members.collect(), reported.collect()).unwrap() }
 }
 
-fn flow(members: &[ForecastMember], kept: Option<u32>, tolerance: u32) -> WriteLoad {
-    let weights: u64 = members.iter().map(|it| it.weight).sum();
-    WriteLoad { partition_bytes: weights * 7, kept, interval: 60, tolerance }
+fn table(active: u64, slots: &[u64]) -> SlotTable {
+    SlotTable::all(&database(3, 2, active, slots)).remove(0)
 }
 
-/// Simulates one partition at a time. Old data is counted in units of 1/`kept` bytes, and new data as a queue of partitions.
-struct PartitionModel {
-    old: Vec<u128>,
-    kept: Option<u32>,
-    new: Vec<std::collections::VecDeque<u64>>,
-    sums: Vec<u128>,
+/// The expected values are the increases of `TimeSlotNum` in one time partition of IoTDB 2.0.12.
+#[test]
+fn slots_spread_as_in_a_real_cluster() {
+    let sorted = |mut slots: Vec<u64>| {
+        slots.sort_unstable();
+        slots
+    };
+    let large = table(925, &[462, 463]);
+    assert_eq!(large.spread(2), [462, 463]);
+    assert_eq!(sorted(large.spread(4)), [212, 213, 250, 250]);
+    let split_again = table(925, &[462, 463, 212, 213]);
+    assert_eq!(split_again.spread(4), [250, 250, 212, 213]);
+    assert_eq!(split_again.grown_count(6), 6);
+    assert_eq!(sorted(split_again.spread(6)), [130, 131, 166, 166, 166, 166]);
+    let small = table(20, &[10, 10]);
+    assert_eq!(small.spread(4), [10, 10, 0, 0]);
+    assert_eq!((large.needed_count(4, 1), small.needed_count(4, 1)), (Some(4), None));
 }
 
-impl PartitionModel {
-    fn new(members: &[ForecastMember], kept: Option<u32>) -> Self {
-        let scale = u128::from(kept.unwrap_or(1));
-        let old = members.iter().map(|it| u128::from(it.bytes) * scale).collect();
-        let (new, sums) = (vec![Default::default(); members.len()], vec![0; members.len()]);
-        Self { old, kept, new, sums }
-    }
-
-    fn step(&mut self, members: &[ForecastMember]) {
-        for (index, member) in members.iter().enumerate() {
-            if self.kept.is_some() {
-                self.old[index] -= u128::from(member.bytes).min(self.old[index]);
-            }
-            self.new[index].push_back(member.weight * 7);
-            self.sums[index] += u128::from(member.weight * 7);
-            if self.kept.is_some_and(|kept| self.new[index].len() > kept as usize) {
-                self.sums[index] -= u128::from(self.new[index].pop_front().unwrap());
-            }
-        }
-    }
-
-    /// Each member's data, in units of 1/`kept` bytes.
-    fn loads(&self) -> Vec<u128> {
-        let scale = u128::from(self.kept.unwrap_or(1));
-        self.old.iter().zip(&self.sums).map(|(old, new)| old + new * scale).collect()
-    }
-
-    /// Each load in thousandths of its share, as a fraction.
-    fn ratios(&self, members: &[ForecastMember]) -> Vec<(u128, u128)> {
-        let loads = self.loads();
-        let (all, weights) =
-            (loads.iter().sum::<u128>(), members.iter().map(|it| it.weight).sum::<u64>());
-        let ratio = |(load, it): (&u128, &ForecastMember)| {
-            (load * u128::from(weights) * 1000, all * u128::from(it.weight))
-        };
-        loads.iter().zip(members).map(ratio).collect()
-    }
-
-    fn is_balanced(&self, members: &[ForecastMember], tolerance: u32) -> bool {
-        let within = |(load, share): &(u128, u128)| {
-            load.abs_diff(1000 * share) <= u128::from(tolerance) * share
-        };
-        self.ratios(members).iter().all(within)
-    }
-}
-
-fn assert_matches_model(members: &[ForecastMember], flow: &WriteLoad, found: &BalanceForecast) {
-    assert!(!found.rows.is_empty() && found.rows.len() <= ROWS_MAX);
-    assert_eq!(found.rows[0].partitions, 0);
-    for (one, next) in found.rows.iter().zip(&found.rows[1..]) {
-        assert!(one.partitions < next.partitions);
-        assert!(
-            one.max_load >= next.max_load && one.min_load <= next.min_load,
-            "towards balance: {one:?} {next:?}"
-        );
-    }
-    let mut model = PartitionModel::new(members, flow.kept);
-    let mut at = 0;
-    for row in &found.rows {
-        while at < row.partitions {
-            model.step(members);
-            at += 1;
-        }
-        let scale = u128::from(flow.kept.unwrap_or(1));
-        let bytes: Vec<u128> = model.loads().iter().map(|it| it.div_ceil(scale)).collect();
-        let sum: u128 = bytes.iter().sum();
-        assert_eq!(row.bytes, sum, "held at first, and written, less expired");
-        let new =
-            bytes.iter().zip(members).filter(|(_, it)| it.is_new).map(|(it, _)| it).sum::<u128>();
-        assert_eq!(u128::from(row.share_of_new), new * 1000 / sum.max(1));
-        let ratios = model.ratios(members);
-        if ratios.iter().all(|(_, share)| *share > 0) {
-            let most = ratios.iter().map(|(load, share)| load.div_ceil(*share)).max();
-            let least = ratios.iter().map(|(load, share)| load / share).min();
-            assert_eq!(
-                (Some(u128::from(row.max_load)), Some(u128::from(row.min_load))),
-                (most, least)
-            );
-        }
-    }
+#[test]
+fn only_small_groups_are_young() {
+    let map = database(3, 2, 1000, &[480, 480, 25, 15]);
+    assert_eq!(SlotTable::all(&map)[0].history(&map.layout), [1, 2, 3]);
 }
 
 proptest! {
     #![proptest_config(proptest_config(256))]
 
     #[test]
-    fn forecast_matches_simulation(
-        members in members(),
-        kept in 1..100_u32,
-        tolerance in 0..200_u32,
+    fn every_active_slot_has_one_group(
+        slots in prop::collection::vec(1..150_u64, 1..7),
+        count in 0..2_000_u64,
     ) {
-        let flow = flow(&members, Some(kept), tolerance);
-        let found = forecast(&members, &flow);
-        assert_matches_model(&members, &flow, &found);
-        let mut model = PartitionModel::new(&members, flow.kept);
-        let mut first = 0;
-        while !model.is_balanced(&members, tolerance) {
-            model.step(&members);
-            first += 1;
-        }
-        prop_assert_eq!(found.balanced_after, Ok(first));
-        prop_assert_eq!(found.balanced_seconds, Some(first * 60));
-        prop_assert_eq!(found.rows.last().map(|it| it.partitions), Some(first));
-        for _ in 0..kept {
-            model.step(&members);
-            prop_assert!(model.is_balanced(&members, tolerance), "the members stay balanced");
-        }
+        let active = slots.iter().sum();
+        prop_assert_eq!(table(active, &slots).spread(count).iter().sum::<u64>(), active);
     }
 
     #[test]
-    fn new_data_balances_without_retention(members in members(), tolerance in 100..200_u32) {
-        let flow = flow(&members, None, tolerance);
-        let found = forecast(&members, &flow);
-        assert_matches_model(&members, &flow, &found);
-        let mut model = PartitionModel::new(&members, None);
-        let mut first = 0;
-        while !model.is_balanced(&members, tolerance) {
-            model.step(&members);
-            first += 1;
-        }
-        prop_assert_eq!(found.balanced_after, Ok(first));
+    fn the_needed_groups_give_new_members_their_share(
+        old in 3..9_usize,
+        new in 1..4_usize,
+        replicas in 1..4_usize,
+        per_member in 1..4_usize,
+    ) {
+        let groups = old * per_member;
+        let slots = vec![1000 / groups as u64; groups];
+        let map = database(old, replicas, slots.iter().sum(), &slots);
+        let table = &SlotTable::all(&map)[0];
+        let count = table.needed_count((old + new) as u64, new as u64).unwrap();
+        let growth = predict(&map.layout.with_new_members(new as u32), [(table, count)]);
+        let bytes = |from: usize| growth[from..].iter().map(|member| member.bytes).sum::<f64>();
+        let (share, fair) = (bytes(old) / bytes(0), new as f64 / (old + new) as f64);
+        prop_assert!((0.7 * fair..=1.3 * fair).contains(&share), "{share} instead of {fair}");
     }
 
     #[test]
-    fn large_numbers_do_not_overflow(
-        bytes in prop::collection::vec(0..1_u64 << 59, 1..8),
-        weight in 1..u64::MAX,
-        written in 0..1_u64 << 62,
-        kept in any::<Option<u32>>(),
-        tolerance in any::<u32>(),
+    fn the_forecast_matches_a_simulation(
+        members in prop::collection::vec((1..2_000_u64, 90..110_u64), 1..6),
+        written in 1..20_u64,
+        retained in 1..40_u32,
     ) {
-        let is_even = |it: &u64| it.is_multiple_of(2);
-        let member = |it: &u64| ForecastMember { bytes: *it, weight, is_new: is_even(it) };
-        let members: Vec<ForecastMember> = bytes.iter().map(member).collect();
-        let flow = WriteLoad { partition_bytes: written, kept, interval: u64::MAX, tolerance };
-        let found = forecast(&members, &flow);
-        prop_assert!(found.rows.len() <= ROWS_MAX && !found.rows.is_empty());
-        let pairs = found.rows.iter().zip(&found.rows[1..]);
-        for (one, next) in pairs {
-            prop_assert!(one.max_load >= next.max_load && one.min_load <= next.min_load);
+        let members = Vec::from_iter(members.into_iter().enumerate().map(|(at, (bytes, growth))| {
+            ForecastMember { bytes, growth: growth as f64, weight: 1, is_new: at == 0 }
+        }));
+        let partitions = Partitions {
+            interval: 1,
+            origin: 0,
+            series_slots: 1_000,
+            regions_per_member: 0,
+            written,
+            retained: Some(retained),
+        };
+        let forecast = BalanceForecast { members: &members, partitions };
+        let stored = written.min(retained.into());
+        let old = Vec::from_iter(members.iter().map(|member| member.bytes as f64 / stored as f64));
+        let mut queue = VecDeque::from(vec![old; stored as usize]);
+        let mut balanced_since = None;
+        for count in 0..=u64::from(retained) {
+            let held = |at: usize| queue.iter().map(|partition| partition[at]).sum::<f64>();
+            let all: f64 = (0..members.len()).map(held).sum();
+            let fullest = (0..members.len()).map(held).fold(0.0, f64::max) * members.len() as f64;
+            let row = forecast.after(count);
+            prop_assert!((f64::from(row.share_of_new) - 1000.0 * held(0) / all).abs() < 0.51);
+            prop_assert!((row.max_load as f64 - 1000.0 * fullest / all).abs() < 0.51);
+            let is_balanced = row.max_load <= 1100 && row.min_load >= 900;
+            balanced_since = balanced_since.or(Some(count)).filter(|_| is_balanced);
+            queue.push_back(members.iter().map(|member| member.growth).collect());
+            if queue.len() > retained as usize {
+                queue.pop_front();
+            }
         }
+        prop_assert_eq!(forecast.balanced_after(100), balanced_since);
     }
-}
-
-#[test]
-fn never_balanced_reports_reason() {
-    let holder = |bytes, weight| ForecastMember { bytes, weight, is_new: false };
-    let flow = WriteLoad { partition_bytes: 10, kept: None, interval: 60, tolerance: 0 };
-    let why = |members: &[ForecastMember], flow: &WriteLoad| forecast(members, flow).balanced_after;
-    let uneven = [holder(100, 1), holder(0, 1)];
-    assert_eq!(why(&uneven, &flow), Err(NeverBalanced::ZeroTolerance));
-    assert_eq!(why(&[], &flow), Err(NeverBalanced::NoTargets));
-    assert_eq!(why(&[holder(100, 0)], &flow), Err(NeverBalanced::NoTargets));
-    let nothing = WriteLoad { partition_bytes: 0, kept: Some(4), ..flow };
-    assert_eq!(why(&uneven, &nothing), Err(NeverBalanced::NothingWritten));
-    assert_eq!(forecast(&uneven, &nothing).rows.len(), 5);
-    let far = [holder(1 << 61, 1), holder(0, 1)];
-    assert_eq!(
-        why(&far, &WriteLoad { partition_bytes: 2, tolerance: 0, ..flow }),
-        Err(NeverBalanced::ZeroTolerance)
-    );
-    assert_eq!(why(&[holder(u64::MAX, 1)], &flow), Err(NeverBalanced::TooMuchData));
-    assert_eq!(why(&[holder(7, 1), holder(7, 1)], &flow), Ok(0));
-}
-
-/// A member with weight 0 keeps its old data until that expires, and is excluded from the balance.
-#[test]
-fn zero_weight_counts_only_in_total() {
-    let holder = |bytes, weight, is_new| ForecastMember { bytes, weight, is_new };
-    let members = [holder(90, 0, false), holder(30, 1, false), holder(0, 1, true)];
-    let flow = WriteLoad { partition_bytes: 20, kept: Some(3), interval: 1, tolerance: 0 };
-    let found = forecast(&members, &flow);
-    assert_eq!(found.balanced_after, Ok(3));
-    let bytes: Vec<u128> = found.rows.iter().map(|it| it.bytes).collect();
-    assert_eq!(bytes, [120, 100, 80, 60]);
-    let most: Vec<u64> = found.rows.iter().map(|it| it.max_load).collect();
-    assert_eq!(most, [2000, 1500, 1200, 1000]);
-}
-
-/// A member whose share of a 10-byte partition is 0.01 bytes still counts towards the balance.
-#[test]
-fn fractional_share_counts_towards_balance() {
-    let holder = |bytes, weight| ForecastMember { bytes, weight, is_new: false };
-    let members = [holder(100, 1), holder(9_900, 999)];
-    let flow = WriteLoad { partition_bytes: 10, kept: Some(3), interval: 1, tolerance: 0 };
-    let found = forecast(&members, &flow);
-    assert_eq!((found.rows[0].max_load, found.rows[0].min_load), (10_000, 990));
-    assert_eq!(found.balanced_after, Ok(3));
-}
-
-#[test]
-fn new_member_has_its_share_once_old_partitions_expire() {
-    let old = ForecastMember { bytes: 100, weight: 1, is_new: false };
-    let new = ForecastMember { bytes: 0, weight: 1, is_new: true };
-    let load = WriteLoad { partition_bytes: 20, kept: Some(5), interval: 604_800, tolerance: 0 };
-    let result = forecast(&[old, new], &load);
-    assert_eq!((result.balanced_after, result.rows[1].share_of_new), (Ok(5), 100));
 }

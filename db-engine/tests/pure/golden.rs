@@ -148,7 +148,7 @@ fn small_member_gets_smaller_buffers() {
     assert_eq!(buffer(&sized_pool(2, &[])), None);
     let set = [("wal_buffer_size_in_byte", "1048576")];
     assert_eq!(buffer(&sized_pool(1, &set)), text("1048576"));
-    let capacity = |pool: &PoolSpec, held| engine.region_capacity(&bare, pool, held);
+    let capacity = |pool: &PoolSpec, held| Some(engine.region_buffers(&bare, pool)?.room(held));
     assert_eq!(
         (capacity(&sized_pool(8, &[]), 0), capacity(&sized_pool(8, &[]), 20)),
         (Some(35), Some(15))
@@ -158,7 +158,7 @@ fn small_member_gets_smaller_buffers() {
         (Some(0), Some(25))
     );
     assert_eq!(capacity(&sized_pool(1, &set), 4), Some(102));
-    assert_eq!(engine.region_capacity(&bare, &pool(Role::Control), 0), None);
+    assert_eq!(engine.region_buffers(&bare, &pool(Role::Control)), None);
 }
 
 #[test]

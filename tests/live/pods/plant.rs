@@ -7,6 +7,7 @@ mod fixes;
 mod import;
 mod lifecycle;
 mod rest_front;
+mod split;
 mod upgrade;
 mod zones;
 

@@ -146,7 +146,7 @@ const CASES: &[Case] = &[
     case("pool-removed-interrupted").setup(stop_during_pool_removal),
     case("pool-removed-refused").setup(make_database_unreachable),
     case("pool-exchanged").extra_goldens(&["plan.json"]),
-    case("scale-out-split").setup(load_year_of_data),
+    case("scale-out-split").setup(load_small_year_of_data),
     case("migration-speed").setup(load_year_of_data),
     case("nodes-first-apply").first(),
     case("nodes-first-apply-znbase").first(),

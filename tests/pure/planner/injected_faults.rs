@@ -426,6 +426,12 @@ pub(super) fn load_year_of_data(sandbox: &Sandbox, _: &Stack) {
     assert!(sandbox.modify_cluster(|cluster| cluster.load_database("tsdb/history", load).is_ok()));
 }
 
+/// Leaves the members enough memory for more region groups.
+pub(super) fn load_small_year_of_data(sandbox: &Sandbox, _: &Stack) {
+    let load = Load { databases: 2, groups: 12, bytes: 1 << 30, partitions: 52 };
+    assert!(sandbox.modify_cluster(|cluster| cluster.load_database("tsdb/history", load).is_ok()));
+}
+
 /// Fills four KaiwuDB ranges to just below the automatic split size.
 pub(super) fn load_four_large_ranges(sandbox: &Sandbox, _: &Stack) {
     let load = Load { databases: 1, groups: 4, bytes: 500 << 20, partitions: 1 };

@@ -1,6 +1,7 @@
 //! Tests redundant safety checks in isolation. A lifecycle test cannot detect a missing check while another check covers for it.
 
 mod region_impact;
+mod group_split;
 mod data;
 mod completion;
 mod claim_ids;

@@ -83,31 +83,6 @@ fn no_region_moves_without_migrate() {
     assert_eq!(region_counts(&world, &four)[3], 0);
 }
 
-/// IoTDB cannot split existing regions. Databases get more region groups for new series instead. The new member gets a share of
-/// those, so fewer regions move.
-#[test]
-fn split_adds_region_groups_and_moves_fewer() {
-    let (world, four) = (loaded(), stack(&text(4, "split")));
-    let moved = moves(&plan(&world, &stack(&text(4, "migrate")))).len();
-    let plan = apply_all(&world, &four);
-    let raised: Vec<&str> = plan
-        .steps
-        .values()
-        .map(|step| step.title.as_str())
-        .filter(|title| title.contains("`ALTER DATABASE "))
-        .collect();
-    assert_eq!(
-        raised,
-        [
-            "increase the data region groups of root.load0 from 5 to 7 (new series only): `ALTER DATABASE root.load0 \
-             WITH DATA_REGION_GROUP_NUM=7`"
-        ]
-    );
-    let moves = moves(&plan).len();
-    assert!((1..moved).contains(&moves), "{moves} of {moved}");
-    assert!(super::plan(&world, &four).is_empty(), "{:#?}", super::plan(&world, &four));
-}
-
 /// IoTDB refuses to migrate such regions.
 #[test]
 fn simple_consensus_migration_is_refused() {

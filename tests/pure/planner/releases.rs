@@ -1,7 +1,6 @@
 //! Plans for releases that cannot work, that lack a feature, or that are newer than the release table.
 
 use db_engine::drivers::driver;
-use db_engine::placement::replica_map::Load;
 use tsinfra::plan::rule::Rule;
 
 use super::*;
@@ -137,27 +136,6 @@ fn client_address_change_warns() {
     assert!(!has_note(&plan(&world, &stack(&kept)), warning));
     apply_all(&world, &stack(&new));
     assert!(!has_note(&plan(&world, &stack(&new)), warning), "all pods have the new address");
-}
-
-#[test]
-fn split_only_moves_regions_on_releases_without_the_keyword() {
-    for (from, to, alters) in
-        [("2.0.10", "2.0.10", true), ("2.0.11", "2.0.11", false), ("2.0.10", "2.0.11", false)]
-    {
-        let world = sandbox();
-        apply_all(&world, &stack(&iotdb(from)));
-        let load = Load { databases: 2, groups: 10, bytes: 1 << 30, partitions: 4 };
-        assert!(
-            world.modify_cluster(|cluster| cluster.load_database("tsdb/history", load).is_ok())
-        );
-        let four = stack(&iotdb(to).replace("nodes     = 3", "nodes = 4\nscale_out = \"split\""));
-        let applied = apply_all(&world, &four);
-        let has_step = |words: &str| applied.steps.values().any(|step| step.title.contains(words));
-        assert_eq!(has_step("ALTER DATABASE"), alters, "{from} to {to}");
-        assert_eq!(has_note(&applied, "only moves regions, like `migrate`"), !alters);
-        assert!(has_step("move region"), "{from} to {to}");
-        assert!(plan(&world, &four).is_empty());
-    }
 }
 
 #[test]

@@ -145,6 +145,8 @@ async fn observe_inventory(
     for (name, cluster) in &mut inventory.clusters {
         let reset = StepName::ResetMigration(name).into();
         cluster.is_migration_limited &= !outcome.done.contains(&reset);
+        cluster.is_group_policy_changed &=
+            !outcome.done.contains(&StepName::ResetGroups(name).into());
         cluster.is_wal_size_lowered &= !outcome.done.contains(&StepName::ResetWal(name).into());
         for (pod, sent) in &mut cluster.online_settings {
             sent.is_confirmed |= outcome.done.contains(&StepName::SetOnline(name, pod).into());

@@ -49,8 +49,8 @@ pub(crate) const POOL: [Key; 10] = [
         "scale_out",
         ValueType::Keyword(|| ScaleOut::ALL.map(ScaleOut::as_str).into()),
         "Controls how tsinfra rebalances existing data when you scale out. `none` moves nothing, \
-         and `migrate` moves whole regions or vgroups to the new members. `split` also adds \
-         shards: it adds IoTDB region groups for new series (if the release supports that), and \
+         and `migrate` moves whole regions or vgroups to the new members. `split` adds shards: \
+         it adds IoTDB region groups for new data instead of moving the existing data, and \
          splits vgroups in TDengine's enterprise edition. KaiwuDB always rebalances \
          automatically: `migrate` waits for the rebalancing, and `split` first splits large \
          ranges.",

@@ -66,6 +66,9 @@ pub struct GrowthForecast {
     pub new_member_share: u32,
     /// The length of a time partition in seconds.
     pub interval: u64,
+    /// The start of any one time partition, in Unix seconds.
+    #[serde(default)]
+    pub origin: i64,
     /// The bytes written per time partition, across all replicas.
     pub partition_bytes: u64,
     /// The number of time partitions retained, or `None` if unlimited or unknown.

@@ -41,7 +41,7 @@ use crate::planner::steps::databases::{
 use crate::planner::steps::pool::PoolOperation;
 use crate::planner::steps::provision::{admit_members, bootstrap_cluster, join};
 use crate::planner::steps::rebalance::redistribute::EvacuationForecast;
-use crate::planner::steps::rebalance::{await_rebalance, limit_migration, redistribute};
+use crate::planner::steps::rebalance::{await_rebalance, redistribute, temporary_settings};
 use crate::planner::steps::replace::replace_member;
 use crate::planner::steps::replace::replace_member::MemberReplacement;
 use crate::planner::steps::restart::rolling_restart::RollingRestart;
@@ -99,7 +99,7 @@ fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         move_regions(input, plan, cluster, evacuation);
     }
     await_rebalance::steps(input, plan);
-    clusters().for_each(|cluster| limit_moves(input, plan, cluster));
+    clusters().for_each(|cluster| change_settings_temporarily(input, plan, cluster));
 }
 
 /// Adds the steps that protect those of any operation, and orders them first.
@@ -157,11 +157,17 @@ fn move_regions(
     }
 }
 
-/// Puts the migration speed limit in effect for every move of a cluster.
-fn limit_moves(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
-    let moves = plan.moves.get(cluster.name).cloned().unwrap_or_default();
-    let limit = limit_migration::steps(input, plan, cluster, &moves);
-    plan.steps.order_after(moves, limit);
+/// Puts each temporary setting in effect for the steps that need it.
+fn change_settings_temporarily(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+) {
+    for steps in [temporary_settings::unlock_group_counts, temporary_settings::limit_migration] {
+        if let Some(order) = steps(input, plan, cluster) {
+            plan.steps.order_after(order.users, Some(order.setting));
+        }
+    }
 }
 
 /// Clears stalled replication before all steps that wait for replicas to catch up, which would

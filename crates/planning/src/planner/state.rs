@@ -206,6 +206,7 @@ fn note_online_settings(input: &PlanInput<'_>, plan: &Plan, inventory: &mut Inve
 fn note_temporary_settings(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
     for (name, entry) in &mut inventory.clusters {
         entry.is_migration_limited |= steps.contains_key(&StepName::LimitMigration(name).into());
+        entry.is_group_policy_changed |= steps.contains_key(&StepName::UnlockGroups(name).into());
         entry.is_wal_size_lowered |= steps.contains_key(&StepName::RollWal(name).into());
     }
 }

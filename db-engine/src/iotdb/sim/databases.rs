@@ -94,6 +94,7 @@ impl IotdbSim {
             .iter()
             .filter_map(|(name, options)| Some((name.clone(), ttl_ms(options)?)));
         self.ttls.extend(ttls);
+        self.group_counts.extend(observed.group_counts.clone());
     }
 }
 

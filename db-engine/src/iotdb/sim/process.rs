@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{IotdbBootstrap, IotdbSim, MemberKind, Ports, RootPassword, StartParameters};
 use crate::engine::Topology;
 use crate::iotdb::compute::{READ_ONLY, STATUS_VARIABLE};
+use crate::iotdb::groups::{CUSTOM, POLICY};
 use crate::iotdb::replication::WAL_MODE;
 use crate::placement::replica_map::{Load, LoadError, ReplicaMap};
 use crate::process::{DatabaseProcess, ProcessKind, RemovalReaction, Simulation};
@@ -53,6 +54,11 @@ impl Simulation for IotdbSim {
             };
         }
         let is_config_node = process.kind == ProcessKind::ConfigNode;
+        if is_config_node && process.value(POLICY) == CUSTOM {
+            self.configured.insert(POLICY.to_owned(), CUSTOM.to_owned());
+        } else if is_config_node {
+            self.configured.remove(POLICY);
+        }
         let kind = if is_config_node { MemberKind::ConfigNode } else { MemberKind::DataNode };
         let seed = match kind {
             MemberKind::ConfigNode => process.value("cn_seed_config_node"),

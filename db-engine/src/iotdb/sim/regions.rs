@@ -14,11 +14,11 @@ use crate::iotdb::regions::{self, UNITS};
 use crate::placement::evacuate::evacuate;
 use crate::placement::fill::PlacementGoal;
 use crate::placement::layout::{Group, Layout, LayoutMember, MoveRole, RegionKind, Replica};
-use crate::placement::replica_map::{Load, LoadError, ReplicaMap};
+use crate::placement::replica_map::{Load, LoadError, ReplicaMap, SlotCounts};
 use crate::process::SimulatedRestoreError;
 
-/// The number of series slots with data in each region.
-const SERIES_SLOTS: u64 = 6;
+/// The series slots with data in each database. About 3,000 devices fill this many.
+const ACTIVE_SLOTS: u64 = 950;
 
 /// How many candidate members [`deal`] compares when it places one replica. The limit keeps the
 /// running time linear.
@@ -34,6 +34,9 @@ pub(super) struct Region {
     database: u32,
     bytes: u64,
     partitions: u64,
+    /// With `None`, the database's groups have equal parts of [`ACTIVE_SLOTS`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    slots: Option<SlotCounts>,
     /// The IDs of the nodes that hold a replica. The first node that can lead is the leader.
     pub(super) nodes: Vec<i64>,
     /// Maps each draining node that still holds a replica of this region to the node that has
@@ -128,6 +131,7 @@ impl IotdbSim {
                 database: index % load.databases,
                 bytes,
                 partitions,
+                slots: None,
                 nodes: members.into_iter().map(|member| nodes[member]).collect(),
                 copies: BTreeMap::new(),
                 migration: None,
@@ -171,6 +175,7 @@ impl IotdbSim {
                 database: u32::try_from(database).unwrap_or(u32::MAX),
                 bytes,
                 partitions: u64::from(!is_schema),
+                slots: None,
                 nodes,
                 copies: BTreeMap::new(),
                 migration: None,
@@ -200,6 +205,7 @@ impl IotdbSim {
                 database: layout.group(group).database,
                 bytes: sizes.max().filter(|_| observed.has_sizes && !is_schema).unwrap_or(0),
                 partitions: if is_schema { 0 } else { written },
+                slots: observed.slots.get(id).copied(),
                 nodes: holders.iter().filter_map(|member| nodes[*member as usize]).collect(),
                 copies: BTreeMap::new(),
                 migration: None,
@@ -364,7 +370,14 @@ pub(super) fn rows(
     let mut rows = Vec::new();
     let regions =
         sim.regions.0.iter().enumerate().filter(|(_, region)| kinds.contains(&region.is_schema));
+    let mut siblings: BTreeMap<(u32, bool), u64> = BTreeMap::new();
+    for region in sim.regions.0.iter() {
+        *siblings.entry((region.database, region.is_schema)).or_default() += 1;
+    }
     for (at, region) in regions {
+        let series = (ACTIVE_SLOTS / siblings[&(region.database, region.is_schema)]).max(1);
+        let time = region.partitions.saturating_mul(series);
+        let slots = region.slots.unwrap_or(SlotCounts { series, time });
         let can_lead =
             |id: &&i64| sim.nodes.get(id).is_some_and(|node| node.can_lead(**id, now_ms));
         let leader = region.nodes.iter().find(can_lead);
@@ -381,8 +394,8 @@ pub(super) fn rows(
                         .unwrap_or_else(|| node.region_status(node_id, now_ms))
                 ),
                 json!(sim.databases.get(region.database as usize)),
-                json!(SERIES_SLOTS),
-                json!(region.partitions * SERIES_SLOTS),
+                json!(slots.series),
+                json!(slots.time),
                 json!(node_id),
                 json!(node.address),
                 json!(node.ports.rpc),

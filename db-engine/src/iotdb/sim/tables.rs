@@ -16,7 +16,9 @@ pub(super) fn is_query(dialect: SqlDialect, upper: &str) -> bool {
                 || parse_node_filter(upper).is_some()
         }
         SqlDialect::TableModel
-            if [queries::TABLE_DATABASES.text, queries::VERSION.text].contains(&upper) =>
+            if [queries::TABLE_DATABASES, queries::DATABASES_DETAILS, queries::VERSION]
+                .iter()
+                .any(|query| query.text == upper) =>
         {
             true
         }
@@ -49,6 +51,9 @@ pub(super) fn table(
     if !dialect.is_default() && upper == queries::TABLE_DATABASES.text {
         return Some(queries::TABLE_DATABASES.table(super::databases::table_databases(sim)));
     }
+    if !dialect.is_default() && upper == queries::DATABASES_DETAILS.text {
+        return Some(table_details(sim));
+    }
     let (show, mut rows) = match parse_node_filter(upper) {
         Some(nodes) => (queries::REGIONS, regions::rows(sim, now_ms, &[true, false], Some(&nodes))),
         None => find(upper).map(|(show, rows)| (show, rows(sim, now_ms)))?,
@@ -57,6 +62,17 @@ pub(super) fn table(
         rows.retain(|row| row[at].as_str().is_some_and(|database| is_shown(dialect, database)));
     }
     Some(show.table(rows))
+}
+
+/// Returns the columns of the table dialect's `SHOW DATABASES DETAILS` that tsinfra reads.
+fn table_details(sim: &IotdbSim) -> ResultTable {
+    let mut table = queries::TABLE_DATABASES.table(super::databases::table_databases(sim));
+    table.columns.push("MaxDataRegionGroupNum".to_owned());
+    for row in &mut table.rows {
+        let index = sim.databases.iter().position(|name| row[0] == name.as_str());
+        row.push(json!(index.map(|index| sim.group_count(index))));
+    }
+    table
 }
 
 fn parse_node_filter(upper: &str) -> Option<Vec<i64>> {

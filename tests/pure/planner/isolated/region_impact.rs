@@ -1,7 +1,7 @@
 //! Tests the region impact that a plan reports, for clusters of up to 10,000 members.
 
 use db_engine::placement::layout::{MoveRole, RegionKind as Holds};
-use db_engine::placement::replica_map::{Partitions, ReplicaMap, ReportedReplica};
+use db_engine::placement::replica_map::{Partitions, ReplicaMap, ReportedReplica, SlotCounts};
 use tsinfra::observed::DatabaseView;
 use tsinfra::plan::rule::Rule;
 use tsinfra::rehearsal::forecast::{self, RehearsalRequest};
@@ -33,11 +33,19 @@ fn replica_map(
     };
     let all = (0..members).map(|index| (address(index), duty(index))).collect();
     let held = ReplicaMap::new(all, (0..groups).flat_map(replicas_of).collect()).unwrap();
-    ReplicaMap {
-        partitions: Some(Partitions { interval: 604_800, written: 52, retained: None }),
-        ..held
-    }
+    let series = (4_000 / u64::from(groups)).max(1);
+    let slots = held.groups.iter().map(|id| (*id, SlotCounts { series, time: 52 * series }));
+    ReplicaMap { partitions: Some(YEAR), slots: slots.collect(), ..held }
 }
+
+const YEAR: Partitions = Partitions {
+    interval: 604_800,
+    origin: 0,
+    series_slots: 1_000,
+    regions_per_member: 0,
+    written: 52,
+    retained: None,
+};
 
 /// A stack with pools of 1,000 members each. The planner has no limit of its own, so this can exceed the 10,000 members that
 /// `validate` accepts.
@@ -277,8 +285,9 @@ fn missing_replica_map_is_reported() {
 fn retention_speeds_up_balancing() {
     let outlook = |kept| {
         let plan = plan_edited(&world(), &stack(FOUR), PlanPurpose::Apply, |observed| {
-            let held = replica_map((3, small_address), 30, 1, |_| MoveRole::Balanced);
-            let partitions = Some(Partitions { interval: 604_800, written: 52, retained: kept });
+            // Each of the 4 databases grows from 6 to 8 groups.
+            let held = replica_map((3, small_address), 24, 1, |_| MoveRole::Balanced);
+            let partitions = Some(Partitions { retained: kept, regions_per_member: 8, ..YEAR });
             set_replica_map(observed, ReplicaMap { partitions, ..held });
         });
         let shown = render::plan::plan(&plan, Style::default());
@@ -296,10 +305,9 @@ fn retention_speeds_up_balancing() {
         year.balanced_after.unwrap() < 52 && all.balanced_after.unwrap() > 52,
         "{year:#?} {all:#?}"
     );
-    // Nothing expires in the first 48 weeks, and all current data has expired after 100.
+    // Nothing expires in the first 48 weeks. The new member gets 24.7% of the new data, so it needs 92% of the weeks.
     let (young, _) = outlook(Some(100));
-    assert_eq!(young.balanced_after, Some(100));
-    assert!(young.points.iter().all(|it| it.partitions <= 48), "{young:#?}");
+    assert_eq!(young.balanced_after, Some(92));
     assert_eq!(young.points[..1], all.points[..1]);
 }
 

@@ -38,6 +38,9 @@ pub enum StepName<'a> {
     LimitMigration(&'a str),
     /// Restores the data migration speed limit that a cluster had before the apply changed it.
     ResetMigration(&'a str),
+    /// Sets the policy with which a cluster accepts higher region group counts.
+    UnlockGroups(&'a str),
+    ResetGroups(&'a str),
     /// Closes the open WAL files of a cluster, to clear stalled replication.
     RollWal(&'a str),
     /// Restores a cluster's WAL file size after stalled replication has been cleared.
@@ -130,6 +133,8 @@ impl From<StepName<'_>> for StepId {
             StepName::Execute(cluster, what) => format!("tell/{cluster}/{what}"),
             StepName::LimitMigration(cluster) => format!("tell/{cluster}/migration/limit"),
             StepName::ResetMigration(cluster) => format!("tell/{cluster}/migration/reset"),
+            StepName::UnlockGroups(cluster) => format!("tell/{cluster}/group-policy/unlock"),
+            StepName::ResetGroups(cluster) => format!("tell/{cluster}/group-policy/reset"),
             StepName::RollWal(cluster) => format!("tell/{cluster}/wal/roll"),
             StepName::ResetWal(cluster) => format!("tell/{cluster}/wal/reset"),
             StepName::RollWalOn(cluster, pod) => format!("tell/{cluster}/wal/roll/{pod}"),

@@ -10,7 +10,7 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::residents;
 use crate::planner::facts::membership::residents::{Resident, VacatedNode};
 use crate::planner::input::PlanInput;
-use crate::planner::phases::{limit_moves, move_regions};
+use crate::planner::phases::{change_settings_temporarily, move_regions};
 use crate::planner::rules::maintenance::relocation::refuse_immovable;
 use crate::planner::rules::maintenance::vacating;
 use crate::planner::steps::maintenance::relocate::Relocation;
@@ -118,5 +118,5 @@ fn relocate(
     if relocation.holds_replicas() {
         move_regions(input, plan, cluster, evacuation);
     }
-    limit_moves(input, plan, cluster);
+    change_settings_temporarily(input, plan, cluster);
 }

@@ -5,6 +5,7 @@ pub mod replacements;
 pub mod forced_removals;
 pub mod capacity;
 pub mod memory;
+pub mod region_memory;
 pub mod removals;
 pub mod shape;
 pub mod node_fit;

@@ -7,4 +7,4 @@ pub mod separate_replicas;
 pub mod split_regions;
 pub mod raise_group_counts;
 pub mod redistribute;
-pub mod limit_migration;
+pub mod temporary_settings;

@@ -97,7 +97,18 @@ fn new_members_phrase(joining: u64) -> &'static str {
 fn write_forecast(text: &mut String, forecast: &GrowthForecast, joining: u64) {
     let new = new_members_phrase(joining);
     let share = percent(forecast.new_member_share.into());
-    let line = format!("Existing data will not move; {new} will store {share} of new data.");
+    if forecast.new_member_share == 0 {
+        let line = format!(
+            "Existing data will not move, and {new} will store no data of the existing devices. \
+             To move data, set `scale_out = \"migrate\"`."
+        );
+        return write_indented(text, &line);
+    }
+    let line = format!(
+        "Existing data will not move. From the next time partition, {new} will store {share} of \
+         new data. A partition starts {}.",
+        partition_start(forecast)
+    );
     write_indented(text, &line);
     let kept = forecast.retained_partitions.map(|kept| {
         format!(
@@ -119,6 +130,22 @@ fn write_forecast(text: &mut String, forecast: &GrowthForecast, joining: u64) {
         None => format!("At {rate}, {new} will never catch up with the existing members."),
     };
     write_indented(text, &line);
+}
+
+/// Describes when time partitions start, such as `every Thursday at 00:00 UTC`.
+fn partition_start(forecast: &GrowthForecast) -> String {
+    const DAY: u64 = 86_400;
+    const WEEK: u64 = 7 * DAY;
+    // The first day of Unix time was a Thursday.
+    const DAYS: [&str; 7] =
+        ["Thursday", "Friday", "Saturday", "Sunday", "Monday", "Tuesday", "Wednesday"];
+    let offset = forecast.origin.rem_euclid(WEEK as i64) as u64;
+    let time = format!("at {:02}:{:02} UTC", offset % DAY / 3600, offset % 3600 / 60);
+    match forecast.interval {
+        WEEK => format!("every {} {time}", DAYS[(offset / DAY) as usize]),
+        DAY => format!("every day {time}"),
+        other => format!("every {}", approximate_duration(other).trim_start_matches("1 ")),
+    }
 }
 
 fn write_forecast_table(text: &mut String, forecast: &GrowthForecast) {
@@ -158,12 +185,7 @@ fn write_moves(text: &mut String, plan: &Plan, impact: &RegionImpact, moving: &M
         (false, _) if plan.rebalances(impact) => {
             let balanced =
                 if moving.members_out_of_bounds == 0 { "balanced" } else { "more evenly balanced" };
-            let later = if plan.adds_groups(impact) {
-                " once new series have filled the added region groups"
-            } else {
-                ""
-            };
-            format!("{moved} will move, so that the members are {balanced}{later}.{time}")
+            format!("{moved} will move, so that the members are {balanced}.{time}")
         }
         (_, true) => return,
         (_, false) => format!("This plan moves no data to {}.", new_members_phrase(impact.joining)),

@@ -156,8 +156,7 @@ pub struct RegionContext<'a> {
     pub joining: &'a [NewMember],
     /// The node and zone of each current or joining member.
     pub locations: &'a Locations,
-    /// The region groups that databases will create as more data is written. Rebalancing reserves
-    /// space for these groups.
+    /// The region groups that each database will have in its next time partition.
     pub future_groups: &'a [FutureGroups],
     /// True if tsinfra chooses the member that receives each moved replica, and false if the
     /// database chooses.
@@ -240,7 +239,7 @@ pub fn impact(
     // New members join before any member leaves.
     let mut layout = context.layout();
     if departing.is_empty() {
-        impact.forecast = forecast::growth_forecast(context.replica_map, &layout);
+        impact.forecast = forecast::growth_forecast(context, &layout);
         // Report reasons and sizes with the same replica sizes that rebalancing uses.
         layout = layout.with_uniform_sizes().unwrap_or(layout);
         let wanted = balance_goal(&layout, TOLERANCE);

@@ -57,7 +57,7 @@ fn note(input: &PlanInput<'_>, plan: &PlanDraft, model: &PoolModel<'_>) -> Optio
     let addresses = members::addresses(input.stack, cluster, pool);
     let counts = addresses.iter().map(|address| (address, count(address)));
     let (address, (now, regions)) = counts.max_by_key(|(_, (_, regions))| *regions)?;
-    let room = driver(cluster.engine).region_capacity(&spec, &pool_spec, regions)?;
+    let room = driver(cluster.engine).region_buffers(&spec, &pool_spec)?.room(regions);
     let terms = driver(cluster.engine).info().terms;
     (room < MIN_SPARE_REGIONS).then(|| {
         format!(

@@ -21,7 +21,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::shares::{self, PlannedMoves};
-use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE};
+use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE, future_groups};
 use crate::planner::facts::databases::versions;
 use crate::planner::facts::membership::durations::move_seconds;
 use crate::planner::facts::membership::members;
@@ -56,17 +56,18 @@ pub fn plan_moves(
     if !gains_members && (!departing.is_empty() || !shares::has_underfilled_member(&layout)) {
         return None;
     }
-    let has_empty_member = shares::has_empty_member(&layout, regions);
-    let moved = shares::moved_groups(regions);
-    if !moved.is_empty() {
-        layout.pin(&moved);
+    let has_empty_member = !shares::empty_members(&layout, regions).is_empty();
+    let mut pinned = BTreeSet::from_iter(shares::moved_groups(regions));
+    pinned.extend(future_groups::history(regions));
+    if !pinned.is_empty() {
+        layout.pin(&Vec::from_iter(pinned.iter().copied()));
     }
     let wanted = shares::balance_goal(&layout, TOLERANCE);
     let mut outcome = fill(&layout, wanted).ok()?;
     // If sizes are known, moving an empty group (IoTDB's schema regions) does not improve the
     // balance.
     outcome.moves.retain(|replica_move| !regions.replica_map.has_sizes || replica_move.bytes > 0);
-    outcome.moves.retain(|replica_move| !moved.contains(&replica_move.group));
+    outcome.moves.retain(|replica_move| !pinned.contains(&replica_move.group));
     // A new member needs regions of any size, because the regions determine where new rows go.
     let bytes: u64 = outcome.moves.iter().map(|replica_move| replica_move.bytes).sum();
     if regions.replica_map.has_sizes

@@ -1,84 +1,156 @@
-//! Adds region groups for new series, for pools with `scale_out = "split"` whose engine cannot
-//! split existing groups.
+//! Implements `scale_out = "split"` for IoTDB: adds region groups, to which existing devices write
+//! from the next time partition. The history stays where it is.
 
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
+use db_engine::database_change::DatabaseChange;
+use db_engine::engine::host;
+use db_engine::placement::layout::{Layout, MoveRole};
+use tsinfra_model::wording::summarize_names;
 
+use crate::desired::members;
+use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::RegionContext;
-use crate::planner::facts::databases::regions::future_groups::{
-    FutureGroups, as_configured, scaled_with_members,
-};
-use crate::planner::facts::databases::regions::shares::{
-    has_underfilled_member, members_of, rebalance_layout,
-};
+use crate::planner::facts::databases::regions::future_groups::{self, FutureGroups};
+use crate::planner::facts::databases::regions::shares::{empty_members, members_of};
 use crate::planner::facts::databases::versions;
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::rebalance::move_regions::last_cluster_steps;
 
-/// Adds a step for each database that needs more region groups. Returns the group counts, or none
-/// if no pool sets `split`.
+/// Adds a step for each database that needs more region groups. Returns the groups of all
+/// databases after these steps.
 pub fn steps(
     plan: &mut PlanDraft,
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Vec<FutureGroups> {
     let RegionContext { input, cluster, .. } = *context;
-    let Some(topology) = cluster.topology else { return Vec::new() };
+    let mut future = future_groups::automatic(context);
+    let has_mode = |mode| cluster.pools.iter().find(|pool| pool.declared.scale_out == mode);
+    let Some((pool, topology)) = has_mode(ScaleOut::Split).zip(cluster.topology) else {
+        return future;
+    };
+    let version = versions::release(input, cluster.declared);
+    let split = GroupSplit { context, pool, version, layout: context.layout() };
+    for groups in future.iter_mut().filter(|_| has_mode(ScaleOut::Migrate).is_none()) {
+        groups.keeps_history = split.change(version, groups, groups.limit).is_some();
+    }
     let filled = members_of(cluster.declared, cluster, |choice| choice == ScaleOut::Split);
-    let pools = cluster.pools.iter();
-    let pool = pools
-        .into_iter()
-        .find(|pool| pool.addresses.iter().any(|address| filled.contains(address)));
-    let Some(pool) = pool else { return Vec::new() };
-    let configured = as_configured(context, topology);
-    let has_joining = context.joining.iter().any(|(address, _)| filled.contains(address));
-    let is_due = has_joining
-        || has_underfilled_member(&rebalance_layout(
-            &RegionContext { future_groups: &configured, ..*context },
-            &filled,
-        ));
-    if !is_due
+    let mut empty = empty_members(&split.layout, context);
+    empty.retain(|member| context.address(*member).is_some_and(|address| filled.contains(address)));
+    if empty.is_empty()
         || !departing.is_empty()
         || plan.replaces.is_some()
         || topology.busy_reason().is_some()
     {
-        return configured;
+        return future;
     }
-    // An upgrade in the same plan restarts the members before the statement is sent, so both
-    // versions must accept it.
-    let versions = [&topology.version, versions::release(input, cluster.declared)];
-    let engine = cluster.engine;
-    if let Some(version) =
-        versions.into_iter().find(|version| !engine.can_raise_group_count(version))
-    {
-        plan.findings.note_for(
-            [&pool.stateful_set],
+    let raised = split.raise(plan, future.clone(), empty.len() as u64);
+    if let Some(member) = split.member_without_room(&raised) {
+        split.note(
+            plan,
             format!(
-                "{} {version} cannot add region groups to a database, so `scale_out = \"split\"` \
-                 in {} only moves regions, like `migrate`.",
-                cluster.declared.engine.title(),
-                input.stack.pool_address(cluster.name, &pool.name),
+                "adds no region groups, because {member} has too little memory for them. \
+                 Increase `resources.memory`, or set `scale_out = \"migrate\"`"
             ),
         );
-        return configured;
+        return future;
     }
-    let wanted = scaled_with_members(context, topology);
     let mut after = last_cluster_steps(plan, cluster);
-    for (target, configured) in wanted
-        .iter()
-        .zip(&configured)
-        .filter(|(target, configured)| target.desired > configured.desired)
-    {
-        let database = &context.replica_map.databases[target.database as usize];
-        let change = engine.raise_group_count(database, configured.desired, target.desired);
-        let change_name = change.as_ref().map(|change| change.name.clone());
-        let step = change
-            .and_then(|change| change_database::step(input, cluster, pool, change, after.clone()));
-        if let Some((change_name, step)) = change_name.zip(step) {
-            after = [plan.add_statement(cluster.name, &change_name, step)].into();
+    for (before, groups) in future.iter().zip(&raised) {
+        let change = |version| split.change(version, before, groups.limit);
+        // If an upgrade changes the statement, the next plan sends it.
+        let is_due = groups.limit > before.limit && change(version) == change(&topology.version);
+        let Some(change) = change(version).filter(|_| is_due) else { continue };
+        let name = change.name.clone();
+        if let Some(step) = change_database::step(input, cluster, pool, change, after.clone()) {
+            after = [plan.add_statement(cluster.name, &name, step)].into();
         }
     }
-    wanted
+    raised
+}
+
+struct GroupSplit<'a> {
+    context: &'a RegionContext<'a>,
+    /// The first pool that sets `split`.
+    pool: &'a PoolModel<'a>,
+    /// The release that runs after the plan's restarts.
+    version: &'a str,
+    layout: Layout,
+}
+
+impl GroupSplit<'_> {
+    fn database(&self, groups: &FutureGroups) -> &str {
+        &self.context.replica_map.databases[groups.table.database as usize]
+    }
+
+    fn change(&self, version: &str, groups: &FutureGroups, wanted: u64) -> Option<DatabaseChange> {
+        let engine = self.context.cluster.engine;
+        engine.raise_group_count(version, self.database(groups), groups.limit, wanted)
+    }
+
+    /// Raises each limit so that `empty` members get their share of the writes. Adds notes about
+    /// the databases for which that is impossible.
+    fn raise(
+        &self,
+        plan: &mut PlanDraft,
+        mut future: Vec<FutureGroups>,
+        empty: u64,
+    ) -> Vec<FutureGroups> {
+        let roles = self.layout.members().iter().map(|member| member.move_role);
+        let members = roles.filter(|role| *role != MoveRole::Draining).count() as u64;
+        let policy = future_groups::policy(self.context.cluster, self.version);
+        let creates_all = policy.is_some_and(|policy| policy.creates_raised_groups);
+        let (mut unsupported, mut sparse) = (Vec::new(), Vec::new());
+        for groups in future.iter_mut().filter(|groups| groups.table.active_slots > 0) {
+            if self.change(self.version, groups, groups.limit).is_none() {
+                unsupported.push(self.database(groups));
+            } else if let Some(needed) = groups.table.needed_count(members, empty) {
+                let count = if creates_all { needed } else { groups.table.grown_count(needed) };
+                (groups.limit, groups.count) = (groups.limit.max(needed), groups.count.max(count));
+            } else if groups.keeps_history {
+                sparse.push(self.database(groups));
+            }
+        }
+        if !unsupported.is_empty() {
+            let text = format!(
+                "moves the regions of {}, as `migrate` does, because IoTDB {} does not report the \
+                 group limit of a table-model database",
+                summarize_names(&unsupported),
+                self.version
+            );
+            self.note(plan, text);
+        }
+        if !sparse.is_empty() {
+            let text = format!(
+                "cannot send the writes of {} to a new member. With so few devices, IoTDB keeps \
+                 each device in its region. To move the regions, set `scale_out = \"migrate\"`",
+                summarize_names(&sparse)
+            );
+            self.note(plan, text);
+        }
+        future
+    }
+
+    /// Returns a member whose memory cannot hold its new regions. IoTDB would fail to create them.
+    fn member_without_room(&self, future: &[FutureGroups]) -> Option<&str> {
+        let RegionContext { input, cluster, .. } = *self.context;
+        let spec = members::spec(input.stack, cluster.declared);
+        let growth = future_groups::member_growth(&self.layout, future);
+        let lacks_room = |(member, held): (u32, usize)| {
+            let address = self.context.address(member)?;
+            let pool = cluster.pools.iter().find(|pool| pool.addresses.contains(address))?;
+            let pool = members::pool_spec(input.stack, cluster.declared, pool.declared);
+            let room = cluster.engine.region_buffers(&spec, &pool)?.room(held as u64);
+            (room < growth[member as usize].replicas).then(|| host(address))
+        };
+        (0..).zip(self.layout.counts()).find_map(lacks_room)
+    }
+
+    fn note(&self, plan: &mut PlanDraft, predicate: String) {
+        let text = format!("`scale_out = \"split\"` in {} {predicate}.", self.pool.address);
+        plan.findings.note_for([&self.pool.stateful_set], text);
+    }
 }

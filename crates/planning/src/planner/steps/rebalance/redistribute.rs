@@ -187,7 +187,9 @@ fn due_moves(
 fn is_filled_later(context: &RegionContext<'_>) -> bool {
     let cluster = context.cluster;
     let filled = shares::members_of(cluster.declared, cluster, |choice| choice != ScaleOut::None);
+    let future = context.future_groups;
     !context.locations.unscheduled.is_empty()
+        && (future.is_empty() || future.iter().any(|groups| !groups.keeps_history))
         && context.joining.iter().any(|(address, _)| filled.contains(address))
 }
 

@@ -1,101 +1,64 @@
-//! Future region groups. If an IoTDB database is configured with more groups, it creates them as
-//! new series are written, on the members with the fewest. Rebalancing reserves space for them.
+//! The data region groups that each IoTDB database will have in its next time partition.
 
-use std::collections::{BTreeMap, BTreeSet};
+use db_engine::cluster::Role;
+use db_engine::engine::GroupPolicy;
+use db_engine::placement::layout::Layout;
+use db_engine::placement::slots::{self, MemberGrowth, SlotTable};
 
-use db_engine::engine::Topology;
-use db_engine::placement::layout::{Layout, MoveRole, RegionKind, Replica};
-
+use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::regions::RegionContext;
 
-/// The current and desired numbers of data region groups in a database.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct FutureGroups {
-    /// The database's index in the `ReplicaMap`.
-    pub database: u32,
-    pub current: u64,
-    pub desired: u64,
+    pub table: SlotTable,
+    /// The number of groups that the database may create now.
+    pub limit: u64,
+    /// The number of groups in the next time partition.
+    pub count: u64,
+    /// True if rebalancing may move only the database's young groups.
+    pub keeps_history: bool,
 }
 
-/// Returns the current and configured number of data region groups of each database that reports a
-/// configured number.
-pub fn as_configured(context: &RegionContext<'_>, topology: &Topology) -> Vec<FutureGroups> {
-    let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
-    let layout = &context.replica_map.layout;
-    let data_groups = layout
-        .groups()
-        .map(|group| layout.group(group))
-        .filter(|group| group.kind == RegionKind::Data);
-    data_groups.for_each(|group| *counts.entry(group.database).or_default() += 1);
-    let configured = |(database, current): (u32, u64)| {
-        let desired =
-            *topology.group_counts.get(&context.replica_map.databases[database as usize])?;
-        Some(FutureGroups { database, current, desired })
-    };
-    counts.into_iter().filter_map(configured).collect()
+/// Returns how a cluster's ConfigNodes add groups, if they run `version`.
+pub fn policy(cluster: &ClusterModel<'_>, version: &str) -> Option<GroupPolicy> {
+    let mut settings = cluster.declared.settings.clone();
+    let control = cluster.declared.pools.values().filter(|pool| pool.role == Role::Control);
+    settings.extend(control.flat_map(|pool| pool.settings.clone()));
+    cluster.engine.group_policy(version, &settings)
 }
 
-/// Returns each database's target number of region groups: as configured, or scaled with the
-/// storage members if that is more.
-pub fn scaled_with_members(context: &RegionContext<'_>, topology: &Topology) -> Vec<FutureGroups> {
-    let layout = context.layout();
-    let holders: BTreeSet<u32> = layout.all_holders().iter().copied().collect();
-    let stores = |index: &u32| layout.member(*index).move_role != MoveRole::Draining;
-    let (all, old) = (
-        layout.member_indexes().filter(stores).count(),
-        holders.iter().filter(|holder| stores(holder)).count(),
-    );
-    let grown = |current: u64| (current * all as u64).div_ceil(old.max(1) as u64);
-    let with_more = |groups: FutureGroups| FutureGroups {
-        desired: groups.desired.max(grown(groups.current)),
-        ..groups
+/// Predicts the groups that the databases create after the new members have joined, if tsinfra
+/// sends no statement.
+pub fn automatic(context: &RegionContext<'_>) -> Vec<FutureGroups> {
+    let RegionContext { cluster, replica_map, .. } = *context;
+    let Some(topology) = cluster.topology else { return Vec::new() };
+    let Some(policy) = policy(cluster, &topology.version) else { return Vec::new() };
+    let tables = SlotTable::all(replica_map);
+    let databases = topology.database_options.len().max(tables.len()) as f64;
+    // This is `calcMaxRegionGroupNum` in IoTDB's `ClusterSchemaManager`.
+    let per_member = replica_map.partitions.map_or(0, |partitions| partitions.regions_per_member);
+    let pools = cluster.declared.pools.values().filter(|pool| pool.role != Role::Control);
+    let regions = pools.map(|pool| {
+        let half_the_cpus = pool.cpu.milli().div_ceil(1000) as f64 / 2.0;
+        f64::from(pool.nodes) * if per_member == 0 { half_the_cpus } else { per_member as f64 }
+    });
+    let regions: f64 = regions.sum();
+    let future = |table: SlotTable| {
+        let name = &replica_map.databases[table.database as usize];
+        let limit = topology.group_counts.get(name).copied().unwrap_or(0).max(table.group_count());
+        let derived = (regions / (databases * table.replicas as f64)).ceil() as u64;
+        let count = if policy.is_fixed { limit } else { table.grown_count(limit.max(derived)) };
+        FutureGroups { table, limit, count, keeps_history: false }
     };
-    as_configured(context, topology).into_iter().map(with_more).collect()
+    tables.into_iter().map(future).collect()
 }
 
-/// Reserves space for future groups. Each has the average size of its database's groups, and is
-/// assigned to the members that hold the least by then.
-pub fn reserve(layout: &mut Layout, future_groups: &[FutureGroups]) {
-    let held = layout.bytes_per_member();
-    let can_receive = |index: &u32| {
-        matches!(layout.member(*index).move_role, MoveRole::Balanced | MoveRole::SourceOnly)
-    };
-    let receivers: Vec<u32> = layout.member_indexes().filter(can_receive).collect();
-    let mut least: BTreeSet<(u64, u32)> =
-        receivers.iter().map(|index| (held[*index as usize], *index)).collect();
-    for database in future_groups.iter().filter(|database| database.desired > database.current) {
-        let Some((replicas, size)) = average_group(layout, database.database) else { continue };
-        for _ in database.current..database.desired {
-            let receivers: Vec<(u64, u32)> = least.iter().take(replicas).copied().collect();
-            for (bytes, index) in receivers {
-                least.remove(&(bytes, index));
-                least.insert((bytes.saturating_add(size), index));
-            }
-        }
-    }
-    let kept_free = |(bytes, member): (u64, u32)| {
-        let bytes = bytes - held[member as usize];
-        Replica { member, bytes }
-    };
-    let reserved: Vec<Replica> = least.into_iter().map(kept_free).collect();
-    if reserved.iter().any(|replica| replica.bytes > 0) {
-        // If the sums overflow, reserve nothing and rebalance only the existing data.
-        let _ = layout.reserve_space(&reserved);
-    }
+pub fn member_growth(layout: &Layout, future: &[FutureGroups]) -> Vec<MemberGrowth> {
+    slots::predict(layout, future.iter().map(|groups| (&groups.table, groups.count)))
 }
 
-/// Returns the replica count and the average replica size of a database's data groups.
-fn average_group(layout: &Layout, database: u32) -> Option<(usize, u64)> {
-    let is_in_database = |group: &u32| {
-        let group = layout.group(*group);
-        group.kind == RegionKind::Data && group.database == database
-    };
-    let (mut replicas, mut bytes, mut groups) = (0, 0_u64, 0);
-    for group in layout.groups().filter(is_in_database) {
-        groups += 1;
-        replicas += layout.holders(group).len();
-        let sizes = &layout.all_bytes()[layout.replicas(group)];
-        bytes = sizes.iter().fold(bytes, |sum, size| sum.saturating_add(*size));
-    }
-    (groups > 0).then(|| (replicas.div_ceil(groups), bytes / replicas.max(1) as u64))
+/// Returns the layout indexes of the groups that rebalancing must leave in place.
+pub fn history(context: &RegionContext<'_>) -> Vec<u32> {
+    let kept = context.future_groups.iter().filter(|groups| groups.keeps_history);
+    kept.flat_map(|groups| groups.table.history(&context.replica_map.layout)).collect()
 }

@@ -14,7 +14,7 @@ use tsinfra_model::stack::Cluster;
 
 use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::facts::databases::locations::Locations;
-use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE, future_groups};
+use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE};
 
 /// Region groups are split, even without a scale-out, if a member deviates from its fair share of
 /// data by more than this many thousandths. The value exceeds the imbalance that remains after
@@ -109,7 +109,6 @@ pub fn rebalance_layout(context: &RegionContext<'_>, receivers: &BTreeSet<&Strin
             layout.set_move_role(index, MoveRole::SourceOnly);
         }
     }
-    future_groups::reserve(&mut layout, context.future_groups);
     layout
 }
 
@@ -124,9 +123,8 @@ pub fn has_underfilled_member(layout: &Layout) -> bool {
     roles().zip(counts).any(|(role, count)| role == MoveRole::Balanced && count < share)
 }
 
-/// True if a member that may receive replicas has no replica of a data region.
-pub fn has_empty_member(layout: &Layout, context: &RegionContext<'_>) -> bool {
-    // `layout` also has a placeholder group for reserved space.
+/// Returns the members that may receive replicas and have no replica of a data region.
+pub fn empty_members(layout: &Layout, context: &RegionContext<'_>) -> Vec<u32> {
     let data_groups = context
         .replica_map
         .layout
@@ -134,9 +132,10 @@ pub fn has_empty_member(layout: &Layout, context: &RegionContext<'_>) -> bool {
         .filter(|group| layout.group(*group).kind == RegionKind::Data);
     let holders: BTreeSet<u32> =
         data_groups.flat_map(|group| layout.holders(group)).copied().collect();
-    layout.member_indexes().any(|member| {
-        layout.member(member).move_role == MoveRole::Balanced && !holders.contains(&member)
-    })
+    let is_empty = |member: &u32| {
+        layout.member(*member).move_role == MoveRole::Balanced && !holders.contains(member)
+    };
+    layout.member_indexes().filter(is_empty).collect()
 }
 
 /// Returns the indexes of the region groups that earlier plans of the same apply have moved.

@@ -1,0 +1,124 @@
+//! The benchmark of `scale_out = "split"` from 3 to 4 DataNodes, with both data models and a writing client.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::process::Command;
+use std::time::Instant;
+
+use serde_json::Value;
+use tsinfra::backup::parse_time;
+use tsinfra::k8s::object::Kind;
+use tsinfra::observed::LiveObject;
+
+use super::PodFixture;
+use crate::bed;
+use crate::parallel::print_uncaptured;
+
+const WEEK_MS: u64 = 604_800_000;
+
+#[test]
+#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+fn real_database_splits_a_large_fleet() {
+    assert!(share_after_split("large", 3_000) >= 0.2);
+}
+
+#[test]
+#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+fn real_database_cannot_split_a_small_fleet() {
+    assert_eq!(share_after_split("small", 20), 0.0);
+}
+
+/// Checks the forecast, and returns the new member's share of the next two time partitions.
+fn share_after_split(name: &'static str, devices: u64) -> f64 {
+    let mut plant = PodFixture::enter(name);
+    plant.edit("role = \"control\"\nnodes = 3", "role = \"control\"\nnodes = 1");
+    plant.edit("default_data_region_group_num_per_database = 1\n", "");
+    plant.edit("role = \"mixed\"\n", "role = \"mixed\"\nscale_out = \"split\"\n").apply("created");
+    plant.sql("T CREATE DATABASE fleet");
+    plant.sql("T CREATE TABLE fleet.meters(device STRING TAG, v INT32 FIELD)");
+    plant.write_weeks(devices, 0..3);
+    plant.start_writing();
+    plant.flush();
+    let before = plant.fleet_regions();
+
+    plant.edit("\"split\"\nnodes = 3", "\"split\"\nnodes = 4");
+    let plan = plant.eventually("the regions have no size", || {
+        let plan = plant.plan_json();
+        if plan["regions"][0]["comes"].is_null() { Err(plan.to_string()) } else { Ok(plan) }
+    });
+    let forecast = plan["regions"][0]["comes"]["of_new"].as_f64().expect("a share") / 1000.0;
+    let (started, failed) = (Instant::now(), plant.writer.as_ref().expect("a writer").failed());
+    let run = plant.apply("split");
+    let added = started.elapsed().as_secs_f64() - start_seconds(&plant.pod("db-data-3"));
+    assert_eq!(plant.writer.as_ref().expect("a writer").failed(), failed);
+    assert!(!run.text.contains("move region"), "{}", run.text);
+    assert_eq!(plant.fleet_regions(), before);
+
+    plant.write_weeks(devices, 3..5);
+    let new = plant.fleet_regions().into_iter().map(|(replica, slots)| {
+        let added = slots - before.get(&replica).copied().unwrap_or(0);
+        (if replica.member.starts_with("db-data-3.") { added } else { 0 }, added)
+    });
+    let (on_new, all): (Vec<u64>, Vec<u64>) = new.unzip();
+    let share = on_new.iter().sum::<u64>() as f64 / all.iter().sum::<u64>() as f64;
+    print_uncaptured(&format!(
+        "{devices} devices: forecast {forecast:.3}, measured {share:.3}; tsinfra added {added:.1} s"
+    ));
+    assert!((share - forecast).abs() <= 0.05, "{plan}");
+    let written = plant.stop_writing();
+    plant.assert_rows(written);
+    share
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Replica {
+    region: String,
+    member: String,
+}
+
+/// Returns the time from a pod's creation until it was Ready.
+fn start_seconds(pod: &LiveObject) -> f64 {
+    let time = |text: Option<&str>| text.and_then(parse_time).expect("a time");
+    let ready = pod.condition("Ready").and_then(|ready| ready["lastTransitionTime"].as_str());
+    (time(ready) - time(pod.text("/metadata/creationTimestamp"))) as f64
+}
+
+impl PodFixture {
+    fn pod(&self, name: &str) -> LiveObject {
+        let mut pods = self.client.objects(Kind::Pod).into_iter();
+        pods.find(|(key, _)| key.name == name).expect("a pod").1
+    }
+
+    fn plan_json(&self) -> Value {
+        serde_json::from_str(&self.start(&["plan", "--json"]).1.wait().text).expect("a plan")
+    }
+
+    /// Writes a value for each device of both data models in each of these time partitions.
+    fn write_weeks(&self, devices: u64, weeks: Range<u64>) {
+        let python = bed::build("pods/build-client").expect("the vendor's client is installed");
+        let pod = self.pod("db-data-0");
+        for time in weeks.map(|week| week * WEEK_MS) {
+            let mut client = Command::new(&python);
+            client.args(["-c", include_str!("../fleet.py")]);
+            client.arg(pod.text("/status/podIP").expect("an address"));
+            client.args([devices, time].map(|number| number.to_string()));
+            assert!(client.status().expect("Python runs").success());
+            let rows = Vec::from_iter((0..devices).map(|at| format!("({time}, 'd{at}', 1)")));
+            for rows in rows.chunks(100).map(|rows| rows.join(", ")) {
+                self.sql(&format!("T INSERT INTO fleet.meters(time, device, v) VALUES {rows}"));
+            }
+        }
+    }
+
+    /// Returns the number of time partitions, summed over the series slots, of each fleet replica.
+    fn fleet_regions(&self) -> BTreeMap<Replica, u64> {
+        let query = "T SELECT region_id, internal_address, time_slot_num \
+                     FROM information_schema.regions WHERE database IN ('fleet', 'root.fleet')";
+        let rows = self.sql(query)["values"].as_array().expect("a table").clone();
+        let replica = |row: &Value| Replica {
+            region: row[0].to_string(),
+            member: row[1].as_str().expect("an address").to_owned(),
+        };
+        rows.iter().map(|row| (replica(row), row[2].as_u64().expect("a count"))).collect()
+    }
+}
