@@ -5,7 +5,7 @@ use db_engine::placement::replica_map::Load;
 use db_engine::statement::Statement;
 use proptest::prelude::*;
 use tsinfra::plan::rule::Rule;
-use tsinfra::plan::step::{Action, Step, Until};
+use tsinfra::plan::step::{Action, Expect, Step, Until};
 
 use super::injected_faults::within;
 use super::vgroup_migration::topology;
@@ -151,4 +151,27 @@ proptest! {
         let is_balanced = data_replica_counts(&world, &four).iter().all(|count| (4..=6).contains(count));
         prop_assert!(mode == "split" || is_balanced, "{:?}", data_replica_counts(&world, &four));
     }
+}
+
+/// For a moment during a migration, IoTDB lists the old and the new replica as `Running`. A plan from that moment moves a replica
+/// that is gone when the plan runs.
+#[test]
+fn move_of_a_replica_that_has_left_is_stale() {
+    let (world, four) = (loaded(), stack(&text(4, "migrate")));
+    apply_all(&world, &four);
+    let three = stack(&text(3, "migrate"));
+    let mut drain = plan(&world, &three);
+    let seen = topology(&world, &three);
+    let mut steps = drain.steps.values_mut().flat_map(|step| &mut step.expects);
+    let members = steps.find_map(|expect| match expect {
+        Expect::ReplicasOn { members, .. } => Some(members),
+        _ => None,
+    });
+    let members = members.unwrap();
+    let mut others = seen.members.iter().filter(|(_, member)| member.kind == "DataNode");
+    let (former, _) = others.find(|(address, _)| !members.contains(*address)).unwrap();
+    members.insert(former.clone());
+    let outcome = run(&world, &drain);
+    let reasons = outcome.reasons(&drain).concat();
+    assert!(reasons.contains("stale") && reasons.contains("no longer has a replica"), "{reasons}");
 }

@@ -14,6 +14,8 @@ use tsinfra_model::plan::{MembershipSnapshot, Plan, colocation, snapshot};
 use tsinfra_model::world::{ReadError, World};
 
 use super::outcome::StepOutcome;
+use super::step_progress::StepProgress;
+use super::wait;
 
 /// A change in the cluster since the plan was made.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,14 +150,22 @@ fn stopping_peer(expect: &Expect, observed: &Observed) -> Option<String> {
 
 /// Describes the first precondition of a step that does not hold.
 pub fn find_violation(step: &Step, observed: &Observed) -> Option<String> {
-    first_violation(step.expects.iter(), &step.action, observed)
+    first_violation(applicable(step, observed), &step.action, observed)
+}
+
+/// Returns a step's preconditions, without the source of a move that has already finished.
+fn applicable<'a>(step: &'a Step, observed: &'a Observed) -> impl Iterator<Item = &'a Expect> {
+    step.expects.iter().filter(|expect| {
+        !matches!(expect, Expect::ReplicasOn { .. })
+            || wait::evaluate(&step.until, observed) != StepProgress::Done
+    })
 }
 
 /// True if every failed precondition of a step may hold soon, as when a member is unready or the
 /// database is busy or unreachable.
 pub fn is_transient(step: &Step, observed: &Observed) -> bool {
     let is_violated = |expect: &&Expect| violation(expect, &step.action, observed).is_some();
-    step.expects.iter().filter(is_violated).all(|expect| {
+    applicable(step, observed).filter(is_violated).all(|expect| {
         let topology = expect.cluster().and_then(|cluster| observed.topology(cluster));
         match expect {
             Expect::Ready { object } => observed.objects.contains_key(object),
@@ -166,6 +176,7 @@ pub fn is_transient(step: &Step, observed: &Observed) -> bool {
             }),
             Expect::MemberLost { .. }
             | Expect::MemberUnreachable { .. }
+            | Expect::ReplicasOn { .. }
             | Expect::MemberRemoved { .. } => topology.is_none(),
             Expect::Absent { .. }
             | Expect::ReplicasSeparated { .. }
@@ -203,6 +214,7 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
             | Expect::MemberRemoved { .. }
             | Expect::Idle { .. }
             | Expect::OnlyMoves { .. }
+            | Expect::ReplicasOn { .. }
             | Expect::NoStreams { .. }
             | Expect::DatabaseUnreachable { .. },
             _,
@@ -319,6 +331,11 @@ fn database_violation(expect: &Expect, cluster: &str, observed: &Observed) -> Op
             .then(|| format!("the database can reach {name} again")),
         Expect::Idle { .. } => topology.busy_reason(),
         Expect::OnlyMoves { .. } => topology.busy_reason_ignoring_moves(),
+        // A group is unlisted while it moves or has no leader. The statement then waits.
+        Expect::ReplicasOn { group, members, .. } => {
+            let former = members.difference(topology.groups.get(group)?).next()?;
+            Some(format!("{} no longer has a replica of region group {group}", host(former)))
+        }
         Expect::NoStreams { .. } => match &topology.streams {
             Some(streams) if streams.drops.is_empty() => None,
             Some(_) => Some("the database now has a stream or a TSMA".to_owned()),

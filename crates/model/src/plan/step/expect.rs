@@ -1,5 +1,7 @@
 //! The preconditions of steps.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::k8s::object::ObjectKey;
@@ -97,6 +99,15 @@ pub enum Expect {
         object: ObjectKey,
         cluster: String,
     },
+    /// A region group still has a replica on each member that held one at planning time.
+    ReplicasOn {
+        /// The pod that the step moves a replica from.
+        object: ObjectKey,
+        cluster: String,
+        group: i64,
+        /// The addresses of the members.
+        members: BTreeSet<String>,
+    },
     /// The database responds, and has no streams or TSMAs that an upgrade cannot keep.
     NoStreams {
         /// The pod whose snode the step drops.
@@ -162,6 +173,7 @@ impl Expect {
             | Self::MemberRemoved { object, .. }
             | Self::Idle { object, .. }
             | Self::OnlyMoves { object, .. }
+            | Self::ReplicasOn { object, .. }
             | Self::NoStreams { object, .. }
             | Self::ReplicasSeparated { object, .. }
             | Self::DatabaseUnreachable { object, .. }
@@ -185,6 +197,7 @@ impl Expect {
                 | Self::MemberRemoved { .. }
                 | Self::Idle { .. }
                 | Self::OnlyMoves { .. }
+                | Self::ReplicasOn { .. }
                 | Self::NoStreams { .. }
         )
     }
@@ -198,6 +211,7 @@ impl Expect {
             | Self::MemberRemoved { cluster, .. }
             | Self::Idle { cluster, .. }
             | Self::OnlyMoves { cluster, .. }
+            | Self::ReplicasOn { cluster, .. }
             | Self::NoStreams { cluster, .. }
             | Self::DatabaseUnreachable { cluster, .. } => Some(cluster),
             _ => None,

@@ -288,6 +288,13 @@ pub fn steps(
             step.expects
                 .extend(storing.map(|pool| Expect::Ready { object: pool.stateful_set.clone() }));
             let pod = |address: &String| members::pod_at(pool, address);
+            // The database does not always show a move of an interrupted apply as running.
+            step.expects.push(Expect::ReplicasOn {
+                object: pod(source),
+                cluster: cluster.name.to_owned(),
+                group,
+                members: now.clone(),
+            });
             let others: Vec<ObjectKey> =
                 now.iter().filter(|holder| *holder != source).map(pod).collect();
             if !others.is_empty() && (nodes || zones) {
