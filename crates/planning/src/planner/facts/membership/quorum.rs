@@ -63,21 +63,25 @@ pub fn is_domain_down(input: &PlanInput<'_>, cluster: &DesiredCluster, pool: &De
 
 /// Returns the StatefulSets that share a quorum with `set` and must be fully Ready before `set`
 /// restarts. Omits `set` itself if it has unready members, because the restart is meant to fix
-/// them.
+/// them. Orphaned pods take the place of a StatefulSet that is re-created only afterwards.
 pub fn ready_before_restart(input: &PlanInput<'_>, set: &ObjectKey) -> Vec<ObjectKey> {
-    let Some((_, cluster, pool)) = input.desired.pool_of(set) else { return Vec::new() };
+    let Some((name, cluster, pool)) = input.desired.pool_of(set) else { return Vec::new() };
     if is_domain_down(input, cluster, pool) {
         return Vec::new();
     }
-    let all_ready = |live: &LiveObject| not_ready(input, pool, live).is_empty();
-    cluster
-        .quorum_peers(pool)
-        .filter(|peer| match input.observed.objects.get(&peer.stateful_set) {
-            Some(live) => peer.stateful_set != *set || all_ready(live),
-            None => orphans::has_any(input, peer),
-        })
-        .map(|peer| peer.stateful_set.clone())
-        .collect()
+    let is_changed_first = !members_to_restore(input, name, pool).is_empty();
+    let required = |peer: &DesiredPool| {
+        let key = &peer.stateful_set;
+        let orphaned = orphans::for_stateful_set(input, key);
+        match input.observed.objects.get(key) {
+            Some(live) if key == set && !not_ready(input, pool, live).is_empty() => Vec::new(),
+            None if is_changed_first || orphaned.is_empty() => {
+                orphaned.into_iter().map(|(pod, _)| pod.clone()).collect()
+            }
+            _ => vec![key.clone()],
+        }
+    };
+    cluster.quorum_peers(pool).flat_map(required).collect()
 }
 
 /// Returns the names of a pool's pods that are missing or not Ready.
