@@ -232,6 +232,9 @@ pub(crate) trait Simulation {
 
     /// Writes data until the cluster has the requested regions.
     fn load(&mut self, load: Load) -> Result<(), LoadError>;
+
+    /// The bytes of loaded data on each member, by address.
+    fn stored_bytes(&self) -> BTreeMap<&str, u64>;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

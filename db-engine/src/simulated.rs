@@ -2,6 +2,8 @@
 //!
 //! The sandbox and the mock database server of the live tests run the same simulators.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::EngineKind;
@@ -212,5 +214,16 @@ impl Simulated {
     /// Writes data until the cluster has the requested regions.
     pub fn load(&mut self, load: Load) -> Result<(), LoadError> {
         self.inner_mut().load(load)
+    }
+
+    /// Writes more time partitions for the devices of the loaded databases (IoTDB).
+    pub fn append(&mut self, partitions: u64) -> Result<(), LoadError> {
+        let Self::Iotdb(sim) = self else { return Err(LoadError::NoPartitions) };
+        sim.append(partitions)
+    }
+
+    /// The bytes of loaded data on each member, by address.
+    pub fn stored_bytes(&self) -> BTreeMap<&str, u64> {
+        self.inner().stored_bytes()
     }
 }

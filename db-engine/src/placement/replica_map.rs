@@ -73,6 +73,8 @@ pub enum LoadError {
     /// The cluster is not running or not bootstrapped.
     Absent,
     HasData,
+    /// The cluster has no time partitions to append to.
+    NoPartitions,
     /// The members lack capacity for the groups, or are fewer than the replica count.
     NoCapacity,
 }

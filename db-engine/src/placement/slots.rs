@@ -38,7 +38,7 @@ pub struct SlotTable {
     pub active_slots: u64,
     all_slots: u64,
     /// The bytes that one slot writes to one replica in a time partition.
-    slot_bytes: f64,
+    pub slot_bytes: f64,
 }
 
 impl SlotTable {

@@ -23,6 +23,9 @@ Examples:
   # Load 1,000 region groups or vgroups with 500Mi per replica
   tsinfra load stack.toml --sandbox --groups 1000 --size 500Mi
 
+  # After a scale-out, write 8 more weeks to see which members get them
+  tsinfra load stack.toml --append --partitions 8
+
 After loading, change `nodes` and run `tsinfra plan` to see which data would move (up to 10,000
 replicas).
 
@@ -48,6 +51,9 @@ pub(crate) struct LoadOptions {
     /// Number of weeks that the data spans (IoTDB only)
     #[arg(long, value_name = "COUNT", default_value = "52", value_parser = value_parser!(u64).range(1..=1_000_000))]
     pub(crate) partitions: u64,
+    /// Write --partitions more weeks to the loaded databases, at their earlier rate (IoTDB only)
+    #[arg(long, conflicts_with_all = ["databases", "groups", "size"])]
+    pub(crate) append: bool,
 }
 
 /// The simulated duration of a load, after which every region has a leader.
@@ -75,7 +81,11 @@ pub(crate) fn run(options: &LoadOptions, env: &CommandEnv) -> Result<Exit, Comma
     };
     let name = format!("{}/{}", stack.namespace, cluster.name);
     let loaded = sandbox.modify_cluster(|world| {
-        let loaded = world.load_database(&name, load);
+        let loaded = if options.append {
+            world.append_to_database(&name, load.partitions)
+        } else {
+            world.load_database(&name, load)
+        };
         world.advance(if loaded.is_ok() { LOAD_DURATION } else { Duration::ZERO });
         loaded
     });
@@ -92,16 +102,30 @@ pub(crate) fn run(options: &LoadOptions, env: &CommandEnv) -> Result<Exit, Comma
             "`load` requires an empty database. To reset the sandbox, delete the `.tsinfra` \
              directory",
         ),
+        LoadError::NoPartitions => CommandError::new(
+            format!("{address} has no time partitions to append to"),
+            "--append requires an IoTDB cluster with loaded data",
+        ),
+        LoadError::NoCapacity if options.append => CommandError::new(
+            format!("{address} has too few writable members for new region groups"),
+            "increase `nodes` and apply first",
+        ),
         LoadError::NoCapacity => CommandError::new(
             format!("{address} does not have enough capacity for {groups}"),
             "reduce --groups, or increase `nodes` and apply first",
         ),
     })?;
-    let weeks = terms.time_partition.map_or_else(String::new, |week| {
-        let weeks = usize::try_from(options.partitions).unwrap_or(usize::MAX);
-        format!(", spanning {}", count(weeks, week))
+    let weeks = usize::try_from(options.partitions).unwrap_or(usize::MAX);
+    let weeks = terms.time_partition.map(|week| count(weeks, week));
+    env.screen.line(&match weeks {
+        Some(weeks) if options.append => format!("Appended {weeks} to {address}."),
+        Some(weeks) => {
+            format!(
+                "Loaded {groups} into {address}: {} per replica, spanning {weeks}.",
+                options.size
+            )
+        }
+        None => format!("Loaded {groups} into {address}: {} per replica.", options.size),
     });
-    let size = options.size;
-    env.screen.line(&format!("Loaded {groups} into {address}: {size} per replica{weeks}."));
     Ok(Exit::Success)
 }

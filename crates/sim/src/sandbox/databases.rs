@@ -383,6 +383,25 @@ impl SimCluster {
         self.revision += u64::from(loaded.is_ok());
         loaded
     }
+
+    /// Writes more time partitions to a loaded database.
+    pub fn append_to_database(&mut self, name: &str, partitions: u64) -> Result<(), LoadError> {
+        self.databases.get_mut(name).ok_or(LoadError::Absent)?.append(partitions)?;
+        self.revision += 1;
+        Ok(())
+    }
+}
+
+/// Returns the bytes of loaded data of each pod.
+pub(super) fn stored_bytes(cluster: &SimCluster) -> BTreeMap<ObjectKey, u64> {
+    let databases =
+        cluster.databases.iter().map(|(name, database)| (name, database.stored_bytes()));
+    let databases: BTreeMap<_, _> = databases.collect();
+    let pods = cluster.of_kind(Kind::Pod).filter_map(|(key, pod)| {
+        let SimMember { database, address } = SimMember::of(key, pod)?;
+        Some((key.clone(), *databases.get(&database)?.get(address.as_str())?))
+    });
+    pods.collect()
 }
 
 /// Sends a statement about `member` to its database, through a ready pod that matches

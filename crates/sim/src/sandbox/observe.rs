@@ -1,5 +1,8 @@
 //! Observation of the simulated cluster.
 
+use std::collections::BTreeMap;
+
+use db_engine::cluster::VolumeContent;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::usage::VolumeUsage;
@@ -66,10 +69,16 @@ pub(super) fn observe(
     for (database, pods) in &scope.metrics {
         observed.metrics.extend(databases::metrics(cluster, database, pods));
     }
-    for claim in scope.mounts.keys() {
+    let stored =
+        if scope.mounts.is_empty() { BTreeMap::new() } else { databases::stored_bytes(cluster) };
+    for (claim, mount) in &scope.mounts {
         let capacity =
             cluster.objects.get(claim).and_then(|live| live.as_claim().capacity()).map_or(0, bytes);
-        let used_bytes = cluster.used_bytes.get(claim).map_or(0, |used| capacity.min(*used));
+        let pod = ObjectKey { kind: Kind::Pod, name: mount.pod.clone(), ..claim.clone() };
+        let content = observed.names().content_of_claim(claim).unwrap_or(VolumeContent::Data);
+        let loaded = stored.get(&pod).filter(|_| content == VolumeContent::Data);
+        let used = cluster.used_bytes.get(claim).or(loaded);
+        let used_bytes = used.map_or(0, |used| capacity.min(*used));
         observed.usage.insert(
             claim.clone(),
             Ok(VolumeUsage { used_bytes, free_bytes: capacity - used_bytes }),

@@ -1,5 +1,6 @@
 //! The `Simulation` implementation for IoTDB, which maps container processes to simulated nodes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{IotdbBootstrap, IotdbSim, MemberKind, Ports, RootPassword, StartParameters};
@@ -126,5 +127,16 @@ impl Simulation for IotdbSim {
 
     fn load(&mut self, load: Load) -> Result<(), LoadError> {
         Self::load(self, load)
+    }
+
+    fn stored_bytes(&self) -> BTreeMap<&str, u64> {
+        let mut stored: BTreeMap<&str, u64> = BTreeMap::new();
+        for region in self.regions.0.iter() {
+            for node in region.holders().filter_map(|id| self.nodes.get(&id)) {
+                let bytes = stored.entry(&node.address).or_default();
+                *bytes = bytes.saturating_add(region.bytes);
+            }
+        }
+        stored
     }
 }

@@ -31,12 +31,12 @@ pub(super) struct Region {
     pub(super) id: Option<i64>,
     pub(super) is_schema: bool,
     /// The region's database, as an index into the cluster's list of databases.
-    database: u32,
-    bytes: u64,
+    pub(super) database: u32,
+    pub(super) bytes: u64,
     partitions: u64,
     /// With `None`, the database's groups have equal parts of [`ACTIVE_SLOTS`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    slots: Option<SlotCounts>,
+    pub(super) slots: Option<SlotCounts>,
     /// The IDs of the nodes that hold a replica. The first node that can lead is the leader.
     pub(super) nodes: Vec<i64>,
     /// Maps each draining node that still holds a replica of this region to the node that has
@@ -78,6 +78,20 @@ impl Regions {
         matching.fold((0, 0), |(schema, data), region| {
             if region.is_schema { (schema + 1, data) } else { (schema, data + 1) }
         })
+    }
+
+    /// The slots of each region.
+    pub(super) fn slots(&self) -> Vec<SlotCounts> {
+        let mut siblings: BTreeMap<(u32, bool), u64> = BTreeMap::new();
+        for region in self.0.iter() {
+            *siblings.entry((region.database, region.is_schema)).or_default() += 1;
+        }
+        let slots = self.0.iter().map(|region| {
+            let series = (ACTIVE_SLOTS / siblings[&(region.database, region.is_schema)]).max(1);
+            let time = region.partitions.saturating_mul(series);
+            region.slots.unwrap_or(SlotCounts { series, time })
+        });
+        slots.collect()
     }
 
     /// The other nodes that share a group with this node.
@@ -144,8 +158,7 @@ impl IotdbSim {
         Ok(())
     }
 
-    /// Adds a data region, and the database's schema region if it has none, on the writable
-    /// DataNodes with the fewest replicas.
+    /// Adds a data region, and the database's schema region if it has none.
     pub(crate) fn restore_region(
         &mut self,
         name: &str,
@@ -154,33 +167,46 @@ impl IotdbSim {
         let database = self.databases.iter().position(|database| database == name);
         let database =
             database.ok_or_else(|| SimulatedRestoreError::NoDatabase(name.to_owned()))?;
-        let writable: Vec<i64> = self.data_nodes().filter(|id| !self.is_read_only(*id)).collect();
-        let schema = (true, self.bootstrap.schema_replication, 0);
-        let schema = (self.regions.group_counts(database).0 == 0).then_some(schema);
-        for (is_schema, replicas, bytes) in
-            schema.into_iter().chain([(false, self.bootstrap.data_replication, bytes)])
-        {
-            let counts =
-                self.regions.counts(&writable).into_iter().map(|(schema, data)| (data, schema));
-            let emptiest: BTreeSet<_> = counts.zip(writable.iter().copied()).collect();
-            let nodes: Vec<i64> =
-                emptiest.into_iter().map(|candidate| candidate.1).take(replicas as usize).collect();
-            if nodes.len() < replicas as usize {
-                return Err(SimulatedRestoreError::TooFewDataNodes { replicas });
-            }
-            let id = self.regions.0.last().and_then(|region| Some(region.id? + 1));
-            Arc::make_mut(&mut self.regions.0).push(Region {
-                id,
-                is_schema,
-                database: u32::try_from(database).unwrap_or(u32::MAX),
-                bytes,
-                partitions: u64::from(!is_schema),
-                slots: None,
-                nodes,
-                copies: BTreeMap::new(),
-                migration: None,
-            });
+        if self.regions.group_counts(database).0 == 0 {
+            self.add_region(database, RegionKind::Schema, 0)?;
         }
+        self.add_region(database, RegionKind::Data, bytes)
+    }
+
+    /// Adds a region on the writable DataNodes with the fewest replicas.
+    pub(super) fn add_region(
+        &mut self,
+        database: usize,
+        kind: RegionKind,
+        bytes: u64,
+    ) -> Result<(), SimulatedRestoreError> {
+        let is_schema = kind == RegionKind::Schema;
+        let replicas = if is_schema {
+            self.bootstrap.schema_replication
+        } else {
+            self.bootstrap.data_replication
+        };
+        let writable: Vec<i64> = self.data_nodes().filter(|id| !self.is_read_only(*id)).collect();
+        let counts =
+            self.regions.counts(&writable).into_iter().map(|(schema, data)| (data, schema));
+        let emptiest: BTreeSet<_> = counts.zip(writable).collect();
+        let nodes: Vec<i64> =
+            emptiest.into_iter().map(|candidate| candidate.1).take(replicas as usize).collect();
+        if nodes.len() < replicas as usize {
+            return Err(SimulatedRestoreError::TooFewDataNodes { replicas });
+        }
+        let id = self.regions.0.last().and_then(|region| Some(region.id? + 1));
+        Arc::make_mut(&mut self.regions.0).push(Region {
+            id,
+            is_schema,
+            database: u32::try_from(database).unwrap_or(u32::MAX),
+            bytes,
+            partitions: u64::from(!is_schema),
+            slots: None,
+            nodes,
+            copies: BTreeMap::new(),
+            migration: None,
+        });
         Ok(())
     }
 
@@ -370,14 +396,9 @@ pub(super) fn rows(
     let mut rows = Vec::new();
     let regions =
         sim.regions.0.iter().enumerate().filter(|(_, region)| kinds.contains(&region.is_schema));
-    let mut siblings: BTreeMap<(u32, bool), u64> = BTreeMap::new();
-    for region in sim.regions.0.iter() {
-        *siblings.entry((region.database, region.is_schema)).or_default() += 1;
-    }
+    let all_slots = sim.regions.slots();
     for (at, region) in regions {
-        let series = (ACTIVE_SLOTS / siblings[&(region.database, region.is_schema)]).max(1);
-        let time = region.partitions.saturating_mul(series);
-        let slots = region.slots.unwrap_or(SlotCounts { series, time });
+        let slots = all_slots[at];
         let can_lead =
             |id: &&i64| sim.nodes.get(id).is_some_and(|node| node.can_lead(**id, now_ms));
         let leader = region.nodes.iter().find(can_lead);

@@ -1,6 +1,8 @@
 //! The `Simulation` implementation for KaiwuDB, which receives process starts, stops and
 //! statements.
 
+use std::collections::BTreeMap;
+
 use super::statements::trimmed_text;
 use super::{JOIN_MS, KaiwudbSim};
 use crate::engine::Topology;
@@ -72,5 +74,12 @@ impl Simulation for KaiwudbSim {
 
     fn load(&mut self, load: Load) -> Result<(), LoadError> {
         self.load_data(load)
+    }
+
+    /// The ranges with data are assumed to be spread like all ranges.
+    fn stored_bytes(&self) -> BTreeMap<&str, u64> {
+        let average = self.data_ranges.saturating_mul(self.bytes_each) / self.ranges.max(1);
+        let nodes = self.nodes.values();
+        nodes.map(|node| (node.address.as_str(), node.replicas.saturating_mul(average))).collect()
     }
 }

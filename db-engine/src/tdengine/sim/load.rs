@@ -39,7 +39,7 @@ impl TdengineSim {
                 Ok(())
             }
             Err(LoadError::HasData) => Ok(()),
-            Err(LoadError::Absent | LoadError::NoCapacity) => {
+            Err(LoadError::Absent | LoadError::NoCapacity | LoadError::NoPartitions) => {
                 Err(SimulatedRestoreError::OutOfDnodes)
             }
         }

@@ -1,6 +1,8 @@
 //! The `Simulation` implementation for TDengine, which maps container processes to simulated
 //! dnodes.
 
+use std::collections::BTreeMap;
+
 use super::{DnodeProcess as Dnode, Entrypoint, TdengineBootstrap, TdengineSim};
 use crate::backup::fingerprint::fnv1a;
 use crate::engine::{StopDelay, Topology};
@@ -111,5 +113,21 @@ impl Simulation for TdengineSim {
 
     fn load(&mut self, load: Load) -> Result<(), LoadError> {
         Self::load(self, load)
+    }
+
+    fn stored_bytes(&self) -> BTreeMap<&str, u64> {
+        let mut stored: BTreeMap<&str, u64> = BTreeMap::new();
+        for cluster in &self.clusters {
+            for vgroup in cluster.vgroups.values() {
+                let dnodes =
+                    vgroup.vnodes.iter().filter_map(|vnode| cluster.dnodes.get(&vnode.dnode));
+                for dnode in dnodes {
+                    let address = dnode.endpoint.split(':').next().unwrap_or_default();
+                    let bytes = stored.entry(address).or_default();
+                    *bytes = bytes.saturating_add(vgroup.bytes);
+                }
+            }
+        }
+        stored
     }
 }

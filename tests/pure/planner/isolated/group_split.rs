@@ -41,7 +41,7 @@ fn edit_map(observed: &mut Observed, edit: impl Fn(&mut ReplicaMap)) {
     let Some(ReplicaMapView::Available(map)) = observed.replica_maps.get("history") else {
         return;
     };
-    let mut map = ReplicaMap::clone(&map);
+    let mut map = ReplicaMap::clone(map);
     edit(&mut map);
     observed.replica_maps.insert("history".to_owned(), Ok::<_, String>(map).into());
 }
@@ -149,4 +149,46 @@ fn a_memory_limit_below_the_existing_regions_is_refused() {
         plan(&world, &stack(&sized("16Gi").replace("\"16Gi\" }", buffer))).refusals.len(),
         1
     );
+}
+
+/// Returns the bytes on each DataNode, in address order.
+fn stored(world: &Sandbox) -> Vec<u64> {
+    let cluster = world.snapshot();
+    cluster.databases.get("tsdb/history").unwrap().stored_bytes().into_values().collect()
+}
+
+fn append(world: &Sandbox, partitions: u64) {
+    world.modify_cluster(|cluster| cluster.append_to_database("tsdb/history", partitions)).unwrap();
+    rest(world, 60);
+}
+
+#[test]
+fn the_new_member_gets_the_forecast_share() {
+    for (version, groups) in [("2.0.12", 4), ("2.0.12", 12), ("2.0.12", 18)] {
+        let (world, four) = (loaded(&text(version, 3), groups), stack(&text(version, 4)));
+        let forecast = apply_all(&world, &four).impacts[0].forecast.clone().unwrap();
+        let before: u64 = stored(&world).iter().sum();
+        append(&world, 2);
+        let after = stored(&world);
+        let share = 1000 * after[3] / (after.iter().sum::<u64>() - before);
+        assert!(share.abs_diff(forecast.new_member_share.into()) <= 10, "{share}: {forecast:?}");
+        assert!(share >= 200, "{groups} groups: {share}");
+    }
+}
+
+/// The fifth member joins when the groups of the first split are a week old.
+#[test]
+fn only_young_groups_move() {
+    let world = loaded(&text("2.0.12", 3), 12);
+    apply_all(&world, &stack(&text("2.0.12", 4)));
+    append(&world, 1);
+    let (all, five) = (stored(&world).iter().sum::<u64>(), stack(&text("2.0.12", 5)));
+    let applied = apply_all(&world, &five);
+    let moved = statements(&applied).into_iter().filter_map(|text| {
+        text.strip_prefix("MIGRATE REGION ")?.split(' ').next()?.parse::<u32>().ok()
+    });
+    // The two schema groups and the twelve loaded groups have the lowest IDs.
+    assert!(moved.min().is_some_and(|oldest| oldest >= 14), "{:#?}", statements(&applied));
+    assert!(applied.summary().bytes_moved < all / 5 / 20, "{}", shown(&applied));
+    assert!(plan(&world, &five).is_empty(), "{}", shown(&plan(&world, &five)));
 }
