@@ -3,6 +3,7 @@
 mod backups;
 mod confirmation;
 mod directories;
+mod disks;
 mod documented;
 mod eject;
 mod fetched;

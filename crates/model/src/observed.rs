@@ -84,8 +84,8 @@ pub struct Observed {
     /// The usage of each requested volume by PVC, or the reason why it is unknown.
     #[serde(skip)]
     pub usage: BTreeMap<ObjectKey, Result<usage::VolumeUsage, String>>,
-    /// The time of the observation in Unix seconds. Set only for a stack with backups, whose ages a
-    /// plan shows.
+    /// The time of the observation in Unix seconds. Set only with `usage`, and for a stack with
+    /// backups, whose ages a plan shows.
     #[serde(skip)]
     pub time: i64,
     /// The stack's state.

@@ -54,6 +54,7 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
         foreign_classes.extend(storage::foreign_class(tier));
     }
     let hosts = TierHosts::new(stack, observed);
+    let allows_keepalive = pod::keepalive::is_allowed(observed);
     let mut clusters = BTreeMap::new();
     let mut tier_users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for cluster in stack.clusters.values() {
@@ -63,7 +64,7 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
         objects.extend(certificates::object(stack, observed, cluster));
         for pool in cluster.pools.values() {
             let set = &stack.stateful_set(&cluster.name, &pool.name);
-            let input = PoolInput { stack, observed, cluster, pool, set };
+            let input = PoolInput { stack, observed, cluster, pool, set, allows_keepalive };
             objects.insert(set.clone(), stateful_set::object(input, &hosts));
             for (_, storage) in pool.storage() {
                 tier_users.entry(storage.tier.clone()).or_default().insert(cluster.name.clone());

@@ -2,13 +2,14 @@
 //!
 //! This is not in `cli`, so that tests plan exactly as the commands do.
 
+pub mod disks;
 pub mod drill;
 pub mod member_name;
 pub mod metrics;
 pub mod names;
 pub mod placement;
 pub mod requested;
-mod takeover;
+pub mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,7 @@
 
 pub mod backups;
 mod certificates;
+pub mod disks;
 mod problems;
 mod health;
 mod upgrade;
@@ -84,7 +85,10 @@ pub fn next(
     }
     let for_problem = next_for_problem(survey, plan, invocation, now);
     let for_problem = upgrade::next(survey, plan, invocation, for_problem);
-    let for_problem = for_problem.or_else(|| tolerance::promise::next(survey, plan, invocation));
+    let shortage = || Some(disks::shortages(survey, invocation).into_iter().next()?.advice);
+    let for_problem = for_problem
+        .or_else(shortage)
+        .or_else(|| tolerance::promise::next(survey, plan, invocation));
     for_problem.or_else(|| backups::next(survey, invocation))
 }
 

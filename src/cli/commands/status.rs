@@ -37,9 +37,10 @@ Examples:
   # Show what would stop, and what would be lost, if a zone or a node failed now
   tsinfra status stack.toml --without zone-a
 
-The POD column shows `ready`, or the reason that the pod is not ready. The DATABASE column shows
-the member's ID and state as reported by the database. If the stack needs attention, the last line
-is the command to run next.";
+The POD column shows `ready`, or the reason that the pod is not ready. The USED column shows how
+full each volume is, and the days until it is 95% full. The DATABASE column shows the member's ID
+and state as reported by the database. If the stack needs attention, the last line is the command
+to run next.";
 
 /// Options of `status`.
 #[derive(Debug, Args)]
@@ -77,6 +78,7 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
         survey::metrics::read(&world, &survey.desired, &mut survey.observed).await?;
         survey::placement::read_replica_maps(&world, &survey.desired, &mut survey.observed).await?;
         survey::placement::read_overdue(&world, &survey.desired, &mut survey.observed).await?;
+        survey::disks::read(&world, &mut survey).await?;
         // A status without advice is better than none.
         let plan = survey::plan(&world, &request).await.ok();
         Ok::<_, ReadError>((survey, plan))
@@ -105,8 +107,12 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
     let runs = runs.and_then(Result::ok);
     let next = next.or_else(|| runs.as_ref()?.next(stack, &source.invocation));
     let warnings = spread::report::warnings(stack, desired, observed).into_iter();
+    // A full volume may be the cause of the problem that the advice is about.
+    let shortages = advice::disks::shortages(&survey, &source.invocation).into_iter();
+    let shortages = shortages.filter(|shortage| Some(&shortage.advice) != next.as_ref());
     let warnings: Vec<String> = warnings
         .map(|warning| warning.text)
+        .chain(shortages.map(|shortage| shortage.message()))
         .chain(advice::backups::unfinished_restores(stack, observed))
         .map(|text| source.invocation.expand_commands(&text))
         .chain(runs_error.clone())

@@ -6,7 +6,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::members;
 use super::situation::{Situation, Skip};
-use super::tasks::{FULL_PERCENT, larger_size};
 use crate::advice::{self, Advice};
 use crate::backup::format_time;
 use crate::inventory::control::{Attention, Control};
@@ -140,7 +139,10 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     let Situation { survey, plan, now, .. } = situation;
     let advice = advice::next(survey, Some(plan), &Invocation::default(), &format_time(*now));
     let backups = advice::backups::problems(survey, &Invocation::default());
-    let advice = advice.filter(|advice| !backups.contains(advice));
+    let shortages = advice::disks::shortages(survey, &Invocation::default());
+    let advice = advice.filter(|advice| {
+        !backups.contains(advice) && shortages.iter().all(|shortage| shortage.advice != *advice)
+    });
     let is_covered =
         |command: &str| ["tsinfra apply STACK", "tsinfra plan STACK"].contains(&command);
     let model = survey.model();
@@ -167,7 +169,8 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     causes.extend(running.filter_map(|cluster| outage(cluster, &known)));
     causes.extend(failed_schedules(situation));
     causes.extend(incomplete_backups(situation));
-    causes.extend(full_volumes(situation));
+    causes.extend(shortages.iter().map(|disks| Cause::transient(&disks.key, disks.message())));
+    causes.extend(unmeasured_volumes(situation));
     causes
 }
 
@@ -263,25 +266,11 @@ fn incomplete_backups(
     })
 }
 
-/// Reports the volumes that have reached `max_size` and are filling up, and those that cannot be
-/// measured.
-fn full_volumes(situation: &Situation) -> impl Iterator<Item = Cause> {
+/// Reports the volumes that cannot be expanded in time, because their usage is unknown.
+fn unmeasured_volumes(situation: &Situation) -> impl Iterator<Item = Cause> {
     members::expandable_claims(&situation.survey).into_iter().filter_map(|claim| {
-        let message = match situation.survey.observed.usage.get(claim.key)? {
-            Err(why) => format!("The usage of {} is unknown: {why}.", claim.key),
-            Ok(usage)
-                if usage.percent() >= FULL_PERCENT && larger_size(situation, &claim).is_none() =>
-            {
-                format!(
-                    "{} is {}% full and has reached its `max_size` of {}. Increase `max_size`, or \
-                     scale out.",
-                    claim.key,
-                    usage.percent(),
-                    claim.max_size
-                )
-            }
-            Ok(_) => return None,
-        };
+        let why = situation.survey.observed.usage.get(claim.key)?.as_ref().err()?;
+        let message = format!("The usage of {} is unknown: {why}.", claim.key);
         Some(Cause::transient(&format!("volume {}", claim.key.name), message))
     })
 }

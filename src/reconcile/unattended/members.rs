@@ -110,7 +110,6 @@ pub(super) fn possibly_stopped(
 pub(super) struct ExpandableClaim<'a> {
     pub(super) key: &'a ObjectKey,
     pub(super) live: &'a LiveObject,
-    pub(super) pod: &'a LiveObject,
     pub(super) max_size: Quantity,
 }
 
@@ -122,8 +121,8 @@ pub(super) fn expandable_claims(survey: &StackSurvey) -> Vec<ExpandableClaim<'_>
             // A deferred scale-in keeps more members than the stack declares.
             let members = pool.members.iter().take(pool.declared.nodes as usize);
             claims.extend(members.filter_map(|member| {
-                let (key, live) = member.claim(content)?;
-                Some(ExpandableClaim { key, live, pod: member.pod?, max_size })
+                let (key, live) = member.pod.and(member.claim(content))?;
+                Some(ExpandableClaim { key, live, max_size })
             }));
         }
     }

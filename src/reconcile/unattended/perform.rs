@@ -70,7 +70,7 @@ impl UnattendedRun<'_> {
         let kinds =
             if repair == Repair::ReplaceMember { &[repair, Repair::Backup][..] } else { &[repair] };
         let (policy, window) = (Some(situation.policy(kinds)), situation.window(repair));
-        let limits = &RunLimits { policy, window, repair: Some(repair), is_part: false };
+        let limits = &RunLimits { policy, window, repair: Some(repair), ..RunLimits::default() };
         let mut keys = Vec::from_iter(names.iter().map(|name| Control::schedule_key(repair, name)));
         let mut first_step = String::new();
         if repair != Repair::Drill {

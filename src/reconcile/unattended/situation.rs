@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::members;
+use crate::advice::disks;
 use crate::desired::unattended::cron_job_key;
 use crate::inventory::control::Control;
 use crate::inventory::history::History;
 use crate::inventory::record::ClusterRecord as _;
 use crate::k8s::object::{ANNOTATION_STACK_DIGEST, Kind, ObjectKey};
 use crate::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
-use crate::observed::usage::VolumeMount;
 use crate::observed::{LiveObject, ReadScope};
 use crate::plan::Plan;
 use crate::plan::operation::Operation;
@@ -84,18 +84,13 @@ impl Situation {
         let mut plan = survey::plan(world, &installation.planning()).await?;
         let extend = |scope: &mut ReadScope| {
             scope.events_in = Some(namespace.to_owned());
+            scope.gets.push(Control::key(namespace, stack));
             scope.nodes = !scope.lists.iter().any(|list| list.kind == Kind::Node);
         };
         let mut survey = survey::observe(world, &installation.stack, extend).await?;
         survey::metrics::read(world, &survey.desired, &mut survey.observed).await?;
         survey::placement::read_replica_maps(world, &survey.desired, &mut survey.observed).await?;
-        let claims =
-            members::expandable_claims(&survey).into_iter().filter(|claim| claim.pod.is_serving());
-        let mounts = claims
-            .filter_map(|claim| Some((claim.key.clone(), VolumeMount::find(claim.pod, claim.key)?)))
-            .collect();
-        survey.observed.usage =
-            world.observe(&ReadScope { mounts, ..ReadScope::default() }).await?.usage;
+        survey::disks::read(world, &mut survey).await?;
         let history: History = records.read().await?;
         // The observations of an apply's intermediate state would cause false alerts.
         if Self::check_may_act(records, installation).await?.1 != lease {
@@ -205,7 +200,12 @@ impl Situation {
         control.stopped = members::possibly_stopped(&self.survey, &self.control, &self.history);
         let mut is_healthy = true;
         let StackSurvey { stack, observed, .. } = &self.survey;
+        control.usage.retain(|cluster, _| stack.clusters.contains_key(cluster));
         for cluster in &self.survey.model().clusters {
+            let is_idle = cluster.topology.is_some_and(|topology| topology.busy_reason().is_none());
+            if let Some(sample) = disks::forecast::sample(observed, cluster).filter(|_| is_idle) {
+                control.record_usage(cluster.name, sample);
+            }
             match members::is_in_sync(observed, cluster) {
                 Some(true) => {
                     control.in_sync.insert(cluster.name.to_owned());

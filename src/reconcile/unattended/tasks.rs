@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::members::{self, ExpandableClaim, MemberFault};
 use super::situation::Situation;
 use crate::advice::backups::has_abandoned_drill;
+use crate::advice::disks::EXPANSION_PERCENT;
 use crate::backup::cache::KnownBackups;
 use crate::backup::summary::CLOCK_SKEW_SECONDS;
 use crate::inventory::control::Control;
@@ -24,9 +25,6 @@ const STUCK_SECONDS: u64 = 600;
 
 /// The shortest time between two replacements in a stack, in seconds.
 const REPLACEMENT_INTERVAL_SECONDS: u64 = 86_400;
-
-/// The usage from which a volume is expanded. IoTDB and TDengine stop writing with about 5% left.
-pub(super) const FULL_PERCENT: u64 = 80;
 
 const GIB: u64 = 1 << 30;
 
@@ -178,7 +176,7 @@ fn replacement(situation: &Situation, member: &members::FailedMember<'_>) -> Wor
 
 /// Returns the size for a volume that is filling up: 50% more in whole GiB, up to `max_size`. An
 /// expansion in progress keeps its size.
-pub(super) fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) -> Option<Quantity> {
+fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) -> Option<Quantity> {
     situation
         .survey
         .observed
@@ -186,7 +184,7 @@ pub(super) fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) ->
         .get(claim.key)?
         .as_ref()
         .ok()
-        .filter(|usage| usage.percent() >= FULL_PERCENT)?;
+        .filter(|usage| usage.percent() >= EXPANSION_PERCENT)?;
     let (request, capacity) =
         (claim.live.as_claim().request()?, bytes(claim.live.as_claim().capacity()?));
     if bytes(request) > capacity {

@@ -187,14 +187,48 @@ fn filling_volume_is_expanded_up_to_its_ceiling() {
     assert_eq!(fill(80), [format!("Expand {claim} 15Gi")]);
     assert_eq!(fill(130), [format!("Expand {claim} 20Gi")]);
     assert_eq!(fill(170), [""; 0]);
-    assert_eq!(
-        site.messages(),
-        [format!(
-            "{claim} is 85% full and has reached its `max_size` of 20Gi. Increase `max_size`, or scale out."
-        )]
+    let messages = site.messages().concat();
+    assert!(
+        messages.contains("db-data-1 is 85% full") && messages.contains("`max_size"),
+        "{messages}"
     );
     site.assert_converged();
     assert!(!site.plan().notes.concat().contains("more than"), "{:?}", site.plan().notes);
+}
+
+#[test]
+fn new_member_gets_the_expanded_size() {
+    let mut site = Site::allowing("tdengine", &[ExpandVolumes]);
+    let claim = |ordinal: u32| key(Kind::PersistentVolumeClaim, &format!("data-db-data-{ordinal}"));
+    site.cluster.used_bytes.insert(claim(1), 9 * GIB);
+    assert_eq!(site.runs(3), [format!("Expand {} 15Gi", claim(1))]);
+    site.assert_converged();
+    site.edit("nodes = 4", "nodes = 5").apply();
+    let new = site.cluster.get(&claim(4)).unwrap();
+    assert_eq!(new["spec"]["resources"]["requests"]["storage"], "15Gi");
+    site.assert_converged();
+    assert_eq!(site.runs(2), [""; 0]);
+}
+
+/// The volume gains 0.4 GiB a day, and so is 95% full after 23.75 days.
+#[test]
+fn steadily_filling_volume_is_announced_once_two_weeks_ahead() {
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        let mut site = Site::allowing(engine, &[]);
+        let (claim, start) = (key(Kind::PersistentVolumeClaim, "data-db-data-1"), site.now());
+        let mut announced = None;
+        for day in 0..16 {
+            site.wait(start + day * 86_400 - site.now());
+            site.cluster.used_bytes.insert(claim.clone(), day as u64 * 4 * GIB / 10);
+            site.runs(2);
+            let found =
+                Vec::from_iter(site.messages().into_iter().filter(|it| it.contains("% full")));
+            assert!(found.len() <= 1, "{found:#?}");
+            announced = announced.or(found.first().map(|message| (day, message.clone())));
+        }
+        let (day, message) = announced.unwrap();
+        assert!(day == 10 && message.contains("has about 13 days left"), "{day}: {message}");
+    }
 }
 
 #[test]

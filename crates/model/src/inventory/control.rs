@@ -32,9 +32,35 @@ pub struct Control {
     pub stopped: BTreeSet<String>,
     /// The numbers of the unfinished runs in the history that have nothing left to finish.
     pub settled: BTreeSet<u64>,
+    /// One or two earlier measurements of each cluster's volumes, the older one first.
+    pub usage: BTreeMap<String, Vec<UsageSample>>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsageSample {
+    pub at: i64,
+    /// The used bytes of each PVC, by UID.
+    pub used_bytes: BTreeMap<String, u64>,
+}
+
+/// The time between two samples of a cluster, in seconds. The older sample is then three to six
+/// days old, which averages out compactions.
+const SAMPLE_INTERVAL: i64 = 3 * 86_400;
+
 impl Control {
+    /// Keeps a measurement if the last one is old enough. New or removed volumes start a new
+    /// series, because data that moves between members is not growth.
+    pub fn record_usage(&mut self, cluster: &str, sample: UsageSample) {
+        let samples = self.usage.entry(cluster.to_owned()).or_default();
+        samples.retain(|old| {
+            old.at <= sample.at && old.used_bytes.keys().eq(sample.used_bytes.keys())
+        });
+        if samples.last().is_none_or(|last| sample.at - last.at >= SAMPLE_INTERVAL) {
+            samples.drain(..samples.len().saturating_sub(1));
+            samples.push(sample);
+        }
+    }
+
     /// Lets stopped repairs run again. If one stops again, that is announced again.
     pub fn forget_attempts(&mut self) {
         let attempts = std::mem::take(&mut self.attempts);

@@ -48,6 +48,10 @@ impl VolumeUsage {
         })
     }
 
+    pub fn total_bytes(self) -> u64 {
+        self.used_bytes.saturating_add(self.free_bytes)
+    }
+
     pub fn percent(self) -> u64 {
         let (used, free) = (u128::from(self.used_bytes), u128::from(self.free_bytes));
         (100 * used)

@@ -138,4 +138,6 @@ pub(super) struct PoolInput<'a> {
     pub(super) pool: &'a Pool,
     /// The key of the StatefulSet.
     pub(super) set: &'a ObjectKey,
+    /// True if every Node accepts the sysctls for a short TCP keepalive.
+    pub(super) allows_keepalive: bool,
 }

@@ -8,8 +8,10 @@ use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, tier_address_annotation,
 };
+use tsinfra_model::k8s::views::ClaimView;
+use tsinfra_model::stack::Storage;
 use tsinfra_model::stack::addresses::ResourceAddress;
-use tsinfra_model::stack::{Cluster, Pool, Stack, Storage};
+use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::wording::count;
 
 use super::model::PoolInput;
@@ -18,7 +20,7 @@ use super::storage::TierHosts;
 use super::{certificates, labels, members, pending_restart, pod, protection, seed, spread};
 
 pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
-    let PoolInput { stack, observed, cluster, pool, set } = input;
+    let PoolInput { stack, observed, cluster, pool, set, .. } = input;
     let names = stack.pool_names(cluster, pool);
     let durability = members::durability(input);
     let spec = ClusterSpec { durability, ..members::spec(stack, cluster) };
@@ -60,7 +62,7 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
                 "whenDeleted": "Retain", "whenScaled": "Retain",
             },
             "selector": { "matchLabels": names.selector },
-            "volumeClaimTemplates": claims(stack, cluster, pool),
+            "volumeClaimTemplates": claims(input),
         },
     });
     let mut manifest = manifest_of(set, labels::for_pool(stack, cluster, pool), fields);
@@ -72,7 +74,7 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
             other => &format!(" for the {}", other.title()),
         };
         let tier = stack.tier_address(&storage.tier);
-        format!("{}{purpose} on tier `{}`", storage.size, tier.name())
+        format!("{}{purpose} on tier `{}`", claim_size(input, content, storage), tier.name())
     });
     let summary = format!(
         "{}, {} each, {images}",
@@ -112,7 +114,8 @@ fn annotations(input: PoolInput<'_>) -> BTreeMap<&'static str, String> {
 }
 
 /// Returns a pool's `volumeClaimTemplates`, starting with the data volume.
-fn claims(stack: &Stack, cluster: &Cluster, pool: &Pool) -> Vec<Value> {
+fn claims(input: PoolInput<'_>) -> Vec<Value> {
+    let PoolInput { stack, cluster, pool, .. } = input;
     let names = stack.pool_names(cluster, pool);
     let claim = |(content, storage): (VolumeContent, &Storage)| {
         let class = stack.storage.get(&storage.tier).map(|tier| stack.storage_class(tier));
@@ -122,9 +125,32 @@ fn claims(stack: &Stack, cluster: &Cluster, pool: &Pool) -> Vec<Value> {
             "spec": {
                 "accessModes": ["ReadWriteOnce"],
                 "storageClassName": class,
-                "resources": { "requests": { "storage": storage.size.to_string() } },
+                "resources": { "requests": { "storage": claim_size(input, content, storage).to_string() } },
             },
         })
     };
     pool.storage().map(claim).collect()
+}
+
+/// Returns the size of new PVCs. Unattended runs expand single PVCs up to `max_size`. A pool that
+/// gains a member takes the size of its largest PVC, and then keeps that size.
+fn claim_size(input: PoolInput<'_>, content: VolumeContent, storage: &Storage) -> Quantity {
+    let PoolInput { stack, observed, pool, set, .. } = input;
+    let Some(max_size) = storage.max_size else { return storage.size };
+    let request = |claim: ClaimView<'_>| claim.request()?.parse::<Quantity>().ok();
+    let claims = (0..pool.nodes).filter_map(|ordinal| {
+        request(observed.objects.get(&stack.names.claim(set, content, ordinal))?.as_claim())
+    });
+    let sizes = Vec::from_iter(claims);
+    let live = observed.objects.get(set);
+    let replicas = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
+    let gains_member = replicas < i64::from(pool.nodes) && sizes.len() < pool.nodes as usize;
+    let current = match live {
+        Some(live) => {
+            stack.names.claim_template(&live.value, content).map(ClaimView).and_then(request)
+        }
+        None => sizes.iter().copied().min(),
+    };
+    let largest = sizes.into_iter().max().filter(|_| gains_member);
+    current.max(largest).map_or(storage.size, |size| size.min(max_size).max(storage.size))
 }

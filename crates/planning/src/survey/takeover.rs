@@ -13,7 +13,7 @@ use crate::desired::members;
 
 /// Adds to `observed` the ConfigMaps, previous owners and database of each cluster that awaits its
 /// takeover.
-pub(super) async fn read(
+pub async fn read(
     world: &dyn World,
     stack: &Stack,
     observed: &mut Observed,

@@ -1,5 +1,6 @@
 //! Formats `status`: each member's state in Kubernetes and in the database, side by side.
 
+mod disks;
 pub mod history;
 pub mod tolerance;
 pub mod unattended;
@@ -30,6 +31,7 @@ use super::outcome::held_by;
 use super::replication;
 use super::sections::leaders;
 use super::text::{MAX_DISPLAYED_CHARS, escape_untrusted, truncate, wrap};
+use crate::advice::disks::forecast::{ClusterDisks, Disk, StackSamples};
 use crate::advice::replication::health;
 use crate::advice::tolerance::deployment::Deployment;
 use crate::advice::{self, Advice};
@@ -54,6 +56,7 @@ struct MemberRow {
     node: String,
     /// The phase and the size of the member's PVCs.
     claim: String,
+    disks: Vec<Disk>,
     /// The member's ID and status in the database, such as `3 Running`.
     database: String,
     /// The number of region replicas on the member.
@@ -63,7 +66,12 @@ struct MemberRow {
 }
 
 impl MemberRow {
-    fn new(pool: Option<&PoolModel<'_>>, member: &MemberModel<'_>, observed: &Observed) -> Self {
+    fn new(
+        pool: Option<&PoolModel<'_>>,
+        member: &MemberModel<'_>,
+        observed: &Observed,
+        disks: &ClusterDisks<'_>,
+    ) -> Self {
         let name = member.key.name.clone();
         let entry = member.listed.map(|(_, entry)| entry);
         let title = pool.map(|pool| pool.title).or(entry.map(|entry| entry.kind.as_str()));
@@ -85,6 +93,7 @@ impl MemberRow {
             pod,
             node: member.node.unwrap_or("-").to_owned(),
             claim: claims(member, observed),
+            disks: disks.of(member),
             database,
             regions,
             version: member
@@ -95,9 +104,13 @@ impl MemberRow {
     }
 }
 
-fn member_rows(cluster: &ClusterModel<'_>, observed: &Observed) -> Vec<MemberRow> {
-    let members = cluster.all_members();
-    members.iter().map(|(pool, member)| MemberRow::new(*pool, member, observed)).collect()
+fn member_rows(
+    samples: &StackSamples,
+    cluster: &ClusterModel<'_>,
+    observed: &Observed,
+) -> Vec<MemberRow> {
+    let (members, disks) = (cluster.all_members(), ClusterDisks::new(samples, observed, cluster));
+    members.iter().map(|(pool, member)| MemberRow::new(*pool, member, observed, &disks)).collect()
 }
 
 /// Formats the phase and size of a member's PVCs. The phase of an additional PVC is shown only if
@@ -244,6 +257,7 @@ pub fn next_json(advice: Option<&Advice>) -> Value {
 pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
     let mut text = format!("Stack `{}` in namespace `{}`\n", stack.name, stack.namespace);
     text.push_str(&lock(stack, observed).map_or_else(String::new, |lock| held_by(&lock)));
+    let samples = StackSamples::read(stack, observed);
     for cluster in &Model::new(stack, desired, observed).clusters {
         let (name, engine) = (cluster.address.name(), cluster.database.engine);
         let terms = cluster.engine.info().terms;
@@ -252,11 +266,11 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
         let held = format!("{}S", terms.shard.to_uppercase());
         let mut table = Table::new();
         table.load_style(presets::NOTHING);
-        table.set_header(["MEMBER", "ROLE", "POD", "NODE", "PVC", "DATABASE", &held]);
+        table.set_header(["MEMBER", "ROLE", "POD", "NODE", "PVC", "USED", "DATABASE", &held]);
         let mut reasons = String::new();
         let absent = if shutdown(cluster, observed).is_some() { "stopped" } else { "missing" };
-        for member in member_rows(cluster, observed) {
-            let MemberRow { name, title, pod, node, claim, database, regions, .. } = member;
+        for member in member_rows(&samples, cluster, observed) {
+            let MemberRow { name, title, pod, node, claim, disks, database, regions, .. } = member;
             let pod = if pod == NO_POD {
                 absent.to_owned()
             } else if pod.chars().count() > POD_WIDTH {
@@ -266,13 +280,14 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
             } else {
                 pod
             };
-            let row = [name, title, pod, node, claim, database, regions];
+            let row = [name, title, pod, node, claim, disks::cell(&disks), database, regions];
             table.add_row(row.map(|cell| escape_untrusted(&truncate(&cell, CELL_MAX))));
         }
         for line in table.lines() {
             text.push_str(line.trim_end());
             text.push('\n');
         }
+        reasons.push_str(&disks::unmeasured(cluster, observed));
         reasons.extend(upgrade::unfinished(stack, observed, cluster).as_ref().map(upgrade_lines));
         if let Some(topology) = cluster.topology {
             reasons.push_str(&topology_lines(topology, terms));
@@ -302,8 +317,9 @@ pub fn notes(notes: &[String]) -> String {
 
 pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
     let model = Model::new(stack, desired, observed);
+    let samples = StackSamples::read(stack, observed);
     let clusters = model.clusters.iter().map(|cluster| {
-        let members: Vec<Value> = member_rows(cluster, observed)
+        let members: Vec<Value> = member_rows(&samples, cluster, observed)
             .into_iter()
             .map(|member| {
                 json!({
@@ -312,6 +328,7 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
                     "pod": member.pod,
                     "node": member.node,
                     "claim": member.claim,
+                    "disks": disks::json(&member.disks),
                     "database": member.database,
                     "regions": member.regions,
                     "version": member.version,

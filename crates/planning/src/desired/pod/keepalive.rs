@@ -34,7 +34,7 @@ fn sysctls() -> Value {
 /// Only a new template, or one that a tsinfra upgrade revises, depends on the Nodes. Any other
 /// template keeps what it has, so that a change of the Nodes restarts no member.
 pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
-    let PoolInput { observed, cluster, pool, set, .. } = input;
+    let PoolInput { observed, cluster, pool, set, allows_keepalive, .. } = input;
     let template = &mut manifest["spec"]["template"];
     if !members::has_replication(cluster)
         || pool.pod.patch.sets_sysctls()
@@ -48,10 +48,8 @@ pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
     };
     let is_wanted = match live {
         Some(live) if has_sysctls(&live.value["spec"]["template"]) => true,
-        Some(live) => !pending_restart::is_current(live) && is_allowed(observed),
-        None => {
-            is_allowed(observed) || observed.pods_of(set).any(|(_, pod)| has_sysctls(&pod.value))
-        }
+        Some(live) => !pending_restart::is_current(live) && allows_keepalive,
+        None => allows_keepalive || observed.pods_of(set).any(|(_, pod)| has_sysctls(&pod.value)),
     };
     if is_wanted {
         template["spec"]["securityContext"]["sysctls"] = sysctls;

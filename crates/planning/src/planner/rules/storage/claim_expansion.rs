@@ -6,6 +6,7 @@ use tsinfra_model::k8s::views::ClaimView;
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, ChangeOperation};
+use tsinfra_model::stack::Storage;
 use tsinfra_model::stack::quantity::Quantity;
 
 use crate::model::pool::PoolModel;
@@ -30,7 +31,13 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
             found.block(&pool.stateful_set, Rule::Growth, why, help);
         }
         for claim in expanding {
-            let change = change(&claim, "the stack requests more storage for its pool");
+            let is_declared = |(_, storage): (_, &Storage)| storage.size.bytes() == bytes(claim.to);
+            let reason = if pool.declared.storage().any(is_declared) {
+                "the stack requests more storage for its pool"
+            } else {
+                "a pool that gains a member takes the size of its largest volume"
+            };
+            let change = change(&claim, reason);
             changes.insert(claim.key.clone(), change);
         }
     }

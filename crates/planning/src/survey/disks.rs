@@ -1,0 +1,29 @@
+//! Reads how full the members' volumes are, and what is needed to forecast their growth.
+
+use tsinfra_model::observed::ReadScope;
+use tsinfra_model::observed::usage::VolumeMount;
+use tsinfra_model::world::{ReadError, World};
+
+use super::StackSurvey;
+
+/// Adds the usage of each running member's volumes, and the partition tables, to the observation.
+pub async fn read(world: &dyn World, survey: &mut StackSurvey) -> Result<(), ReadError> {
+    let mut scope = ReadScope::default();
+    for cluster in &survey.model().clusters {
+        for member in cluster.members().filter(|member| member.is_serving()) {
+            scope.mounts.extend(member.claims.iter().filter_map(|(claim, _)| {
+                Some(((*claim).clone(), VolumeMount::find(member.pod?, claim)?))
+            }));
+        }
+        let partitioned = cluster.topology.filter(|topology| {
+            topology.replicas.as_ref().is_some_and(|map| map.has_sizes && !map.slots.is_empty())
+        });
+        let query = partitioned.map(|topology| (cluster.database.clone(), topology.clone()));
+        scope.replica_maps.extend(query);
+    }
+    let seen = world.observe(&scope).await?;
+    survey.observed.usage = seen.usage;
+    survey.observed.replica_maps.extend(seen.replica_maps);
+    survey.observed.time = world.now();
+    Ok(())
+}

@@ -1,0 +1,201 @@
+//! The findings of `status` and of unattended runs about volumes that are filling up.
+
+pub mod forecast;
+
+use std::cmp::Reverse;
+
+use db_engine::cluster::{ScaleOut, VolumeContent};
+use forecast::{ClusterDisks, Disk, STOP_PERCENT, StackSamples};
+use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::stack::{Stack, Storage, TierKind};
+use tsinfra_model::wording::count;
+use tsinfra_planning::model::pool::PoolModel;
+use tsinfra_planning::survey::StackSurvey;
+
+use super::Advice;
+
+/// A volume needs attention from this usage, or with fewer days left.
+const ATTENTION_PERCENT: u64 = 85;
+const ATTENTION_DAYS: u64 = 14;
+
+/// The usage from which unattended runs expand a volume. A recommended size stays below it.
+pub const EXPANSION_PERCENT: u64 = 80;
+
+/// The usage from which an automatic expansion is no longer expected.
+const OVERDUE_PERCENT: u64 = 90;
+
+const GIB: f64 = (1 << 30) as f64;
+
+/// The volumes with the same content in one pool, if any of them needs attention.
+pub struct DiskShortage {
+    /// Identifies the volumes, whatever their usage.
+    pub key: String,
+    pub advice: Advice,
+}
+
+impl DiskShortage {
+    pub fn message(&self) -> String {
+        format!("{} `{}`.", self.advice.why, self.advice.command)
+    }
+}
+
+pub fn shortages(survey: &StackSurvey, invocation: &Invocation) -> Vec<DiskShortage> {
+    let StackSurvey { stack, observed, .. } = survey;
+    let (samples, mut found) = (StackSamples::read(stack, observed), Vec::new());
+    for cluster in &survey.model().clusters {
+        let all = ClusterDisks::new(&samples, observed, cluster);
+        for pool in &cluster.pools {
+            for (content, storage) in pool.declared.storage() {
+                let disks = pool.members.iter().filter_map(|member| {
+                    let disk = all.of(member).into_iter().find(|disk| disk.content == content)?;
+                    Some(MemberDisk { member: &member.key.name, disk })
+                });
+                let volumes = PoolVolumes { stack, pool, content, storage, disks: disks.collect() };
+                found.extend(volumes.problem().map(|problem| DiskShortage {
+                    key: format!("volume {} {}", pool.stateful_set.name, content.as_str()),
+                    advice: Advice {
+                        why: format!("{problem} {} Then run:", volumes.fix()),
+                        command: invocation.command("apply STACK"),
+                    },
+                }));
+            }
+        }
+    }
+    found
+}
+
+struct MemberDisk<'a> {
+    member: &'a str,
+    disk: Disk,
+}
+
+struct PoolVolumes<'a> {
+    stack: &'a Stack,
+    pool: &'a PoolModel<'a>,
+    content: VolumeContent,
+    storage: &'a Storage,
+    disks: Vec<MemberDisk<'a>>,
+}
+
+impl PoolVolumes<'_> {
+    /// Returns the size to which a volume's file system will grow automatically, if any.
+    fn expanded_bytes(&self, disk: &Disk) -> Option<u64> {
+        let max_size = self.storage.max_size?.bytes();
+        (max_size > disk.capacity_bytes && disk.usage.percent() < OVERDUE_PERCENT)
+            .then(|| (max_size as f64 * disk.usable_share()) as u64)
+    }
+
+    fn limit(&self, disk: &Disk) -> u64 {
+        self.expanded_bytes(disk).unwrap_or(disk.usage.total_bytes())
+    }
+
+    fn is_short(&self, disk: &Disk) -> bool {
+        let threshold = match self.storage.max_size {
+            _ if self.expanded_bytes(disk).is_some() => OVERDUE_PERCENT,
+            Some(_) => EXPANSION_PERCENT,
+            None => ATTENTION_PERCENT,
+        };
+        disk.usage.percent() >= threshold
+            || disk.days_left(self.limit(disk)).is_some_and(|days| days < ATTENTION_DAYS)
+    }
+
+    fn problem(&self) -> Option<String> {
+        let short = Vec::from_iter(self.disks.iter().filter(|one| self.is_short(&one.disk)));
+        let days_left = |disk: &Disk| disk.days_left(self.limit(disk));
+        let MemberDisk { member, disk } = short.iter().min_by_key(|one| {
+            (days_left(&one.disk).unwrap_or(u64::MAX), Reverse(one.disk.usage.percent()))
+        })?;
+        let volume = match self.content {
+            VolumeContent::Data => format!("The volume of {member}"),
+            other => format!("The {} volume of {member}", other.title()),
+        };
+        let end = match days_left(disk) {
+            _ if disk.usage.percent() >= STOP_PERCENT => String::new(),
+            Some(0) => ", and has less than a day left".to_owned(),
+            Some(days @ ..=365) => format!(", and has about {} left", count(days as usize, "day")),
+            _ => String::new(),
+        };
+        let others = match short.len() - 1 {
+            0 => String::new(),
+            1 => " 1 other member is short of space too.".to_owned(),
+            others => format!(" {others} other members are short of space too."),
+        };
+        Some(format!(
+            "{volume} is {}% full{end}.{others} Writes can fail from {STOP_PERCENT}%.",
+            disk.usage.percent()
+        ))
+    }
+
+    fn fix(&self) -> String {
+        let options = Vec::from_iter(self.larger_size().into_iter().chain(self.more_members()));
+        let address = &self.pool.address;
+        let goal = match self.bytes_needed() {
+            Some(_) => format!("To stay below {EXPANSION_PERCENT}% for a year"),
+            None => "To gain space".to_owned(),
+        };
+        match options.as_slice() {
+            [] => "Enlarge the disk of its node, or free space on it.".to_owned(),
+            [only] => format!("{goal}, set {only} in {address}."),
+            all => format!("{goal}, set either {}, in {address}.", all.join(", or ")),
+        }
+    }
+
+    /// Returns the size that each file system needs in a year, if all rates are known.
+    fn bytes_needed(&self) -> Option<Vec<f64>> {
+        let needed = |one: &MemberDisk<'_>| one.disk.bytes_in_a_year();
+        self.disks.iter().map(|one| Some(needed(one)? * 100.0 / EXPANSION_PERCENT as f64)).collect()
+    }
+
+    /// Describes the setting that enlarges the volumes. A local volume has none.
+    fn larger_size(&self) -> Option<String> {
+        let tier = self.stack.storage.get(&self.storage.tier).filter(|tier| !tier.is_local())?;
+        let is_overdue = |one: &MemberDisk<'_>| {
+            self.expanded_bytes(&one.disk).is_none()
+                && self.storage.max_size.is_some_and(|size| size.bytes() > one.disk.capacity_bytes)
+        };
+        let keys: &[&str] = match self.storage.max_size {
+            None => &["size"],
+            Some(_) if self.disks.iter().any(is_overdue) => &["size", "max_size"],
+            Some(_) => &["max_size"],
+        };
+        let gibibytes = self.bytes_needed().map(|needed| {
+            let sizes = needed.iter().zip(&self.disks).map(|(bytes, MemberDisk { disk, .. })| {
+                (bytes / disk.usable_share()).max(disk.capacity_bytes as f64)
+            });
+            (sizes.fold(0.0, f64::max) / GIB).floor() as u64 + 1
+        });
+        let settings = keys.iter().map(|key| match gibibytes {
+            Some(gibibytes) => format!("`{key} = \"{gibibytes}Gi\"`"),
+            None => format!("a higher `{key}`"),
+        });
+        let condition = match tier.kind {
+            TierKind::Csi { expandable: false, .. } => " (its tier needs `expandable = true`)",
+            _ => "",
+        };
+        Some(Vec::from_iter(settings).join(" and ") + condition)
+    }
+
+    /// Describes the settings that spread the data over more volumes.
+    fn more_members(&self) -> Option<String> {
+        let pool = self.pool;
+        if self.content != VolumeContent::Data || !pool.role.stores_data() {
+            return None;
+        }
+        let migrates =
+            pool.declared.scale_out == ScaleOut::Migrate || !pool.engine().info().can_move_groups;
+        let mode = (!migrates).then(|| "`scale_out = \"migrate\"`".to_owned());
+        let current = u64::from(pool.declared.nodes);
+        let smallest = self.disks.iter().map(|one| self.limit(&one.disk)).min()?.max(1);
+        // Members whose usage is unknown count with the average.
+        let needed = self.bytes_needed().map(|needed| {
+            let average = needed.iter().sum::<f64>() / needed.len() as f64;
+            (average * current as f64 / smallest as f64).ceil() as u64
+        });
+        let nodes = match needed {
+            Some(needed) if needed <= current && !migrates => None,
+            Some(needed) => Some(format!("`nodes = {}`", needed.max(current + 1))),
+            None => Some("a higher `nodes`".to_owned()),
+        };
+        Some(Vec::from_iter(nodes.into_iter().chain(mode)).join(" and "))
+    }
+}
