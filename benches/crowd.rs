@@ -89,7 +89,9 @@ fn rehearse_full(members: u32) -> (usize, u32) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let forecast = runtime.block_on(async {
         let plan = make_plan(&world, &stack).await;
-        let observed = forecast::observe(&world, &stack).await.expect("the cluster is readable");
+        let observed = forecast::observe(&world, &stack, &Operation::Apply)
+            .await
+            .expect("the cluster is readable");
         let (purpose, plan) = (PlanPurpose::Apply, &plan);
         let play = RehearsalRequest {
             stack: &stack,
@@ -107,7 +109,8 @@ fn rehearse_full(members: u32) -> (usize, u32) {
 
 /// Does the same as `rehearse --quick`: one run without faults, and one with a crash after each action.
 async fn rehearse_quick(world: &Sandbox, stack: &Stack, plan: &Plan) {
-    let observed = forecast::observe(world, stack).await.expect("the cluster is readable");
+    let observed =
+        forecast::observe(world, stack, &Operation::Apply).await.expect("the cluster is readable");
     let play = RehearsalRequest {
         stack,
         purpose: PlanPurpose::Apply,

@@ -5,6 +5,7 @@
 //! drive the same loop.
 
 pub mod drill;
+pub mod follow_up;
 pub mod journal;
 mod limits;
 mod lookup;
@@ -179,11 +180,10 @@ impl Reconciler<'_> {
         // Such a task is complete only when planning it again finds nothing to do.
         let is_maintenance = matches!(operation, Operation::Maintenance { .. });
         // An unattended run decides again after each plan.
-        let has_follow_ups = is_maintenance
-            || matches!(operation, Operation::Apply | Operation::Drill { .. })
-                && self.limits.repair.is_none();
+        let has_follow_ups = operation.has_follow_ups() && self.limits.repair.is_none();
         let mut request = request.clone();
         let mut plan = Box::pin(self.plan_with_lookups(&mut request)).await?;
+        plan = self.with_estimate(&request, plan).await;
         let mut end = self.approve_and_execute(&plan, can_replan.then_some(&request)).await;
         for round in 1..=if is_maintenance { MAINTENANCE_PLANS_MAX } else { REPLANS_MAX } {
             if !has_follow_ups || end != ReconcileEnd::Complete || plan.steps.is_empty() {
@@ -208,10 +208,18 @@ impl Reconciler<'_> {
                 return Ok((plan, ReconcileEnd::Interrupted));
             }
             (self.on_event)(ReconcileEvent::FollowUp);
-            plan = remaining;
+            plan = self.with_estimate(&request, remaining).await;
             end = self.approve_and_execute(&plan, can_replan.then_some(&request)).await;
         }
         Ok((plan, end))
+    }
+
+    /// Estimates the follow-up plans, if a person reviews the plan.
+    async fn with_estimate(&self, request: &ReconcileRequest<'_>, plan: Plan) -> Plan {
+        if self.limits.is_simulated || self.limits.repair.is_some() {
+            return plan;
+        }
+        follow_up::estimate(self.world, request, plan).await
     }
 
     /// Applies a saved plan without replanning or asking for approval. If the plan has nothing to

@@ -7,7 +7,7 @@ use super::output::screen::Screen;
 use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
-use crate::reconcile::ReconcileRequest;
+use crate::reconcile::{ReconcileRequest, follow_up};
 use crate::survey::{PlanError, PlanRequest};
 use crate::world::World;
 
@@ -22,7 +22,8 @@ pub(super) async fn plan(
         selection: selection.clone(),
         ..request(source, purpose.into(), consents)
     };
-    let plan = report_delays(world, request.plan(world), Screen::stderr_line).await;
+    let plan = async { Ok(follow_up::estimate(world, &request, request.plan(world).await?).await) };
+    let plan = report_delays(world, plan, Screen::stderr_line).await;
     plan.map_err(|error| failure(source, error))
 }
 

@@ -21,11 +21,13 @@ pub struct RunLimits {
     pub repair: Option<Repair>,
     /// True if the plans are parts of a command that has a single entry in the history.
     pub is_part: bool,
+    /// True if the run only estimates the plans of another run.
+    pub is_simulated: bool,
 }
 
 impl RunLimits {
     pub const NONE: &'static Self =
-        &Self { policy: None, window: None, repair: None, is_part: false };
+        &Self { policy: None, window: None, repair: None, is_part: false, is_simulated: false };
 
     /// Returns the result of a plan that must not start at `now`.
     pub(super) fn check(&self, plan: &Plan, now: i64) -> Option<ReconcileEnd> {

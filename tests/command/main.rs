@@ -24,6 +24,7 @@ mod json;
 mod stored_formats;
 mod kaiwudb;
 mod kubeconfigs;
+mod follow_up;
 mod formatting;
 mod load;
 mod object_names;

@@ -13,6 +13,7 @@ mod connect;
 mod eject;
 mod endpoint;
 mod faults;
+mod follow_up;
 #[path = "../../db-engine/tests/pure/golden_file.rs"]
 mod golden_file;
 mod import;

@@ -11,6 +11,7 @@ use tsinfra::apply;
 use tsinfra::apply::lock_guard::LockRequest;
 use tsinfra::k8s::object::Kind;
 use tsinfra::plan::PlanPurpose;
+use tsinfra::plan::operation::Operation;
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::matrix::{self, TrialOperation, operations};
 use tsinfra::rehearsal::soak::{TrialCase, exhaustive_cases, random_case, run_all};
@@ -170,6 +171,17 @@ fn fault_free_operations_break_no_rule() {
         !violations.is_empty() || *reruns != usize::from(second_plans.contains(&name.as_str()))
     });
     assert_eq!(broken.collect::<Vec<_>>(), Vec::new());
+    for operation in all().iter().filter(|operation| operation.baseline.reruns > 0) {
+        let request = PlanRequest {
+            stack: &operation.stack,
+            digest: "",
+            operation: Operation::Apply,
+            consents: &operation.consents,
+        };
+        let first =
+            block_on(survey::plan(&Sandbox::from_snapshot(operation.base.clone()), &request));
+        assert!(first.unwrap().follow_up.is_some(), "{} hides its second plan", operation.name);
+    }
     // Create and destroy have effects, and a no-op has none.
     let effects = |end: &str| {
         let of_kind = all().iter().filter(|operation| operation.name.ends_with(end));
@@ -219,7 +231,7 @@ fn large_fault_sample_breaks_no_rule() {
 #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn seeded_regressions_stay_fixed() {
     use Fault::*;
-    let regressions: [(&str, &[(Request, Fault)]); 19] = [
+    let regressions: [(&str, &[(Request, Fault)]); 20] = [
         (
             "quickstart: upgrade",
             &[
@@ -277,6 +289,13 @@ fn seeded_regressions_stay_fixed() {
             &[
                 (Request { words: "delete/Pod/tsdb/history-data-2", nth: 2 }, SetOrphaned),
                 (Request { words: "delete/Pod/tsdb/history-data-2", nth: 3 }, Late),
+            ],
+        ),
+        (
+            "iotdb-elastic: upgrade",
+            &[
+                (first("update StatefulSet/elastic/history-config"), SetOrphaned),
+                (first("delete Pod/elastic/history-config-1"), Scaled),
             ],
         ),
         ("kaiwudb: restart", &[(LOCK_TAKEN, AnotherDatabase)]),

@@ -10,6 +10,7 @@ pub mod drift;
 pub mod effect;
 pub mod graph;
 pub mod identity;
+pub mod follow_up;
 pub mod impact;
 pub mod operation;
 pub mod policy;
@@ -30,6 +31,7 @@ pub use basis::{Connection, MembershipSnapshot, PlanBasis};
 use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
 use drift::{Drift, StateUpdate};
+use follow_up::FollowUp;
 use graph::{DependencyCycle, StepGraph};
 use invocation::Invocation;
 use region_impact::RegionImpact;
@@ -108,6 +110,9 @@ pub struct Plan {
     #[serde(rename = "outlooks", default)]
     pub impacts: Vec<RegionImpact>,
     pub notes: Vec<String>,
+    /// Set if more plans follow this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follow_up: Option<FollowUp>,
     /// The upgrades that the plan starts or continues.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upgrades: Vec<UpgradeProgress>,

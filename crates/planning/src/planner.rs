@@ -120,6 +120,9 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, selection: &Selection) ->
         plan.forced_downgrades = downgraded.flat_map(|cluster| cluster.sets().cloned()).collect();
     }
     plan.refusals.extend(restarts::refuse_rollout(input, &plan));
+    plan.follow_up.take_if(|_| {
+        plan.steps.is_empty() || !plan.refusals.is_empty() || !input.operation.has_follow_ups()
+    });
     if covers_stack && plan.selection.is_none() {
         plan.is_state_outdated =
             !plan.inventory.has_same_content(input.observed.inventory.as_ref());

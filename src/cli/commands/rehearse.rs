@@ -71,7 +71,11 @@ pub(crate) fn run(options: &RehearseOptions, env: &CommandEnv) -> Result<Exit, C
         plan_output::print_text(&plan, false, screen);
         return Ok(Exit::Success);
     }
-    let observe = report_delays(&world, forecast::observe(&world, stack), Screen::stderr_line);
+    let observe = report_delays(
+        &world,
+        forecast::observe(&world, stack, &crate::plan::operation::Operation::Apply),
+        Screen::stderr_line,
+    );
     let observed = runtime.block_on(observe)?;
     let request = RehearsalRequest {
         stack,

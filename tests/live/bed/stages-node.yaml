@@ -43,7 +43,7 @@ spec:
             bootID: {{ .metadata.uid | Quote }}
             machineID: {{ .metadata.uid | Quote }}
             systemUUID: {{ .metadata.uid | Quote }}
-            kernelVersion: fake
+            kernelVersion: 6.1.0
             containerRuntimeVersion: fake://1
             kubeletVersion: v1.36.3
             kubeProxyVersion: ""

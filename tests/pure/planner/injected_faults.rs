@@ -46,7 +46,8 @@ pub(super) fn orphan_data_pods(sandbox: &Sandbox, _: &Stack) {
 pub(super) fn recreate_stateful_set_over_small_claims(sandbox: &Sandbox, stack: &Stack) {
     let set = within(Kind::StatefulSet, "history-data");
     orphan(sandbox, "history-data");
-    let desired = tsinfra::desired::build(stack, &Observed::default());
+    let survey = tsinfra::survey::observe(sandbox, stack, |_| ());
+    let desired = super::block_on(survey).expect("the sandbox is readable").desired;
     create(sandbox, set.clone(), desired.objects[&set].manifest.clone());
     sandbox.modify_cluster(|cluster| cluster.stall_storage(Duration::from_secs(300)));
     expand_claim(sandbox, "data-history-data-1", "40Gi");

@@ -62,6 +62,7 @@ fn patch_replaces_the_sysctls() {
 #[test]
 fn tsinfra_upgrade_adds_the_sysctls_without_a_restart() {
     let world = sandbox();
+    set_versions(&world, "v1.28.9", "6.1.0");
     apply_all(&world, &stack(STACK));
     world.modify_cluster(|cluster| {
         for key in cluster.keys_of(Kind::StatefulSet) {

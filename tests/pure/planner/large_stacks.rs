@@ -225,7 +225,8 @@ fn pools_wait_only_for_their_own_tier() {
 
 fn run_rehearsal(world: &dyn World, stack: &Stack) -> RehearsalResult {
     let plan = &plan(world, stack);
-    let seen = block_on(forecast::observe(world, stack)).expect("the cluster is readable");
+    let seen = block_on(forecast::observe(world, stack, &Operation::Apply))
+        .expect("the cluster is readable");
     let play = RehearsalRequest {
         stack,
         purpose: plan.purpose,

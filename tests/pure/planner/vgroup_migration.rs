@@ -184,7 +184,7 @@ proptest! {
 fn vgroup_moves_can_be_rehearsed() {
     let (world, four) = (loaded(), stack(FOUR));
     let plan = plan(&world, &four);
-    let seen = block_on(forecast::observe(&world, &four)).unwrap();
+    let seen = block_on(forecast::observe(&world, &four, &Operation::Apply)).unwrap();
     let purpose = PlanPurpose::Apply;
     let play = RehearsalRequest {
         stack: &four,

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use db_engine::drivers::driver;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::step::{Action, Expect, Risk, Step, Until};
 use crate::k8s::object::Kind;
 
 /// One thing that a step does to the cluster or to its clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StepEffect {
     Creates,

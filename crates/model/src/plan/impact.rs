@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::cluster::version_numbers;
 use db_engine::database_change::DatabaseCondition;
 use db_engine::engine::DowngradeSupport;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::Plan;
 use super::effect::StepEffect;
@@ -25,7 +25,7 @@ const WAIT_SECONDS: u64 = 5;
 
 const CONVERTS_DATA: &str = "an older release may not read the data afterwards";
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Impact {
     pub effects: BTreeSet<StepEffect>,
     pub restarts: usize,
@@ -41,19 +41,48 @@ pub struct Impact {
     pub estimated_seconds: u64,
     /// The first step that cannot be undone.
     pub irreversible: Option<Irreversible>,
+    pub bytes_moved: u64,
+    /// True if data of unknown size moves too.
+    pub moves_more: bool,
+    /// The capacity of the deleted volumes.
+    pub bytes_deleted: u64,
+    pub volumes_deleted: usize,
+    /// The IDs of the deleted backups.
+    pub backups_deleted: Vec<String>,
+    /// True if the database deletes data of unknown size too.
+    pub deletes_more: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+impl Impact {
+    pub fn moves_data(&self) -> bool {
+        self.bytes_moved > 0 || self.moves_more
+    }
+
+    pub fn deletes_data(&self) -> bool {
+        self.volumes_deleted > 0 || self.deletes_more || !self.backups_deleted.is_empty()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Irreversible {
     pub step: StepId,
     /// The step's position in the list of steps, starting at 1.
     pub number: usize,
-    pub reason: &'static str,
+    pub reason: String,
 }
 
 impl Plan {
     pub fn impact(&self) -> Impact {
-        let mut impact = Impact::default();
+        let sum = self.summary();
+        let mut impact = Impact {
+            bytes_moved: sum.bytes_moved,
+            moves_more: sum.moves_unknown_amount,
+            bytes_deleted: sum.bytes_deleted,
+            volumes_deleted: sum.volumes_deleted,
+            backups_deleted: self.deleted_backups().cloned().collect(),
+            deletes_more: sum.deletes_unknown_amount,
+            ..Impact::default()
+        };
         let mut restarted: BTreeSet<&ObjectKey> = BTreeSet::new();
         let mut ends: BTreeMap<&StepId, u64> = BTreeMap::new();
         // The end of each cluster's last counted outage, so that members that stop together count
@@ -95,7 +124,11 @@ impl Plan {
                 }
             }
             if impact.irreversible.is_none() {
-                let found = |reason| Irreversible { step: id.clone(), number: index + 1, reason };
+                let found = |reason: &str| Irreversible {
+                    step: id.clone(),
+                    number: index + 1,
+                    reason: reason.to_owned(),
+                };
                 impact.irreversible = self.why_step_is_final(step).map(found);
             }
             impact.effects.extend(effects);

@@ -85,6 +85,11 @@ impl From<PlanPurpose> for Operation {
 }
 
 impl Operation {
+    /// True if the command plans again after an apply, until nothing remains.
+    pub fn has_follow_ups(&self) -> bool {
+        matches!(self, Self::Apply | Self::Drill { .. } | Self::Maintenance { .. })
+    }
+
     pub fn purpose(&self) -> PlanPurpose {
         match self {
             Self::Destroy | Self::EndDrill { .. } => PlanPurpose::Destroy,

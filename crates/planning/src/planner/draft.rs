@@ -7,6 +7,7 @@ use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::DatabaseScope;
 use tsinfra_model::plan::drift::StateUpdate;
+use tsinfra_model::plan::follow_up::FollowUp;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::region_impact::RegionImpact;
 use tsinfra_model::plan::step::{MemberFilter, Step, StepId, StepName, Until};
@@ -141,6 +142,7 @@ impl PlanDraft {
             command_kind: input.operation.command_kind(),
             missing: self.missing,
             conclusions: self.conclusions,
+            follow_up: self.findings.has_follow_up.then(FollowUp::default),
             upgrades: Vec::new(),
             forced_downgrades: BTreeSet::new(),
             expiring_backups: BTreeMap::new(),

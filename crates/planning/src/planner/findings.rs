@@ -35,6 +35,8 @@ pub struct Findings {
     /// Fields that another field manager owns.
     pub conflicts: BTreeSet<FieldConflict>,
     pub drift: Vec<Drift>,
+    /// True if some work can be planned only after this plan's steps.
+    pub has_follow_up: bool,
 }
 
 /// The result of a check that also computes a value.
@@ -140,6 +142,22 @@ impl Findings {
         self.note(text);
     }
 
+    /// Adds a note about work that is left to a follow-up plan.
+    pub fn defer(&mut self, text: String) {
+        self.has_follow_up = true;
+        self.note(text);
+    }
+
+    /// Like [`Self::defer`], for work that concerns specific objects.
+    pub fn defer_for<'a>(
+        &mut self,
+        objects: impl IntoIterator<Item = &'a ObjectKey>,
+        text: String,
+    ) {
+        self.has_follow_up = true;
+        self.note_for(objects, text);
+    }
+
     /// Appends the refusals, notes and fixes of a later check, as if each had been added to `self`
     /// directly.
     pub fn merge(&mut self, later: Self) {
@@ -155,6 +173,7 @@ impl Findings {
         self.used_consents.extend(later.used_consents);
         self.conflicts.extend(later.conflicts);
         self.drift.extend(later.drift);
+        self.has_follow_up |= later.has_follow_up;
     }
 
     /// Appends the results of a later check, and returns true if that check refused something.

@@ -205,7 +205,9 @@ fn change_cluster(
     let joined = initial_password::set(input, plan, cluster, joined);
     // A declared TTL would hide restored rows, so the statements of a restored cluster wait for the
     // next plan.
-    if !matches!(cluster_restore(input, cluster), ClusterRestore::Due(..)) {
+    if matches!(cluster_restore(input, cluster), ClusterRestore::Due(..)) {
+        plan.findings.has_follow_up |= change_database::has_pending(input, plan, cluster);
+    } else {
         // A resumed upgrade has no join steps, and its statements must not reach the old version.
         let is_upgrade = incompatible_versions(input, cluster.name).is_some();
         let upgraded = staying.filter(|_| is_upgrade);

@@ -44,24 +44,14 @@ pub fn plan(plan: &Plan) -> Value {
         "notes": plan.notes,
         "not_running": plan.missing,
         "summary": plan.summary(),
-        "impact": impact(plan),
+        "impact": plan.impact(),
+        "follow_up": plan.follow_up,
         "selection": plan.selection,
         "record_changes": plan.state_updates,
         "applyable": plan.refusals.is_empty() && plan.has_work(),
         "complete": plan.refusals.is_empty() && plan.selection.is_none(),
         "errored": false,
     })
-}
-
-/// Converts a plan's impact to JSON, and adds the bytes that the plan moves and deletes.
-fn impact(plan: &Plan) -> Value {
-    let (mut impact, sum) = (json!(plan.impact()), plan.summary());
-    impact["bytes_moved"] = json!(sum.bytes_moved);
-    impact["moves_more"] = json!(sum.moves_unknown_amount);
-    impact["bytes_deleted"] = json!(sum.bytes_deleted);
-    impact["backups_deleted"] = json!(Vec::from_iter(plan.deleted_backups()));
-    impact["deletes_more"] = json!(sum.deletes_unknown_amount);
-    impact
 }
 
 fn moved(moved: &ResourceMove) -> Value {

@@ -146,7 +146,11 @@ pub struct SimulationMismatch(pub String);
 
 /// Observes everything that the simulated copy needs: the plan's inputs, all nodes, volumes and
 /// StorageClasses, and the replica map of clusters that scale.
-pub async fn observe(world: &dyn World, stack: &Stack) -> Result<Observed, ReadError> {
+pub async fn observe(
+    world: &dyn World,
+    stack: &Stack,
+    operation: &Operation,
+) -> Result<Observed, ReadError> {
     let widen_scope = |scope: &mut ReadScope| {
         for kind in [Kind::Node, Kind::PersistentVolume, Kind::StorageClass] {
             scope.lists.retain(|list| list.kind != kind);
@@ -154,12 +158,34 @@ pub async fn observe(world: &dyn World, stack: &Stack) -> Result<Observed, ReadE
         }
     };
     let mut survey = survey::observe(world, stack, widen_scope).await?;
-    let replica_maps = survey::replica_map_queries(&survey, &Operation::Apply);
+    survey::takeover::read(world, &survey.stack, &mut survey.observed).await?;
+    let replica_maps = survey::replica_map_queries(&survey, operation);
     if !replica_maps.is_empty() {
         let scope = ReadScope { replica_maps, ..ReadScope::default() };
         survey.observed.replica_maps = world.observe(&scope).await?.replica_maps;
     }
     Ok(survey.observed)
+}
+
+/// Returns a copy of the observed world, in which `plan` can run.
+pub async fn simulated_copy(
+    observed: &Observed,
+    stack: &Stack,
+    plan: &Plan,
+) -> Result<Sandbox, SimulationMismatch> {
+    if plan.restores().next().is_some() {
+        return Err(SimulationMismatch("the copy has no backup to restore".to_owned()));
+    }
+    let stopped =
+        stopped::rebuild_databases(observed, &stack.with_original_names(&plan.names)).await;
+    let cluster = SimCluster::from_observed_with(observed, &plan.databases, stopped);
+    let copy = Sandbox::from_snapshot(cluster);
+    // An observation does not include the PVC of a repository.
+    if plan.backup_actions().next().is_some() {
+        let repository_claims = Prerequisites::for_stack(stack).repository_claims;
+        copy.add_prerequisites(&Prerequisites { repository_claims, ..Prerequisites::default() });
+    }
+    Ok(copy)
 }
 
 /// Receives the number of finished trials and the total.
@@ -178,21 +204,8 @@ pub async fn rehearse_with_progress(
     request: &RehearsalRequest<'_>,
     on_progress: ProgressCallback<'_>,
 ) -> Result<RehearsalResult, SimulationMismatch> {
-    if request.plan.restores().next().is_some() {
-        return Err(SimulationMismatch("the copy has no backup to restore".to_owned()));
-    }
     let original = request.stack.with_original_names(&request.plan.names);
-    let copy = Sandbox::from_snapshot(SimCluster::from_observed_with(
-        observed,
-        &request.plan.databases,
-        stopped::rebuild_databases(observed, &original).await,
-    ));
-    // An observation does not include the PVC of a repository.
-    if request.plan.backup_actions().next().is_some() {
-        let repository_claims = Prerequisites::for_stack(request.stack).repository_claims;
-        copy.add_prerequisites(&Prerequisites { repository_claims, ..Prerequisites::default() });
-    }
-    let base = copy.snapshot();
+    let base = simulated_copy(observed, request.stack, request.plan).await?.snapshot();
     let name = "rehearsal".to_owned();
     let (stack, consents) = (request.stack.clone(), request.consents.to_vec());
     let coverage = if request.is_exhaustive {

@@ -84,8 +84,8 @@ impl RehearsalText<'_> {
             seconds(result.total_timeout.as_secs())
         );
         self.write("  ", "  ", &duration);
-        let summary = plan.summary();
-        let (moved, deleted) = (moved_amount(&summary), deleted_amount(&summary));
+        let impact = plan.impact();
+        let (moved, deleted) = (moved_amount(&impact), deleted_amount(&impact));
         self.write("  ", "  ", &format!("Data: {moved} to move, {deleted} to delete."));
         self.text.push_str(&region_impact::section(plan));
     }

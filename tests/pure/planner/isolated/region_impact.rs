@@ -177,7 +177,7 @@ fn large_scale_out_is_rehearsed() {
     world.add_prerequisites(&Prerequisites::for_stack(&large));
     apply_all(&world, &small);
     let plan = plan(&world, &large);
-    let observed = block_on(forecast::observe(&world, &large)).unwrap();
+    let observed = block_on(forecast::observe(&world, &large, &Operation::Apply)).unwrap();
     let consents = &[];
     let play = RehearsalRequest {
         stack: &large,

@@ -61,7 +61,7 @@ fn plan_sends_each_query_once() {
 fn sandbox_copy_preserves_regions() {
     let (world, two) = (loaded(), stack(TWO));
     let original = plan(&world, &two);
-    let observed = block_on(forecast::observe(&world, &two)).unwrap();
+    let observed = block_on(forecast::observe(&world, &two, &Operation::Apply)).unwrap();
     let copy = Sandbox::from_snapshot(SimCluster::from_observed(&observed, &original.databases));
     let copied = plan(&copy, &two);
     assert!(!original.impacts.is_empty());

@@ -79,7 +79,7 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         }
     }
     if !later.is_empty() && !plan.findings.is_refused() {
-        plan.findings.note(format!(
+        plan.findings.defer(format!(
             "Later plans of this command move {}, one member each.",
             summarize_names(&later)
         ));

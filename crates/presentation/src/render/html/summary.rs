@@ -1,13 +1,14 @@
 //! The header and the impact summary of the HTML page.
 
 use maud::{Markup, html};
+use tsinfra_model::plan::impact::Impact;
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::wording::{capitalized, format_thousands};
 
 use super::words::{name, prose};
 use crate::render::paint::Paint;
 use crate::render::plan::{heading, no_changes, refusals_heading};
-use crate::render::sections::impact::{self, deleted_amount, moved_amount};
+use crate::render::sections::impact::{self, ImpactRow, deleted_amount, moved_amount};
 use crate::render::text::unwrap_lines;
 
 pub(super) fn title(plan: &Plan) -> String {
@@ -33,13 +34,14 @@ pub(super) fn header(plan: &Plan) -> Markup {
 
 /// Renders whether the plan can be applied, and its main risks.
 fn verdict(plan: &Plan) -> Markup {
-    let sum = plan.summary();
     let is_idle = plan.is_empty() && plan.state_updates.is_empty();
-    let deletes = sum
+    let estimate = impact::estimate(plan);
+    let total = estimate.map_or_else(|| plan.impact(), |estimate| estimate.total.clone());
+    let subject = if estimate.is_some() { "the change" } else { "this plan" };
+    let deletes = total
         .deletes_data()
-        .then(|| format!("data loss: this plan permanently deletes {}", deleted_amount(&sum)));
-    let risks: Vec<String> =
-        [impact::disruption(&plan.impact()), deletes].into_iter().flatten().collect();
+        .then(|| format!("data loss: {subject} permanently deletes {}", deleted_amount(&total)));
+    let risks: Vec<String> = [impact::disruption(&total), deletes].into_iter().flatten().collect();
     html! {
         @if !plan.refusals.is_empty() {
             p.verdict.refused { strong { (refusals_heading(plan)) "." } }
@@ -48,6 +50,7 @@ fn verdict(plan: &Plan) -> Markup {
         } @else if !risks.is_empty() {
             p.verdict.deletes {
                 strong { "Ready to apply." @for risk in &risks { " " (capitalized(risk)) "." } }
+                @if estimate.is_some() { " This estimate includes follow-up plans." }
                 " Nothing has been changed yet."
             }
         } @else {
@@ -79,14 +82,15 @@ fn totals(plan: &Plan) -> Markup {
         (sum.forget, "to stop managing", false, "changes"),
     ];
     let objects = objects.into_iter().filter(|(count, _, always, _)| *always || *count > 0);
+    let own = plan.impact();
+    let total = impact::estimate(plan).map_or(&own, |estimate| &estimate.total);
+    let label = |verb: &str, amount: fn(&Impact) -> String| {
+        let mark = if amount(total) == amount(&own) { "" } else { " (estimate)" };
+        format!("of data to {verb}{mark}")
+    };
     let data = [
-        (
-            moved_amount(&sum),
-            "of data to move",
-            sum.bytes_moved > 0 || sum.moves_unknown_amount,
-            "changes",
-        ),
-        (deleted_amount(&sum), "of data to delete", sum.deletes_data(), "goes"),
+        (moved_amount(total), label("move", moved_amount), total.moves_data(), "changes"),
+        (deleted_amount(total), label("delete", deleted_amount), total.deletes_data(), "goes"),
     ];
     html! {
         dl.figures {
@@ -106,10 +110,10 @@ pub(super) fn impact(plan: &Plan) -> Markup {
     html! {
         @if !plan.steps.is_empty() {
             section aria-labelledby="impact" {
-                h2 #impact { "Impact" }
+                h2 #impact { (impact::title(plan)) }
                 table {
                     tbody {
-                        @for (label, value) in impact::rows(plan, &plan.impact()) {
+                        @for ImpactRow { label, value } in impact::rows(plan) {
                             tr { th scope="row" { (label) } td { (prose(&value)) } }
                         }
                     }

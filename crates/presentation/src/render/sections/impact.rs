@@ -1,8 +1,9 @@
 //! The summary of restarts, downtime, data loss and duration that ends a plan, both in text and in
 //! HTML.
 
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::follow_up::ChangeEstimate;
 use tsinfra_model::plan::impact::Impact;
-use tsinfra_model::plan::{Plan, PlanSummary};
 use tsinfra_model::wording::summarize_names;
 
 use crate::render::text::{bytes, count, escape_untrusted, paragraph, seconds};
@@ -15,38 +16,72 @@ pub(crate) fn text(plan: &Plan) -> String {
     if plan.steps.is_empty() {
         return String::new();
     }
-    let lines = rows(plan, &plan.impact()).map(|(label, value)| {
+    let lines = rows(plan).into_iter().map(|ImpactRow { label, value }| {
         let first = format!("  {:LABEL_WIDTH$}", format!("{label}:"));
         paragraph(&value, &first, &" ".repeat(first.len()))
     });
-    // A refused change may have no steps, so the summary of a blocked plan is only a lower bound.
-    let scope = if plan.refusals.is_empty() {
-        ""
-    } else {
-        " of these steps (a refused change can add to it)"
-    };
-    format!("\nImpact{scope}:\n{}", lines.concat())
+    format!("\n{}:\n{}", title(plan), lines.collect::<String>())
 }
 
-pub(crate) fn rows(plan: &Plan, impact: &Impact) -> [(&'static str, String); 6] {
-    let sum = plan.summary();
+/// Returns the heading of the summary, which states what the summary covers.
+pub(crate) fn title(plan: &Plan) -> String {
+    match (&plan.follow_up, estimate(plan)) {
+        // A refused change may have no steps, so the summary is only a lower bound.
+        _ if !plan.refusals.is_empty() => {
+            "Impact of these steps (a refused change can add to it)".to_owned()
+        }
+        (_, Some(estimate)) => {
+            format!("Impact of this plan and {}", count(estimate.follow_up_plans, "follow-up plan"))
+        }
+        (Some(_), None) => {
+            "Impact of this plan (a follow-up plan can add to it, and has no estimate)".to_owned()
+        }
+        (None, None) => "Impact".to_owned(),
+    }
+}
+
+pub(crate) fn estimate(plan: &Plan) -> Option<&ChangeEstimate> {
+    plan.follow_up.as_ref()?.estimate.as_ref()
+}
+
+pub(crate) struct ImpactRow {
+    pub(crate) label: &'static str,
+    pub(crate) value: String,
+}
+
+/// Returns the rows for the whole change. A value that a follow-up plan changes is an estimate.
+pub(crate) fn rows(plan: &Plan) -> Vec<ImpactRow> {
+    let own = rows_of(plan, &plan.impact());
+    let Some(estimate) = estimate(plan) else { return own.into() };
+    let merge = |(own, total): (ImpactRow, ImpactRow)| {
+        if own.value == total.value {
+            return own;
+        }
+        let value = format!("{} (estimate; this plan alone: {})", total.value, own.value);
+        ImpactRow { value, ..own }
+    };
+    own.into_iter().zip(rows_of(plan, &estimate.total)).map(merge).collect()
+}
+
+fn rows_of(plan: &Plan, impact: &Impact) -> [ImpactRow; 6] {
     let or_none = |is_some: bool, text: String| if is_some { text } else { "none".to_owned() };
-    let copying = if sum.moves_unknown_amount { ", plus the time to move the data" } else { "" };
-    let irreversible = impact
-        .irreversible
-        .as_ref()
-        .map(|step| format!("from step {}, because {}", step.number, step.reason));
+    let copying = if impact.moves_more { ", plus the time to move the data" } else { "" };
+    let irreversible = impact.irreversible.as_ref().map(|step| match step.number {
+        number if number > plan.steps.len() => {
+            format!("from a step of a follow-up plan, because {}", step.reason)
+        }
+        number => format!("from step {number}, because {}", step.reason),
+    });
+    let deleted = deleted_amount(impact) + &backup_list(plan, impact);
     [
         ("Restarts", or_none(impact.restarts > 0, count(impact.restarts, "member"))),
         ("Downtime", disruption(impact).unwrap_or_else(|| "none expected".to_owned())),
-        (
-            "Data moved",
-            or_none(sum.bytes_moved > 0 || sum.moves_unknown_amount, moved_amount(&sum)),
-        ),
-        ("Data deleted", or_none(sum.deletes_data(), deleted_amount(&sum) + &backup_list(plan))),
+        ("Data moved", or_none(impact.moves_data(), moved_amount(impact))),
+        ("Data deleted", or_none(impact.deletes_data(), deleted)),
         ("Duration", format!("{}{copying}", format_estimate(impact.estimated_seconds))),
         ("Irreversible", irreversible.unwrap_or_else(|| "none".to_owned())),
     ]
+    .map(|(label, value)| ImpactRow { label, value })
 }
 
 pub(crate) fn disruption(impact: &Impact) -> Option<String> {
@@ -81,8 +116,8 @@ fn format_estimate(time: u64) -> String {
     }
 }
 
-pub fn moved_amount(sum: &PlanSummary) -> String {
-    match (sum.bytes_moved, sum.moves_unknown_amount) {
+pub fn moved_amount(impact: &Impact) -> String {
+    match (impact.bytes_moved, impact.moves_more) {
         (0, true) => "an unknown amount".to_owned(),
         (known, true) => format!("{} plus an unknown amount", bytes(known)),
         (known, false) => bytes(known),
@@ -91,22 +126,22 @@ pub fn moved_amount(sum: &PlanSummary) -> String {
 
 /// Formats the amount of data that a plan deletes. A volume counts with its full capacity, because
 /// its usage is unknown.
-pub fn deleted_amount(sum: &PlanSummary) -> String {
+pub fn deleted_amount(impact: &Impact) -> String {
     let volumes =
-        format!("{} ({})", count(sum.volumes_deleted, "volume"), bytes(sum.bytes_deleted));
-    let backups = count(sum.backups_deleted, "backup");
-    let data = match (sum.volumes_deleted, sum.deletes_unknown_amount) {
+        format!("{} ({})", count(impact.volumes_deleted, "volume"), bytes(impact.bytes_deleted));
+    let backups = count(impact.backups_deleted.len(), "backup");
+    let data = match (impact.volumes_deleted, impact.deletes_more) {
         (0, true) => "an unknown amount".to_owned(),
-        (0, false) if sum.backups_deleted > 0 => return backups,
+        (0, false) if !impact.backups_deleted.is_empty() => return backups,
         (0, false) => bytes(0),
         (_, true) => format!("{volumes} plus an unknown amount in the database"),
         (_, false) => volumes,
     };
-    if sum.backups_deleted > 0 { format!("{data}, and {backups}") } else { data }
+    if impact.backups_deleted.is_empty() { data } else { format!("{data}, and {backups}") }
 }
 
-fn backup_list(plan: &Plan) -> String {
-    let ids = Vec::from_iter(plan.deleted_backups().map(|id| escape_untrusted(id)));
+fn backup_list(plan: &Plan, impact: &Impact) -> String {
+    let ids = Vec::from_iter(impact.backups_deleted.iter().map(|id| escape_untrusted(id)));
     let when = if plan.expiring_backups.is_empty() { "" } else { ", at the next scheduled backup" };
     if ids.is_empty() { String::new() } else { format!("{when}: {}", ids.join(", ")) }
 }

@@ -56,6 +56,9 @@ pub(crate) fn add_node(cluster: &mut SimCluster, name: &str, labels: &Labels) {
                 "allocatable": size,
                 "capacity": size,
                 "conditions": [ready_condition(true)],
+                "nodeInfo": {
+                    "kernelVersion": "6.1.0", "kubeletVersion": "v1.36.3", "operatingSystem": "linux",
+                },
             },
         });
         cluster.insert(&key, value, "kubelet");

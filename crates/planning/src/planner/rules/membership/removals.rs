@@ -151,7 +151,7 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
             } else {
                 "once the new pods are scheduled and their nodes and zones are known"
             };
-            found.note_for(
+            found.defer_for(
                 [&pool.stateful_set],
                 format!(
                     "{} is kept for now, although the stack no longer declares its pool. The next \

@@ -104,7 +104,7 @@ pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findi
     let restarts_none = |set: &LiveObject| !set.has_rolling_update();
     if old > 0 && input.observed.objects.get(&pool.stateful_set).is_some_and(restarts_none) {
         let members = count(old, pool.title);
-        found.note_for(
+        found.defer_for(
             [&pool.stateful_set],
             format!(
                 "The next plan restarts {members} of `{}` to roll out the latest pod template.",
@@ -137,7 +137,7 @@ pub fn defer_or_refuse(
     let why = match cluster.outage {
         Some(why) if !may_recover => format!(": {why}"),
         _ if may_recover || pool.role == Role::Control => {
-            found.note_for(
+            found.defer_for(
                 [&pool.stateful_set],
                 format!(
                     "The next plan restarts {} of `{}`, once the database responds.",

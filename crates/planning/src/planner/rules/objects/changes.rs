@@ -243,7 +243,10 @@ fn refuse_shrink(
             key,
             Rule::Growth,
             "cannot reduce the storage size, because a volume that holds data cannot shrink",
-            format!("revert `size`, or {}", claim_expansion::resize_fix(input, key)),
+            format!(
+                "set `size` to the current size of the pool's volumes, or {}",
+                claim_expansion::resize_fix(input, key)
+            ),
         );
     }
     size_change == SizeChange::Decrease
@@ -268,7 +271,7 @@ fn defer_during_replacement(
     };
     let replaced = dead_member::member_being_replaced(input, cluster);
     if let Some(pod) = &replaced {
-        found.note(format!(
+        found.defer(format!(
             "Changes to {key} are deferred to the next plan, because {} is down.",
             pod.name
         ));

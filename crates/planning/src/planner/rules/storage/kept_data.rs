@@ -225,7 +225,7 @@ pub fn report_deferred_scale_in(input: &PlanInput<'_>) -> Findings {
         let keeps =
             format!("{set} keeps {members} for now, although the stack specifies {requested}");
         if let Some(name) = awaited_member(pool) {
-            found.note(format!(
+            found.defer(format!(
                 "{set} is temporarily scaled back up to {members}, although the stack specifies \
                  {requested}. {name} was stopped during its decommissioning, and the database \
                  runs no other operation until that member is running again. The next plan drains \
@@ -233,7 +233,7 @@ pub fn report_deferred_scale_in(input: &PlanInput<'_>) -> Findings {
             ));
             continue;
         }
-        found.note_for(
+        found.defer_for(
             [set],
             match pool.role {
                 Role::Control => {

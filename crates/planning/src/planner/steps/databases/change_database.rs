@@ -29,6 +29,20 @@ const CHANGE_SECONDS: u64 = 4 * 3600;
 
 const PASSWORD: &str = "password";
 
+/// True if [`steps`] would send a statement to the cluster.
+pub fn has_pending(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &ClusterModel<'_>) -> bool {
+    let seeds = seeds(cluster);
+    let spec = members::spec(input.stack, cluster.declared);
+    database::expected_topology(input, &plan.changes, cluster, &seeds)
+        .and_then(|topology| database::pending_changes(cluster, &spec, &seeds, &topology).value)
+        .is_some_and(|changes| !changes.is_empty())
+}
+
+fn seeds(cluster: &ClusterModel<'_>) -> Vec<String> {
+    let members = cluster.seed_pool().into_iter().flat_map(|pool| &pool.members);
+    members.map(|member| member.address.clone()).collect()
+}
+
 /// Adds a step for each pending database change, and refuses unsupported changes. Adds no steps if
 /// the database does not respond. Every step runs after the steps in `after`, except the one that
 /// sets the split size.
@@ -39,7 +53,7 @@ pub fn steps(
     mut after: BTreeSet<StepId>,
 ) {
     let Some(pool) = cluster.seed_pool() else { return };
-    let seeds: Vec<String> = pool.members.iter().map(|member| member.address.clone()).collect();
+    let seeds = seeds(cluster);
     let Some(topology) = database::expected_topology(input, &plan.changes, cluster, &seeds) else {
         return plan.findings.merge(database::report_unreachable(input, cluster));
     };

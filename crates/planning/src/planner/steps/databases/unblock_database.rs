@@ -100,7 +100,7 @@ fn restore_members(
     let Some(((from, to), set)) = scaled_down.zip(pool.live) else { return };
     let (object, uid) = (pool.stateful_set.clone(), set.uid().to_owned());
     let address = &cluster.address;
-    plan.findings.note(format!(
+    plan.findings.defer(format!(
         "The database of {address} {problem}. `{}` was scaled down outside tsinfra, and the \
          remaining members may be waiting for the missing ones. This plan only starts the missing \
          members with their existing PVCs. The next plan makes any other changes.",
@@ -144,7 +144,7 @@ fn restart_suspects(
         return;
     }
     let address = &cluster.address;
-    plan.findings.note(format!(
+    plan.findings.defer(format!(
         "The database of {address} does not respond, although most of its pods are ready. The \
          database can stop responding when a leader is elected while another member's DNS name \
          does not resolve. The leader then hangs until its process restarts. The next plan makes \

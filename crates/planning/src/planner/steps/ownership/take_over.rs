@@ -84,6 +84,7 @@ pub fn steps(input: &PlanInput<'_>, draft: &mut PlanDraft, selection: &Selection
             draft.findings.merge(takeover::refuse_other_operation(input, cluster));
         }
     }
+    draft.findings.has_follow_up = true;
     state::store_database_ids(input, &mut inventory);
     let databases = clusters.iter().map(|cluster| members::foreign_database(input.stack, cluster));
     draft.databases = Some(databases.collect());

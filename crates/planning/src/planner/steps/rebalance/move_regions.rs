@@ -118,7 +118,7 @@ pub fn runnable_moves(
         )
     };
     if let Some(note_text) = note_text {
-        plan.findings.note_for(storing().map(|pool| &pool.stateful_set), note_text);
+        plan.findings.defer_for(storing().map(|pool| &pool.stateful_set), note_text);
         return None;
     }
     // Members from an earlier apply may still be starting.
@@ -133,7 +133,7 @@ pub fn runnable_moves(
              needs each pod's node and zone to keep replicas apart. `tsinfra apply STACK` \
              continues with the second plan."
         );
-        plan.findings.note_for(storing().map(|pool| &pool.stateful_set), note);
+        plan.findings.defer_for(storing().map(|pool| &pool.stateful_set), note);
         return None;
     }
     let colocations = planned.separation_losses(regions.locations);

@@ -58,11 +58,22 @@ pub fn steps(
         );
         return future;
     }
+    if raised != future && cluster.declared.spread.is_none() && split.may_share_a_node() {
+        split.note(
+            plan,
+            "lets IoTDB place the new region groups, and two members may share a Kubernetes node. \
+             A group with all replicas on that node is unavailable if the node fails. To prevent \
+             that, set `spread = \"node\"`"
+                .to_owned(),
+        );
+    }
     let mut after = last_cluster_steps(plan, cluster);
     for (before, groups) in future.iter().zip(&raised) {
         let change = |version| split.change(version, before, groups.limit);
         // If an upgrade changes the statement, the next plan sends it.
-        let is_due = groups.limit > before.limit && change(version) == change(&topology.version);
+        let is_raised = groups.limit > before.limit;
+        let is_due = is_raised && change(version) == change(&topology.version);
+        plan.findings.has_follow_up |= is_raised && !is_due;
         let Some(change) = change(version).filter(|_| is_due) else { continue };
         let name = change.name.clone();
         if let Some(step) = change_database::step(input, cluster, pool, change, after.clone()) {
@@ -132,6 +143,14 @@ impl GroupSplit<'_> {
             self.note(plan, text);
         }
         future
+    }
+
+    fn may_share_a_node(&self) -> bool {
+        let storing =
+            self.layout.members().iter().filter(|member| member.move_role != MoveRole::Draining);
+        let hosts = Vec::from_iter(storing.map(|member| member.host));
+        !self.context.locations.unscheduled.is_empty()
+            || BTreeSet::from_iter(&hosts).len() < hosts.len()
     }
 
     /// Returns a member whose memory cannot hold its new regions. IoTDB would fail to create them.

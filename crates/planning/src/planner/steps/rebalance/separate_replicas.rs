@@ -48,6 +48,7 @@ pub fn plan_moves(plan: &mut PlanDraft, regions: &RegionContext<'_>) -> Option<P
     }
     if let Some(why) = blocker(input, plan, cluster) {
         warn(plan, cluster, repair.groups, shared, &why);
+        plan.findings.has_follow_up = true;
         return None;
     }
     let goal = PlacementGoal { separation: widest, tolerance: TOLERANCE };

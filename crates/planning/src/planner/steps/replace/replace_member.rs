@@ -229,7 +229,7 @@ fn seed_from_peer(
     let step = Step::immediate(action, title, because, after, API_TIMEOUT_SECONDS);
     let step = Step { expects: vec![expect], until: Until::ControllerSynced { object }, ..step };
     let id = plan.add_step(StepName::SetSeed(&pool.stateful_set), step);
-    plan.findings.note(format!(
+    plan.findings.defer(format!(
         "{} is temporarily configured to join through {}. The next plan restarts the member once \
          to restore its settings.",
         host(seed),

@@ -40,6 +40,7 @@ fn step(
         {
             // Defer to a later plan: this member would receive data, or keep the database from
             // becoming idle.
+            plan.findings.has_follow_up = true;
             return None;
         }
     }

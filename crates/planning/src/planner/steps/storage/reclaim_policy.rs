@@ -66,7 +66,7 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
         let deletes = live.is_some_and(|live| live.as_class().reclaim_policy() != Some("Retain"));
         let mut changes = plan.changes.keys().filter_map(|key| input.desired.pool_of(key));
         if deletes && changes.any(|(.., pool)| pool.tiers.contains(&tier.name)) {
-            plan.findings.note(format!(
+            plan.findings.defer(format!(
                 "StorageClass `{}` provisions volumes with reclaim policy Delete, but {address} \
                  sets `reclaim` to `retain`. `tsinfra apply STACK` sets new volumes to Retain in \
                  a second plan.",

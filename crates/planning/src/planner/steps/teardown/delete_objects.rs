@@ -67,17 +67,19 @@ pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 /// Deletes owned objects that the stack no longer declares. Deleting a whole cluster requires
 /// consent.
 pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    let is_served = |key: &ObjectKey| {
+        let secret = input.observed.objects.get(key).filter(|_| key.kind == Kind::Secret);
+        secret.is_some_and(|secret| certificates::is_served(input, key, secret))
+    };
+    // The next plan deletes such a Secret, after the members have restarted without it.
+    plan.findings.has_follow_up |= ownership::owned(input)
+        .any(|(key, _)| !input.desired.objects.contains_key(key) && is_served(key));
     let stays = |key: &ObjectKey| match key.kind {
         Kind::PersistentVolumeClaim | Kind::ConfigMap => true,
         // A tier may refer to a class that the stack created for another tier, or for an earlier
         // version of this tier.
         Kind::StorageClass => input.desired.foreign_classes.contains_key(&key.name),
-        // The next plan deletes the Secret, after the members have restarted without it.
-        Kind::Secret => input
-            .observed
-            .objects
-            .get(key)
-            .is_some_and(|secret| certificates::is_served(input, key, secret)),
+        Kind::Secret => is_served(key),
         _ => false,
     };
     let undeclared: Vec<(&ObjectKey, &LiveObject)> = ownership::owned(input)

@@ -1,0 +1,57 @@
+//! Estimates the plans that will follow a plan, by running the request in a simulated copy of the
+//! cluster.
+
+use std::cell::RefCell;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use super::{ReconcileEnd, ReconcileRequest, Reconciler, RunLimits};
+use crate::plan::Plan;
+use crate::plan::follow_up::{ChangeEstimate, FollowUp};
+use crate::plan::step::StepId;
+use crate::rehearsal::forecast;
+use crate::world::World;
+
+/// Adds the estimate to a plan that leaves work to follow-up plans. Only reads from `world`.
+pub async fn estimate(world: &dyn World, request: &ReconcileRequest<'_>, mut plan: Plan) -> Plan {
+    if plan.follow_up.is_some()
+        && let Some(later) = Box::pin(simulate(world, request, &plan)).await
+    {
+        let estimate = Some(ChangeEstimate::new(&plan, &later));
+        plan.follow_up = (!later.is_empty()).then_some(FollowUp { estimate });
+    }
+    plan
+}
+
+/// Returns the follow-up plans, or `None` if the copy does not behave like the cluster.
+async fn simulate(
+    world: &dyn World,
+    request: &ReconcileRequest<'_>,
+    first: &Plan,
+) -> Option<Vec<Plan>> {
+    let stack = request.planning.stack;
+    let observed = forecast::observe(world, stack, &request.planning.operation).await.ok()?;
+    let copy = forecast::simulated_copy(&observed, stack, first).await.ok()?;
+    let plans = RefCell::new(Vec::new());
+    let approve = |plan: &Plan| {
+        let is_expected = !plans.borrow().is_empty() || writes(plan).eq(writes(first));
+        plans.borrow_mut().push(plan.clone());
+        is_expected
+    };
+    let reconciler = Reconciler {
+        world: &copy,
+        holder: "estimate",
+        // The simulated clock runs until a copied lock has expired.
+        lock_timeout: Duration::from_secs(3600),
+        stop: &AtomicBool::new(false),
+        limits: &RunLimits { is_simulated: true, ..RunLimits::default() },
+        approve: &approve,
+        on_event: &|_| (),
+    };
+    let (_, end) = Box::pin(reconciler.run(request)).await.ok()?;
+    (end == ReconcileEnd::Complete).then(|| plans.take().into_iter().skip(1).collect())
+}
+
+fn writes(plan: &Plan) -> impl Iterator<Item = &StepId> {
+    plan.steps.iter().filter(|(_, step)| !step.is_passive()).map(|(id, _)| id)
+}
