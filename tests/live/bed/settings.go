@@ -49,7 +49,7 @@ clusterDomain: cluster.local
 resolvConf: /var/bed/resolv.conf
 nodeStatusUpdateFrequency: 2s
 nodeLeaseDurationSeconds: 8
-allowedUnsafeSysctls: [net.ipv4.tcp_retries2]
+allowedUnsafeSysctls: [net.ipv4.tcp_retries2, net.ipv4.tcp_syn_retries]
 `, m.address(), m.group(), bridgeAddress)
 }
 

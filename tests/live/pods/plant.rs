@@ -3,10 +3,12 @@
 
 mod backups;
 mod consensus;
+mod days_left;
 mod fixes;
 mod import;
 mod lifecycle;
 mod rest_front;
+mod restart_speed;
 mod split;
 mod upgrade;
 mod zones;
@@ -49,6 +51,7 @@ const SHORT_RETRIES: &str = r#"
 [cluster.db.pod.patch.spec.securityContext]
 sysctls = [
   { name = "net.ipv4.tcp_retries2", value = "6" },
+  { name = "net.ipv4.tcp_syn_retries", value = "2" },
   { name = "net.ipv4.tcp_keepalive_time", value = "30" },
   { name = "net.ipv4.tcp_keepalive_intvl", value = "10" },
   { name = "net.ipv4.tcp_keepalive_probes", value = "3" },

@@ -6,7 +6,6 @@ use serde_json::json;
 use tsinfra::desired::members;
 use tsinfra::inventory::Inventory;
 use tsinfra::k8s::object::{LABEL_POOL, LABEL_STACK};
-use tsinfra::observed::Observed;
 use tsinfra::plan::step::Action;
 use tsinfra::sandbox::DatabaseFault;
 use tsinfra::world::World as _;

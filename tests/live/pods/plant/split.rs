@@ -18,13 +18,13 @@ const WEEK_MS: u64 = 604_800_000;
 
 #[test]
 #[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
-fn real_database_splits_a_large_fleet() {
+fn split_benchmark_with_a_large_fleet() {
     assert!(share_after_split("large", 3_000) >= 0.2);
 }
 
 #[test]
 #[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
-fn real_database_cannot_split_a_small_fleet() {
+fn split_benchmark_with_a_small_fleet() {
     assert_eq!(share_after_split("small", 20), 0.0);
 }
 
@@ -44,7 +44,9 @@ fn share_after_split(name: &'static str, devices: u64) -> f64 {
     plant.edit("\"split\"\nnodes = 3", "\"split\"\nnodes = 4");
     let plan = plant.eventually("the regions have no size", || {
         let plan = plant.plan_json();
-        if plan["regions"][0]["comes"].is_null() { Err(plan.to_string()) } else { Ok(plan) }
+        // Each member reports its sizes some seconds after the flush.
+        let has_sizes = plan["regions"][0]["bytes"].as_u64() > Some(100 * devices);
+        if has_sizes { Ok(plan) } else { Err(plan.to_string()) }
     });
     let forecast = plan["regions"][0]["comes"]["of_new"].as_f64().expect("a share") / 1000.0;
     let (started, failed) = (Instant::now(), plant.writer.as_ref().expect("a writer").failed());
@@ -84,7 +86,7 @@ fn start_seconds(pod: &LiveObject) -> f64 {
 }
 
 impl PodFixture {
-    fn pod(&self, name: &str) -> LiveObject {
+    pub(super) fn pod(&self, name: &str) -> LiveObject {
         let mut pods = self.client.objects(Kind::Pod).into_iter();
         pods.find(|(key, _)| key.name == name).expect("a pod").1
     }

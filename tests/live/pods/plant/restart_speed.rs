@@ -1,0 +1,82 @@
+//! The benchmark of a DataNode's restart under a writing client: in a new pod, which has a new address, and in the same pod.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use tsinfra::k8s::object::Kind;
+
+use super::PodFixture;
+use crate::bed;
+use crate::parallel::print_uncaptured;
+
+const RESTARTS: usize = 10;
+
+#[test]
+#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+fn restart_benchmark_with_default_tcp() {
+    compare_restarts(&mut PodFixture::enter("default"));
+}
+
+#[test]
+#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+fn restart_benchmark_with_short_tcp_retries() {
+    compare_restarts(PodFixture::enter("short").shorten_tcp_retries());
+}
+
+fn compare_restarts(plant: &mut PodFixture) {
+    plant.edit("role = \"control\"\nnodes = 3", "role = \"control\"\nnodes = 1").apply("created");
+    plant.start_writing();
+    plant.add_database();
+    plant.add_database();
+    let (mut same, mut new) = (Vec::new(), Vec::new());
+    for round in 0..RESTARTS {
+        let member = format!("db-data-{}", round % 3);
+        let address = || plant.pod(&member).text("/status/podIP").map(str::to_owned);
+        let before = address();
+        // The kubelet delays every restart of a container but the first, so the two kinds alternate.
+        same.push(plant.time_until_in_sync(&member, || plant.stop_process(&member)));
+        assert_eq!(address(), before);
+        new.push(plant.time_until_in_sync(&member, || plant.restart(&member)));
+        assert_ne!(address(), before);
+    }
+    print_uncaptured(&format!("same address: {same:.0?}\nnew address: {new:.0?}"));
+    let (same, new) = (median(same), median(new));
+    print_uncaptured(&format!("medians: {same:.1} s and {new:.1} s; ratio {:.2}", new / same));
+    let written = plant.stop_writing();
+    plant.assert_rows(written);
+}
+
+fn median(mut times: Vec<Duration>) -> f64 {
+    times.sort();
+    (times[(times.len() - 1) / 2] + times[times.len() / 2]).as_secs_f64() / 2.0
+}
+
+impl PodFixture {
+    fn stop_process(&self, member: &str) {
+        let tools = bed::install_tools("helm").expect("kubectl is installed");
+        let mut kubectl = Command::new(tools.join("kubectl"));
+        kubectl.env("KUBECONFIG", &self.bed.kubeconfig);
+        kubectl.args(["--namespace", self.name, "exec", member, "--", "sh", "-c", "kill -TERM 1"]);
+        assert!(kubectl.status().expect("kubectl runs").success());
+    }
+
+    /// Returns the time from `stop` until a new process runs, and every replica has every row that was written by then.
+    fn time_until_in_sync(&self, member: &str, stop: impl FnOnce()) -> Duration {
+        let container = || {
+            let pods = self.client.objects(Kind::Pod);
+            let (_, pod) =
+                pods.into_iter().find(|(key, pod)| key.name == member && pod.is_serving())?;
+            pod.text("/status/containerStatuses/0/containerID").map(str::to_owned)
+        };
+        let (old, started) = (container(), Instant::now());
+        stop();
+        self.eventually("the member does not restart", || {
+            container()
+                .filter(|new| Some(new) != old.as_ref())
+                .ok_or_else(|| "not ready".to_owned())
+        });
+        self.wait_until_running();
+        self.assert_all_rows();
+        started.elapsed()
+    }
+}
