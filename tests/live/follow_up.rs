@@ -1,34 +1,31 @@
 //! A simulated copy of a real control plane estimates the follow-up plan.
 
-use db_engine::placement::replica_map::Load;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::kubernetes::KubernetesEnv;
-use crate::stage::TestEnv;
+use crate::stage::{self, Run, TestEnv};
 
 const CLOUD: &str = include_str!("stacks/cloud.toml");
 
+/// The Secret with the certificates is deleted only after the members have restarted without it.
 #[test]
 #[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
-fn first_plan_of_a_migration_estimates_the_moves() {
-    let (stage, three) = (KubernetesEnv::enter("estimate"), CLOUD.replace("NAME", "estimate"));
-    stage.write("stack.toml", &three);
-    assert_eq!(stage.tsinfra(&["apply", "--auto-approve"]).code, Some(0));
-    let load = Load { databases: 1, groups: 6, bytes: 1 << 30, partitions: 4 };
-    stage.twin().load("estimate", "db", load);
-    let four = three.replace("nodes = 3 # data", "nodes = 4\nscale_out = \"migrate\"");
-    stage.write("stack.toml", &four);
-    let plan = |arguments: &[&str]| {
-        let run = stage.tsinfra(&[&["plan", "--json"], arguments].concat());
-        serde_json::from_str::<Value>(&run.text).expect("a plan")
-    };
+fn plan_that_removes_tls_includes_the_deletion_of_the_secret() {
+    let stage = KubernetesEnv::enter("estimate");
+    let plain = CLOUD.replace("NAME", "estimate").replace("2.0.5", "2.0.12");
+    stage.write("stack.toml", &plain.replace("\nengine", "\ntls = { generate = true }\nengine"));
+    let applied = stage.tsinfra(&["apply", "--auto-approve"]);
+    assert_eq!(applied.code, Some(0), "{}", applied.text);
+    stage.write("stack.toml", &plain);
 
-    let first = plan(&["--out", "first.json"]);
-    let estimate = &first["follow_up"]["estimate"];
-    assert_eq!(first["impact"]["bytes_moved"], 0);
-    assert_eq!(estimate["follow_up_plans"], 1, "{}", first["follow_up"]);
-    assert_eq!(stage.tsinfra(&["apply", "first.json"]).code, Some(0));
-    let second = plan(&[]);
-    assert_eq!(second["impact"]["bytes_moved"], 3_u64 << 30);
-    assert_eq!(estimate["total"]["bytes_moved"], second["impact"]["bytes_moved"]);
+    // The user keeps the roles of the previous stack, which can read the Secret.
+    let mut command = stage::program(stage.folder(), &["plan", "--json"]);
+    let run = Run::from_output(command.args(stage.target()).output().expect("the binary starts"));
+    assert_eq!(run.code, Some(0), "{}", run.text);
+    let plan: Value = serde_json::from_str(&run.text).expect("JSON");
+    let (own, estimate) = (&plan["impact"], &plan["follow_up"]["estimate"]);
+    assert_eq!(estimate["follow_up_plans"], 1, "{}", plan["follow_up"]);
+    assert_eq!((&own["restarts"], &estimate["total"]["restarts"]), (&json!(3), &json!(3)));
+    let deletes = |impact: &Value| impact["effects"].to_string().contains("deletes_object");
+    assert!(!deletes(own) && deletes(&estimate["total"]), "{own} {estimate}");
 }

@@ -15,6 +15,7 @@ use tsinfra_model::plan::step::{Action, Step, StepId};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
 use tsinfra_model::world::{ReadError, World};
+use tsinfra_planning::desired::scope;
 use tsinfra_planning::survey;
 
 use super::faults::fault::Fault;
@@ -159,10 +160,14 @@ pub async fn observe(
     };
     let mut survey = survey::observe(world, stack, widen_scope).await?;
     survey::takeover::read(world, &survey.stack, &mut survey.observed).await?;
-    let replica_maps = survey::replica_map_queries(&survey, operation);
-    if !replica_maps.is_empty() {
-        let scope = ReadScope { replica_maps, ..ReadScope::default() };
-        survey.observed.replica_maps = world.observe(&scope).await?.replica_maps;
+    let more = ReadScope {
+        replica_maps: survey::replica_map_queries(&survey, operation),
+        ..scope::volumes(&survey.stack, &survey.desired, &survey.observed, |_| false)
+    };
+    if more != ReadScope::default() {
+        let seen = world.observe(&more).await?;
+        survey.observed.objects.extend(seen.objects);
+        survey.observed.replica_maps = seen.replica_maps;
     }
     Ok(survey.observed)
 }
