@@ -274,15 +274,6 @@ pub struct PlanSummary {
     pub volumes_deleted: usize,
     #[serde(rename = "deletes_more")]
     pub deletes_unknown_amount: bool,
-    /// The number of backups that the plan deletes, or causes to be deleted.
-    #[serde(skip)]
-    pub backups_deleted: usize,
-}
-
-impl PlanSummary {
-    pub fn deletes_data(&self) -> bool {
-        self.volumes_deleted > 0 || self.deletes_unknown_amount || self.backups_deleted > 0
-    }
 }
 
 impl PlanPurpose {
@@ -449,7 +440,6 @@ impl Plan {
                 step.risk == Risk::Deletes
                     && (loads || matches!(step.action, Action::Execute { .. }))
             }),
-            backups_deleted: self.deleted_backups().count(),
         }
     }
 

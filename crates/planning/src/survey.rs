@@ -193,7 +193,7 @@ fn unverified_logins(survey: &StackSurvey) -> Vec<DatabaseScope> {
 }
 
 /// The reachable databases whose replica locations the planner needs, each with its topology.
-pub fn replica_map_queries(
+fn replica_map_queries(
     survey: &StackSurvey,
     operation: &Operation,
 ) -> Vec<(DatabaseScope, Topology)> {

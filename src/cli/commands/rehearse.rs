@@ -12,6 +12,7 @@ use crate::cli::output::trial_progress::TrialProgress;
 use crate::cli::planning;
 use crate::cli::worlds::AccessMode;
 use crate::plan::PlanPurpose;
+use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::rehearsal::forecast::{self, RehearsalRequest};
 use crate::rehearsal::report;
@@ -73,7 +74,7 @@ pub(crate) fn run(options: &RehearseOptions, env: &CommandEnv) -> Result<Exit, C
     }
     let observe = report_delays(
         &world,
-        forecast::observe(&world, stack, &crate::plan::operation::Operation::Apply),
+        forecast::observe(&world, stack, &Operation::Apply),
         Screen::stderr_line,
     );
     let observed = runtime.block_on(observe)?;

@@ -15,7 +15,6 @@ use tsinfra_model::plan::step::{Action, Step, StepId};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
 use tsinfra_model::world::{ReadError, World};
-use tsinfra_planning::desired::scope;
 use tsinfra_planning::survey;
 
 use super::faults::fault::Fault;
@@ -145,31 +144,22 @@ impl StartedWork {
 )]
 pub struct SimulationMismatch(pub String);
 
-/// Observes everything that the simulated copy needs: the plan's inputs, all nodes, volumes and
-/// StorageClasses, and the replica map of clusters that scale.
+/// Observes everything that the simulated copy needs: the plan's inputs, and all Nodes, volumes
+/// and StorageClasses.
 pub async fn observe(
     world: &dyn World,
     stack: &Stack,
     operation: &Operation,
 ) -> Result<Observed, ReadError> {
-    let widen_scope = |scope: &mut ReadScope| {
-        for kind in [Kind::Node, Kind::PersistentVolume, Kind::StorageClass] {
-            scope.lists.retain(|list| list.kind != kind);
-            scope.lists.push(ListRequest { kind, namespace: None, labels: Labels::new() });
-        }
-    };
-    let mut survey = survey::observe(world, stack, widen_scope).await?;
-    survey::takeover::read(world, &survey.stack, &mut survey.observed).await?;
-    let more = ReadScope {
-        replica_maps: survey::replica_map_queries(&survey, operation),
-        ..scope::volumes(&survey.stack, &survey.desired, &survey.observed, |_| false)
-    };
-    if more != ReadScope::default() {
-        let seen = world.observe(&more).await?;
-        survey.observed.objects.extend(seen.objects);
-        survey.observed.replica_maps = seen.replica_maps;
-    }
-    Ok(survey.observed)
+    let mut observed = survey::observe_for_plan(world, stack, operation).await?.observed;
+    let lists = [Kind::Node, Kind::PersistentVolume, Kind::StorageClass].map(|kind| ListRequest {
+        kind,
+        namespace: None,
+        labels: Labels::new(),
+    });
+    let more = ReadScope { lists: lists.into(), ..ReadScope::default() };
+    observed.objects.extend(world.observe(&more).await?.objects);
+    Ok(observed)
 }
 
 /// Returns a copy of the observed world, in which `plan` can run.

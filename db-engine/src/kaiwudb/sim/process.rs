@@ -76,7 +76,7 @@ impl Simulation for KaiwudbSim {
         self.load_data(load)
     }
 
-    /// The ranges with data are assumed to be spread like all ranges.
+    /// Assumes that every replica has the average size of all ranges.
     fn stored_bytes(&self) -> BTreeMap<&str, u64> {
         let average = self.data_ranges.saturating_mul(self.bytes_each) / self.ranges.max(1);
         let nodes = self.nodes.values();
