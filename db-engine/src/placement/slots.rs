@@ -51,7 +51,16 @@ impl SlotTable {
         databases.retain(|database, _| {
             !map.databases[*database as usize].trim_start_matches("root.").starts_with("__")
         });
-        databases.into_values().filter_map(|groups| Self::new(map, groups)).collect()
+        let tables = databases.into_values().filter_map(|groups| Self::new(map, groups));
+        let mut tables = Vec::from_iter(tables);
+        // A database has no size until its first flush, so its slots count as average ones.
+        let sized = || tables.iter().filter(|table| table.slot_bytes > 0.0);
+        let bytes: f64 = sized().map(|table| table.slot_bytes * table.active_slots as f64).sum();
+        let average = bytes / sized().map(|table| table.active_slots).sum::<u64>().max(1) as f64;
+        for table in tables.iter_mut().filter(|table| table.slot_bytes == 0.0) {
+            table.slot_bytes = average;
+        }
+        tables
     }
 
     fn new(map: &ReplicaMap, groups: Vec<u32>) -> Option<Self> {

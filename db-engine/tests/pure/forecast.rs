@@ -53,6 +53,24 @@ fn slots_spread_as_in_a_real_cluster() {
 }
 
 #[test]
+fn a_database_without_a_size_gets_the_average_slot_size() {
+    let sizes = [("root.large", 4000), ("root.new", 0), ("root.small", 2000)];
+    let reported = (0..).zip(sizes).map(|(group, (database, bytes))| ReportedReplica {
+        group,
+        kind: RegionKind::Data,
+        database: database.to_owned(),
+        member: "0".to_owned(),
+        bytes: Some(bytes),
+        is_leader: true,
+    });
+    let members = [("0".to_owned(), MoveRole::Balanced)].into();
+    let slots = (0..3).map(|group| (group, SlotCounts { series: 100, time: 100 })).collect();
+    let map = ReplicaMap { slots, ..ReplicaMap::new(members, reported.collect()).unwrap() };
+    let slot_bytes = SlotTable::all(&map).into_iter().map(|table| table.slot_bytes);
+    assert_eq!(Vec::from_iter(slot_bytes), [40.0, 30.0, 20.0]);
+}
+
+#[test]
 fn only_small_groups_are_young() {
     let map = database(3, 2, 1000, &[480, 480, 25, 15]);
     assert_eq!(SlotTable::all(&map)[0].history(&map.layout), [1, 2, 3]);
