@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
 use crate::engine::Unsupported;
+use crate::placement::layout::RegionCounts;
 use crate::workload::Workload;
 
 pub trait Workloads {
@@ -73,6 +74,15 @@ pub struct RegionBuffers {
 }
 
 impl RegionBuffers {
+    pub fn needed_bytes(self, regions: RegionCounts) -> u64 {
+        let schema = regions.schema.saturating_mul(self.schema);
+        schema.saturating_add(regions.data.saturating_mul(self.data))
+    }
+
+    pub fn can_hold(self, regions: RegionCounts) -> bool {
+        self.needed_bytes(regions) <= self.available
+    }
+
     /// Returns a lower bound on how many more data regions fit beside `held` replicas of any kind.
     pub fn room(self, held: u64) -> u64 {
         let reserved = held.saturating_mul(self.schema.max(self.data));

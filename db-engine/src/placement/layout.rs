@@ -48,6 +48,12 @@ pub enum RegionKind {
     Schema,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RegionCounts {
+    pub schema: u64,
+    pub data: u64,
+}
+
 /// A region group, without its replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Group {
@@ -409,6 +415,21 @@ impl Layout {
     pub fn counts(&self) -> Vec<usize> {
         let mut counts = vec![0; self.members.len()];
         self.holders.iter().for_each(|holder| counts[*holder as usize] += 1);
+        counts
+    }
+
+    /// Returns each member's replicas, by kind.
+    pub fn counts_by_kind(&self) -> Vec<RegionCounts> {
+        let mut counts = vec![RegionCounts::default(); self.members.len()];
+        for group in self.groups() {
+            for member in self.holders(group) {
+                let counts = &mut counts[*member as usize];
+                match self.group(group).kind {
+                    RegionKind::Schema => counts.schema += 1,
+                    RegionKind::Data => counts.data += 1,
+                }
+            }
+        }
         counts
     }
 

@@ -124,10 +124,15 @@ fn a_small_fleet_gets_a_note_and_no_moves() {
 }
 
 #[test]
-fn groups_that_exceed_the_memory_are_not_added() {
-    let planned = plan(&loaded(&text("2.0.12", 3), 40), &stack(&text("2.0.12", 4)));
-    assert!(statements(&planned).is_empty());
-    assert!(shown(&planned).contains("has too little memory for them"), "{}", shown(&planned));
+fn only_the_groups_that_fit_in_memory_are_added() {
+    for (groups, added, statement_count) in [(40, "18 of 40", 4), (50, "0 of 50", 0)] {
+        let (world, four) = (loaded(&text("2.0.12", 3), groups), stack(&text("2.0.12", 4)));
+        let applied = apply_all(&world, &four);
+        let note = format!("adds only {added} needed region groups");
+        assert!(shown(&applied).contains(&note), "{}", shown(&applied));
+        assert_eq!(statements(&applied).len(), statement_count);
+        assert!(plan(&world, &four).is_empty());
+    }
 }
 
 #[test]

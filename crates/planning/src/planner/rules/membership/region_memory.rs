@@ -1,11 +1,7 @@
 //! Refuses a memory limit or a buffer size with which a member cannot open its existing regions.
 
-use std::collections::BTreeMap;
-
 use db_engine::cluster::PoolSpec;
 use db_engine::engine::{RegionBuffers, host};
-use db_engine::placement::layout::RegionKind;
-use db_engine::placement::replica_map::ReplicaMap;
 use tsinfra_model::plan::actions::expansion;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::bytes;
@@ -20,19 +16,6 @@ const GIB: u64 = 1 << 30;
 
 /// The largest memory limit that the refusal suggests, in GiB.
 const SUGGESTED_GIB_MAX: u64 = 1024;
-
-#[derive(Clone, Copy, Default)]
-struct RegionCounts {
-    schema: u64,
-    data: u64,
-}
-
-impl RegionCounts {
-    fn bytes(self, buffers: RegionBuffers) -> u64 {
-        let schema = self.schema.saturating_mul(buffers.schema);
-        schema.saturating_add(self.data.saturating_mul(buffers.data))
-    }
-}
 
 pub fn refuse(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
@@ -64,10 +47,11 @@ fn check(
         cluster.engine.region_buffers(&spec, &PoolSpec { memory_bytes, ..declared.clone() })
     };
     let buffers = buffers_with(declared.memory_bytes)?;
-    let counts = region_counts(cluster.topology?.replicas.as_ref()?);
-    let held = pool.addresses.iter().filter_map(|address| counts.get_key_value(address));
-    let (address, regions) = held.max_by_key(|(_, regions)| regions.bytes(buffers))?;
-    let fits = |buffers: RegionBuffers| regions.bytes(buffers) <= buffers.available;
+    let map = cluster.topology?.replicas.as_ref()?;
+    let held = map.members.iter().zip(map.layout.counts_by_kind());
+    let held = held.filter(|(address, _)| pool.addresses.contains(*address));
+    let (address, regions) = held.max_by_key(|(_, regions)| buffers.needed_bytes(*regions))?;
+    let fits = |buffers: RegionBuffers| buffers.can_hold(regions);
     if fits(buffers) {
         return None;
     }
@@ -77,7 +61,7 @@ fn check(
         host(address),
         pool.declared.memory,
         regions.schema + regions.data,
-        bytes(regions.bytes(buffers)),
+        bytes(buffers.needed_bytes(regions)),
         bytes(buffers.available)
     );
     let mut larger = declared.memory_bytes / GIB + 1..=SUGGESTED_GIB_MAX;
@@ -90,18 +74,4 @@ fn check(
     let mut found = Findings::default();
     found.block(&pool.address, Rule::Database, reason, help);
     Some(found)
-}
-
-fn region_counts(map: &ReplicaMap) -> BTreeMap<&String, RegionCounts> {
-    let mut all: BTreeMap<&String, RegionCounts> = BTreeMap::new();
-    for group in map.layout.groups() {
-        for member in map.layout.holders(group) {
-            let counts = all.entry(&map.members[*member as usize]).or_default();
-            match map.layout.group(group).kind {
-                RegionKind::Schema => counts.schema += 1,
-                RegionKind::Data => counts.data += 1,
-            }
-        }
-    }
-    all
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::ScaleOut;
 use db_engine::database_change::DatabaseChange;
 use db_engine::engine::host;
-use db_engine::placement::layout::{Layout, MoveRole};
+use db_engine::placement::layout::{Layout, MoveRole, RegionCounts};
 use tsinfra_model::wording::summarize_names;
 
 use crate::desired::members;
@@ -47,17 +47,8 @@ pub fn steps(
     {
         return future;
     }
-    let raised = split.raise(plan, future.clone(), empty.len() as u64);
-    if let Some(member) = split.member_without_room(&raised) {
-        split.note(
-            plan,
-            format!(
-                "adds no region groups, because {member} has too little memory for them. \
-                 Increase `resources.memory`, or set `scale_out = \"migrate\"`"
-            ),
-        );
-        return future;
-    }
+    split.note_limits(plan, &future, empty.len() as u64);
+    let raised = split.raise_within_memory(plan, &future, empty.len() as u64);
     if raised != future && cluster.declared.spread.is_none() && split.may_share_a_node() {
         split.note(
             plan,
@@ -102,26 +93,76 @@ impl GroupSplit<'_> {
         engine.raise_group_count(version, self.database(groups), groups.limit, wanted)
     }
 
-    /// Raises each limit so that `empty` members get their share of the writes. Adds notes about
-    /// the databases for which that is impossible.
-    fn raise(
-        &self,
-        plan: &mut PlanDraft,
-        mut future: Vec<FutureGroups>,
-        empty: u64,
-    ) -> Vec<FutureGroups> {
+    /// Returns the number of groups with which `empty` members get their share of a database's
+    /// writes.
+    fn needed_count(&self, groups: &FutureGroups, empty: u64) -> Option<u64> {
         let roles = self.layout.members().iter().map(|member| member.move_role);
         let members = roles.filter(|role| *role != MoveRole::Draining).count() as u64;
+        groups.table.needed_count(members, empty)
+    }
+
+    /// Raises each limit towards the needed count, by at most `added_max` groups.
+    fn raise(&self, future: &[FutureGroups], empty: u64, added_max: u64) -> Vec<FutureGroups> {
         let policy = future_groups::policy(self.context.cluster, self.version);
         let creates_all = policy.is_some_and(|policy| policy.creates_raised_groups);
+        let mut raised = future.to_vec();
+        for groups in &mut raised {
+            if self.change(self.version, groups, groups.limit).is_some()
+                && let Some(needed) = self.needed_count(groups, empty)
+            {
+                let limit = needed.min(groups.table.group_count().saturating_add(added_max));
+                let count = if creates_all { limit } else { groups.table.grown_count(limit) };
+                // A few more groups may take no slot from the existing ones.
+                if groups
+                    .table
+                    .spread(count)
+                    .iter()
+                    .skip(groups.table.groups.len())
+                    .any(|slots| *slots > 0)
+                {
+                    groups.limit = groups.limit.max(limit);
+                    groups.count = groups.count.max(count);
+                }
+            }
+        }
+        raised
+    }
+
+    /// Raises the limits as far as the members' memory allows. Adds a note if that is not enough.
+    fn raise_within_memory(
+        &self,
+        plan: &mut PlanDraft,
+        future: &[FutureGroups],
+        empty: u64,
+    ) -> Vec<FutureGroups> {
+        let wanted = self.raise(future, empty, u64::MAX);
+        let Some(member) = self.member_without_room(&wanted).filter(|_| wanted != future) else {
+            return wanted;
+        };
+        let counts = future.iter().filter_map(|groups| self.needed_count(groups, empty));
+        let candidates = Vec::from_iter(1..counts.max().unwrap_or(0));
+        let fitting = candidates.partition_point(|added_max| {
+            self.member_without_room(&self.raise(future, empty, *added_max)).is_none()
+        });
+        let raised = self.raise(future, empty, fitting as u64);
+        let added = |groups: &FutureGroups| groups.count - groups.table.group_count();
+        let [possible, needed] = [&raised, &wanted].map(|all| all.iter().map(added).sum::<u64>());
+        let text = format!(
+            "adds only {possible} of {needed} needed region groups, because {member} has too little \
+             memory for them. Increase `resources.memory` before the next time partition starts, \
+             or set `scale_out = \"migrate\"`"
+        );
+        self.note(plan, text);
+        raised
+    }
+
+    /// Adds notes about the databases whose writes cannot reach the `empty` members.
+    fn note_limits(&self, plan: &mut PlanDraft, future: &[FutureGroups], empty: u64) {
         let (mut unsupported, mut sparse) = (Vec::new(), Vec::new());
-        for groups in future.iter_mut().filter(|groups| groups.table.active_slots > 0) {
+        for groups in future.iter().filter(|groups| groups.table.active_slots > 0) {
             if self.change(self.version, groups, groups.limit).is_none() {
                 unsupported.push(self.database(groups));
-            } else if let Some(needed) = groups.table.needed_count(members, empty) {
-                let count = if creates_all { needed } else { groups.table.grown_count(needed) };
-                (groups.limit, groups.count) = (groups.limit.max(needed), groups.count.max(count));
-            } else if groups.keeps_history {
+            } else if groups.keeps_history && self.needed_count(groups, empty).is_none() {
                 sparse.push(self.database(groups));
             }
         }
@@ -142,7 +183,6 @@ impl GroupSplit<'_> {
             );
             self.note(plan, text);
         }
-        future
     }
 
     fn may_share_a_node(&self) -> bool {
@@ -153,19 +193,22 @@ impl GroupSplit<'_> {
             || BTreeSet::from_iter(&hosts).len() < hosts.len()
     }
 
-    /// Returns a member whose memory cannot hold its new regions. IoTDB would fail to create them.
+    /// Returns a member whose memory cannot hold its new regions. Each member must also keep room
+    /// for the two regions of a new database.
     fn member_without_room(&self, future: &[FutureGroups]) -> Option<&str> {
         let RegionContext { input, cluster, .. } = *self.context;
         let spec = members::spec(input.stack, cluster.declared);
         let growth = future_groups::member_growth(&self.layout, future);
-        let lacks_room = |(member, held): (u32, usize)| {
+        let lacks_room = |(member, held): (u32, RegionCounts)| {
             let address = self.context.address(member)?;
             let pool = cluster.pools.iter().find(|pool| pool.addresses.contains(address))?;
             let pool = members::pool_spec(input.stack, cluster.declared, pool.declared);
-            let room = cluster.engine.region_buffers(&spec, &pool)?.room(held as u64);
-            (room < growth[member as usize].replicas).then(|| host(address))
+            let buffers = cluster.engine.region_buffers(&spec, &pool)?;
+            let added = growth[member as usize].replicas;
+            let regions = RegionCounts { schema: held.schema + 1, data: held.data + added + 1 };
+            (added > 0 && !buffers.can_hold(regions)).then(|| host(address))
         };
-        (0..).zip(self.layout.counts()).find_map(lacks_room)
+        (0..).zip(self.layout.counts_by_kind()).find_map(lacks_room)
     }
 
     fn note(&self, plan: &mut PlanDraft, predicate: String) {
