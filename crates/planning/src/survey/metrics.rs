@@ -10,9 +10,9 @@ use tsinfra_model::world::{ReadError, World, pause};
 
 use crate::desired::Desired;
 
-/// The pause between two reads of the replication metrics, to distinguish a stalled sender from one
-/// that is assembling a batch.
-const CONFIRMATION: Duration = Duration::from_secs(2);
+/// The pauses between reads of the replication metrics, to distinguish a stalled sender from one
+/// that is assembling a batch. Under a writing client, the first pause is usually enough.
+const CONFIRMATION_PAUSES_MS: [u64; 3] = [100, 400, 1500];
 
 /// Adds replication metrics to `observed`. If a sender has a backlog but no batch in flight, reads
 /// them again to detect a stall.
@@ -34,17 +34,21 @@ pub async fn read(
         return Ok(());
     }
     let mut metrics = world.observe(&scope).await?.metrics;
-    let streams = metrics.values().flatten().flat_map(Streams::values);
-    if streams.into_iter().any(|stream| stream.is_idle_with_backlog()) {
-        pause(world, CONFIRMATION).await;
-        let first = std::mem::replace(&mut metrics, world.observe(&scope).await?.metrics);
-        let before = |pod: &ObjectKey, key| first.get(pod)?.as_ref().ok()?.get(key).copied();
+    for stream in metrics.values_mut().flatten().flat_map(Streams::values_mut) {
+        stream.is_stalled = stream.is_idle_with_backlog();
+    }
+    for pause_ms in CONFIRMATION_PAUSES_MS {
+        if !metrics.values().flatten().flat_map(Streams::values).any(|stream| stream.is_stalled) {
+            break;
+        }
+        pause(world, Duration::from_millis(pause_ms)).await;
+        let earlier = std::mem::replace(&mut metrics, world.observe(&scope).await?.metrics);
+        let before = |pod: &ObjectKey, key| earlier.get(pod)?.as_ref().ok()?.get(key).copied();
         for (pod, streams) in &mut metrics {
             for (key, stream) in streams.iter_mut().flatten() {
                 stream.is_stalled = stream.is_idle_with_backlog()
-                    && before(pod, key).is_some_and(|earlier| {
-                        earlier.is_idle_with_backlog() && earlier.copied == stream.copied
-                    });
+                    && before(pod, key)
+                        .is_some_and(|before| before.is_stalled && before.copied == stream.copied);
             }
         }
     }
