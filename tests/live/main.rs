@@ -53,6 +53,7 @@ mod transcript;
 mod twin;
 mod unattended;
 mod upgrade;
+mod withdrawal;
 
 /// The simulated databases watch the API server, and allocate for each field of each pod.
 #[global_allocator]

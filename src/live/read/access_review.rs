@@ -64,7 +64,7 @@ async fn is_permitted(api: &ApiClient, permission: &Permission, names: &BTreeSet
 
 /// Sends one SelfSubjectAccessReview, and returns whether the permission is granted, or `None` if
 /// the request fails.
-async fn send_review(
+pub(crate) async fn send_review(
     api: &ApiClient,
     permission: &Permission,
     name: Option<&String>,

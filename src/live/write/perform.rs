@@ -9,7 +9,7 @@ mod update;
 
 use create::create_object;
 pub(crate) use remove::remove;
-use remove::{delete_finished_job, discard_pods, stop_foreign_pod};
+use remove::{delete_finished_job, discard_pods, remove_pod, stop_foreign_pod};
 use serde_json::Value;
 use update::Update;
 
@@ -36,6 +36,9 @@ pub(crate) async fn perform(
         Action::Update { object, uid, digest, manifest, force } => {
             let change = PlannedUpdate { object, uid, digest, manifest };
             Update { api, change, force: *force }.run().await
+        }
+        Action::Delete { object, uid, shutdown: None } if object.kind == Kind::Pod => {
+            remove_pod(api, object, uid).await
         }
         Action::Delete { object, uid, shutdown: None } => {
             remove(api, object, uid, GracePeriod::Default).await

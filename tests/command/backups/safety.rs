@@ -450,6 +450,8 @@ fn scheduled_drill_may_delete_only_its_own_objects() {
     let rules = Vec::from_iter(
         roles.iter().flat_map(|key| site.object(key)["rules"].as_array().expect("rules").clone()),
     );
+    let mut for_pods = rules.iter().filter(|rule| rule["resources"][0] == "pods");
+    assert!(for_pods.all(|rule| !rule["verbs"].to_string().contains("patch")), "{rules:?}");
     for resource in ["storageclasses", "persistentvolumeclaims", "statefulsets", "services"] {
         let writes = |rule: &&Value| {
             rule["resources"][0] == resource

@@ -203,7 +203,10 @@ fn new_member_gets_the_expanded_size() {
     site.cluster.used_bytes.insert(claim(1), 9 * GIB);
     assert_eq!(site.runs(3), [format!("Expand {} 15Gi", claim(1))]);
     site.assert_converged();
-    site.edit("nodes = 4", "nodes = 5").apply();
+    let plan = site.edit("nodes = 4", "nodes = 5").plan();
+    let reason = &plan.changes[&key(Kind::StatefulSet, "db-data")].reason;
+    assert!(reason.contains("were expanded") && !reason.contains("the stack sets"), "{reason}");
+    site.apply();
     let new = site.cluster.get(&claim(4)).unwrap();
     assert_eq!(new["spec"]["resources"]["requests"]["storage"], "15Gi");
     site.assert_converged();

@@ -242,6 +242,7 @@ kinds! {
     Pod("v1", "pods", Members, Transient) { tracks_managers: false } [
         Always.to("monitor the members, and restart them by deleting their pods")
             .read(&["list"]).apply(&["get", "watch", "delete"]),
+        Repairs.to("optional: withdraw a stopping DataNode from DNS, which shortens its restart").apply(&["patch"]),
         Always.to("dry-run one pod per pool to check that Kubernetes admits it").dry_run(&["create"]),
         UsesPortForward.to("connect to the database").on("pods/portforward").read(&["get", "create"]),
         RunsCommands.to("run operations that only the database's CLI supports")

@@ -37,6 +37,8 @@ pub const LABEL_SERVES: &str = "tsinfra.dev/serves-clients";
 pub const LABEL_STOPPED: &str = "tsinfra.dev/stopped";
 /// Marks a pod that another tool created, and that has not restarted since its import.
 pub const LABEL_INHERITED: &str = "tsinfra.dev/inherited";
+/// The engine's name.
+pub const LABEL_ENGINE: &str = "app.kubernetes.io/name";
 pub const LABEL_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// Annotation: `true` while the cluster's data is protected from deletion.
 pub const ANNOTATION_PROTECT: &str = "tsinfra.dev/protect";

@@ -8,6 +8,7 @@ pub mod job;
 pub mod labels;
 pub mod scale;
 pub mod volume;
+pub mod withdrawal;
 
 use serde_json::Value;
 

@@ -4,8 +4,8 @@ use db_engine::cluster::Role;
 use serde_json::Value;
 use tsinfra_model::inventory::apply_set_id;
 use tsinfra_model::k8s::object::{
-    FIELD_MANAGER, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_MANAGED_BY, LABEL_PART_OF, LABEL_POOL,
-    LABEL_SERVES, LABEL_STACK, LABEL_TASK, LABEL_TIER, Labels, text_map,
+    FIELD_MANAGER, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_ENGINE, LABEL_MANAGED_BY, LABEL_PART_OF,
+    LABEL_POOL, LABEL_SERVES, LABEL_STACK, LABEL_TASK, LABEL_TIER, Labels, text_map,
 };
 use tsinfra_model::k8s::views::ObjectView;
 use tsinfra_model::stack::{Cluster, Pool, Stack};
@@ -41,7 +41,7 @@ pub fn for_cluster(stack: &Stack, cluster: &Cluster) -> Labels {
     let mut labels = for_stack(stack);
     labels.extend(to_labels(&[
         (LABEL_CLUSTER, &cluster.name),
-        ("app.kubernetes.io/name", cluster.engine.as_str()),
+        (LABEL_ENGINE, cluster.engine.as_str()),
         ("app.kubernetes.io/instance", &cluster.name),
     ]));
     labels

@@ -14,6 +14,7 @@ use tsinfra_model::k8s::kinds::KindPhase;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::rbac::{EVENTS, PermissionRow, RuleCondition};
 use tsinfra_model::lock::StackLock;
+use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{BackupAt, Cluster, Reclaim, Recycle, Stack, Tier, TierKind};
 
@@ -265,7 +266,7 @@ fn objects_of_copy(copy: &Stack) -> BTreeSet<ObjectKey> {
         copy.storage.values().filter(|tier| !matches!(tier.kind, TierKind::CsiClass { .. }));
     let mut keys: BTreeSet<ObjectKey> = own_tiers.map(class).collect();
     for cluster in copy.clusters.values() {
-        keys.extend(services::objects(copy, cluster).into_keys());
+        keys.extend(services::objects(copy, &Observed::default(), cluster).into_keys());
         keys.extend(budgets::objects(copy, cluster).map(|(key, _)| key));
         for pool in cluster.pools.values() {
             let set = copy.stateful_set(&cluster.name, &pool.name);

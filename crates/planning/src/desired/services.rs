@@ -6,10 +6,11 @@ pub mod network_policy;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::cluster::ClientProtocol;
+use db_engine::cluster::{ClientProtocol, Role};
 use db_engine::workload::Port;
 use serde_json::{Value, json};
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_ENGINE, Labels, ObjectKey};
+use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, ExposeKind, Pool, Stack};
 
 use super::object::{DesiredObject, manifest_of};
@@ -17,10 +18,14 @@ use super::{labels, members};
 
 /// Returns a headless Service for each pool, the client Service, and any NetworkPolicy and
 /// PodMonitor.
-pub fn objects(stack: &Stack, cluster: &Cluster) -> BTreeMap<ObjectKey, DesiredObject> {
+pub fn objects(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &Cluster,
+) -> BTreeMap<ObjectKey, DesiredObject> {
     let mut objects = BTreeMap::new();
     for pool in cluster.pools.values() {
-        objects.extend([governing_service(stack, cluster, pool)]);
+        objects.extend([governing_service(stack, observed, cluster, pool)]);
     }
     let inherited = cluster.inherited.services.keys();
     objects.extend(inherited.map(|name| inherited_service(stack, cluster, name)));
@@ -36,7 +41,12 @@ fn service_port(port: &Port) -> Value {
 
 /// Returns the headless Service that gives each member a DNS name. It publishes unready pods,
 /// because members must reach each other to become ready.
-fn governing_service(stack: &Stack, cluster: &Cluster, pool: &Pool) -> (ObjectKey, DesiredObject) {
+fn governing_service(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &Cluster,
+    pool: &Pool,
+) -> (ObjectKey, DesiredObject) {
     let names = stack.pool_names(cluster, pool);
     let workload = members::workload(stack, cluster, pool);
     let ports: Vec<Value> = workload.ports.iter().map(service_port).collect();
@@ -46,13 +56,34 @@ fn governing_service(stack: &Stack, cluster: &Cluster, pool: &Pool) -> (ObjectKe
             "type": "ClusterIP",
             "clusterIP": "None",
             "publishNotReadyAddresses": true,
-            "selector": names.selector,
+            "selector": governing_selector(stack, observed, cluster, pool),
             "ports": ports,
         },
     });
     let manifest = manifest_of(&key, labels::for_pool(stack, cluster, pool), fields);
     let summary = format!("DNS names for the {}s", workload.title);
     (key, DesiredObject::new(manifest, summary))
+}
+
+/// Adds the label for the [withdrawal](tsinfra_model::plan::actions::withdrawal) of a DataNode,
+/// unless that would hide a pod that lacks the label.
+fn governing_selector(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &Cluster,
+    pool: &Pool,
+) -> Labels {
+    let mut selector = stack.pool_names(cluster, pool).selector.clone();
+    let (engine, set) = (cluster.engine.as_str(), stack.stateful_set(&cluster.name, &pool.name));
+    let mut pods = observed.pods_of(&set).map(|(_, pod)| pod);
+    if members::has_replication(cluster)
+        && pool.role != Role::Control
+        && !stack.names.has_custom_names(&cluster.name)
+        && pods.all(|pod| pod.is_terminating() || pod.label(LABEL_ENGINE) == Some(engine))
+    {
+        selector.insert(LABEL_ENGINE.to_owned(), engine.to_owned());
+    }
+    selector
 }
 
 fn client_service(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, DesiredObject)> {

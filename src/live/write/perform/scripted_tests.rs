@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::perform;
-use crate::k8s::object::{Kind, LABEL_STACK, ObjectKey};
+use crate::k8s::object::{Kind, LABEL_ENGINE, LABEL_POOL, LABEL_STACK, ObjectKey};
 use crate::live::client::scripted::ScriptedResponse::{Busy, Disconnect, Respond};
 use crate::live::client::scripted::{ScriptedResponse, conflicting_server, server, variant_name};
 use crate::live::write::attempts::MAX_ATTEMPTS;
@@ -272,5 +272,37 @@ async fn delete_accepts_missing_or_terminating() {
         (vec![error_response(403, "no")], "denied"),
     ] {
         assert_eq!(run_action(delete_action(), script).await.0, expected);
+    }
+}
+
+#[tokio::test]
+async fn only_a_deleted_data_node_is_withdrawn_from_dns() {
+    let pod = |uid: &str, deleted_at: Option<&str>| {
+        let mut metadata = json!({ "uid": uid, "labels": { LABEL_ENGINE: "iotdb" } });
+        if let Some(time) = deleted_at {
+            metadata["deletionTimestamp"] = json!(time);
+        }
+        Respond(200, json!({ "metadata": metadata, "spec": { "subdomain": "db-data" } }))
+    };
+    let deleted = |uid| pod(uid, Some("2026-01-01T00:00:00Z"));
+    let service = |label: &str| {
+        Respond(200, json!({ "spec": { "selector": { LABEL_ENGINE: "iotdb", label: "data" } } }))
+    };
+    let review = |allowed: bool| Respond(201, json!({ "status": { "allowed": allowed } }));
+    let own = || service(LABEL_POOL);
+    let cases = [
+        (vec![own(), review(true), deleted("u"), deleted("u")], "PATCH"),
+        (vec![own(), review(true), deleted("u"), error_response(403, "denied")], "PATCH"),
+        (vec![own(), review(true), deleted("successor")], "GET"),
+        (vec![own(), review(true), pod("u", None)], "GET"),
+        (vec![own(), review(false)], "POST"),
+        (vec![service("app.kubernetes.io/instance")], "GET"),
+    ];
+    for (responses, last) in cases {
+        let script = Vec::from_iter([deleted("u"), deleted("u")].into_iter().chain(responses));
+        let requests = script.len();
+        let key = ObjectKey::namespaced(Kind::Pod, "tsdb", "db-data-0");
+        let (outcome, log) = run_action(Action::delete(key, "u".into()), script).await;
+        assert_eq!((outcome, log.len(), methods(&log).pop()), ("done", requests, Some(last)));
     }
 }

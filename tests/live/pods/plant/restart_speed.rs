@@ -3,27 +3,36 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use tsinfra::k8s::object::Kind;
+use tsinfra::k8s::object::{Kind, ObjectKey};
+use tsinfra::live::{LiveOptions, LiveWorld};
+use tsinfra::plan::step::Action;
+use tsinfra::world::World as _;
 
 use super::PodFixture;
-use crate::bed;
 use crate::parallel::print_uncaptured;
+use crate::{bed, kubernetes};
 
 const RESTARTS: usize = 10;
 
 #[test]
 #[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
-fn restart_benchmark_with_default_tcp() {
-    compare_restarts(&mut PodFixture::enter("default"));
+fn restart_benchmark_tsinfra() {
+    compare_restarts(&mut PodFixture::enter("withdrawn"), PodFixture::delete_like_tsinfra);
 }
 
 #[test]
 #[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
-fn restart_benchmark_with_short_tcp_retries() {
-    compare_restarts(PodFixture::enter("short").shorten_tcp_retries());
+fn restart_benchmark_kubectl_with_default_tcp() {
+    compare_restarts(&mut PodFixture::enter("default"), PodFixture::restart);
 }
 
-fn compare_restarts(plant: &mut PodFixture) {
+#[test]
+#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+fn restart_benchmark_kubectl_with_short_tcp_retries() {
+    compare_restarts(PodFixture::enter("short").shorten_tcp_retries(), PodFixture::restart);
+}
+
+fn compare_restarts(plant: &mut PodFixture, delete_pod: fn(&PodFixture, &str)) {
     plant.edit("role = \"control\"\nnodes = 3", "role = \"control\"\nnodes = 1").apply("created");
     plant.start_writing();
     plant.add_database();
@@ -36,7 +45,7 @@ fn compare_restarts(plant: &mut PodFixture) {
         // The kubelet delays every restart of a container but the first, so the two kinds alternate.
         same.push(plant.time_until_in_sync(&member, || plant.stop_process(&member)));
         assert_eq!(address(), before);
-        new.push(plant.time_until_in_sync(&member, || plant.restart(&member)));
+        new.push(plant.time_until_in_sync(&member, || delete_pod(plant, &member)));
         assert_ne!(address(), before);
     }
     print_uncaptured(&format!("same address: {same:.0?}\nnew address: {new:.0?}"));
@@ -52,6 +61,15 @@ fn median(mut times: Vec<Duration>) -> f64 {
 }
 
 impl PodFixture {
+    /// Performs the action of a restart step, without the step's waits.
+    fn delete_like_tsinfra(&self, member: &str) {
+        let object = ObjectKey::namespaced(Kind::Pod, self.name, member);
+        let action = Action::delete(object, self.pod(member).uid().to_owned());
+        let options = LiveOptions { kubeconfig: Some(self.bed.kubeconfig.clone()), context: None };
+        let deletion = async { LiveWorld::open(options).perform(&action).await };
+        kubernetes::runtime().block_on(deletion).expect("the pod is deleted");
+    }
+
     fn stop_process(&self, member: &str) {
         let tools = bed::install_tools("helm").expect("kubectl is installed");
         let mut kubectl = Command::new(tools.join("kubectl"));

@@ -12,6 +12,7 @@ view! {
     PodView {
         spec: Option<&'a Value> = "/spec",
         node_name: Option<&'a str> = "/spec/nodeName",
+        subdomain: Option<&'a str> = "/spec/subdomain",
         has_host_processes: bool = "/spec/hostPID",
         node_selector: Option<&'a Value> = "/spec/nodeSelector",
         grace_seconds: Option<i64> = "/spec/terminationGracePeriodSeconds",

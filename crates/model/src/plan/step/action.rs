@@ -39,7 +39,8 @@ pub enum Action {
         /// conflicts to the user.
         force: bool,
     },
-    /// Delete an object, with a UID precondition.
+    /// Delete an object, with a UID precondition. A deleted DataNode pod also
+    /// [loses its DNS name](crate::plan::actions::withdrawal).
     Delete {
         object: ObjectKey,
         uid: String,

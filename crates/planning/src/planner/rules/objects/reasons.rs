@@ -11,10 +11,12 @@ use tsinfra_model::k8s::object::{
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::observed::certificates::served::ANNOTATION_EXTRA_NAMES;
 use tsinfra_model::plan::FieldChange;
+use tsinfra_model::plan::actions::expansion;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::wording::count;
 
 use crate::desired::certificates::extra_names;
+use crate::planner::facts::storage::expansion::is_size_field;
 
 const CONTAINER: &str = ".containers[name=";
 const VARIABLE: &str = ".env[name=";
@@ -118,8 +120,16 @@ fn field_reason(
     }
     let cluster = live.label(LABEL_CLUSTER);
     match key.kind {
+        Kind::StatefulSet if is_undeclared_size(stack, live, field) => {
+            Some("new members get the size to which the pool's volumes were expanded".to_owned())
+        }
         Kind::StatefulSet => {
             pool_reason(stack.pool_address(cluster?, live.label(LABEL_POOL)?).name(), field)
+        }
+        Kind::Service
+            if field.path.starts_with(".spec.selector") && live.label(LABEL_POOL).is_some() =>
+        {
+            Some("its selector must match every running member, and no deleted one".to_owned())
         }
         Kind::Service if field.path.starts_with(".spec") => {
             let cluster = stack.cluster_address(cluster?);
@@ -150,6 +160,17 @@ fn field_reason(
         }
         _ => None,
     }
+}
+
+/// True if a PVC template gets a size that its pool does not set.
+fn is_undeclared_size(stack: &Stack, set: &LiveObject, field: &FieldChange) -> bool {
+    let cluster = set.label(LABEL_CLUSTER).and_then(|name| stack.clusters.get(name));
+    let pool = cluster.and_then(|cluster| cluster.pools.get(set.label(LABEL_POOL)?));
+    let size = field.after.as_ref().and_then(Value::as_str).map(expansion::bytes);
+    is_size_field(&field.path)
+        && pool.is_some_and(|pool| {
+            pool.storage().all(|(_, storage)| Some(storage.size.bytes()) != size)
+        })
 }
 
 /// Returns the reason for a change to an annotation that records a rename.
