@@ -1,19 +1,19 @@
 //! Deletes an object with a UID precondition, so that a different object with the same name is
 //! never deleted.
 
-use std::convert::Infallible;
-
 use futures_util::future::try_join_all;
+use hyper::Method;
 use serde_json::Value;
 
 use crate::k8s::object::{Kind, LABEL_POOL, Labels, ObjectKey};
 use crate::k8s::views::PodView;
-use crate::live::client::request::{ApiClient, request_attributes};
+use crate::live::client::request::{
+    ApiClient, ApiRequest, BodyKind, item_path, request_attributes,
+};
 use crate::live::exec::exec;
 use crate::live::read::access_review::send_review;
 use crate::live::read::listing::list_by_selector;
 use crate::live::write::attempts::{MAX_ATTEMPTS, retries_exhausted};
-use crate::live::write::merge_patch::{IfMissing, merge_patch};
 use crate::live::write::requests::{GracePeriod, delete};
 use crate::observed::LiveObject;
 use crate::plan::actions::{job, withdrawal};
@@ -34,13 +34,16 @@ pub(super) async fn remove_pod(
 /// Withdraws a deleted pod from DNS, if its Service is set up for that and the user may patch it.
 async fn withdraw(api: &ApiClient, pod: &ObjectKey, uid: &str) -> Option<()> {
     let live = api.find(pod).await.ok()??;
+    let mut patch = withdrawal::patch(&live, uid)?;
     let name = PodView(&live).subdomain()?;
     let service = ObjectKey::namespaced(Kind::Service, pod.namespace.as_deref()?, name);
     api.find(&service).await.ok()?.filter(withdrawal::is_enabled)?;
     let permission = Permission::for_kind("patch", Kind::Pod, pod.namespace.as_deref());
     send_review(api, &permission, Some(&pod.name)).await.filter(|is_allowed| *is_allowed)?;
-    let compute_patch = |live: &Value| Ok::<_, Infallible>(withdrawal::patch(live, uid));
-    merge_patch(api, "labeling", pod, IfMissing::Succeed, &compute_patch).await.ok()
+    // The kubelet updates a stopping pod, so a `resourceVersion` would often conflict.
+    patch["metadata"]["uid"] = uid.into();
+    let request = ApiRequest::with_body(Method::PATCH, item_path(pod), BodyKind::MergePatch, patch);
+    api.send(&request).await.ok().map(drop)
 }
 
 /// Deletes an object, and succeeds if it does not exist. The UID precondition makes retries safe.

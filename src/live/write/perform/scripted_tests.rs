@@ -291,15 +291,15 @@ async fn only_a_deleted_data_node_is_withdrawn_from_dns() {
     let review = |allowed: bool| Respond(201, json!({ "status": { "allowed": allowed } }));
     let own = || service(LABEL_POOL);
     let cases = [
-        (vec![own(), review(true), deleted("u"), deleted("u")], "PATCH"),
-        (vec![own(), review(true), deleted("u"), error_response(403, "denied")], "PATCH"),
-        (vec![own(), review(true), deleted("successor")], "GET"),
-        (vec![own(), review(true), pod("u", None)], "GET"),
-        (vec![own(), review(false)], "POST"),
-        (vec![service("app.kubernetes.io/instance")], "GET"),
+        (vec![deleted("u"), own(), review(true), deleted("u")], "PATCH"),
+        (vec![deleted("u"), own(), review(true), error_response(403, "denied")], "PATCH"),
+        (vec![deleted("successor")], "GET"),
+        (vec![pod("u", None)], "GET"),
+        (vec![deleted("u"), own(), review(false)], "POST"),
+        (vec![deleted("u"), service("app.kubernetes.io/instance")], "GET"),
     ];
     for (responses, last) in cases {
-        let script = Vec::from_iter([deleted("u"), deleted("u")].into_iter().chain(responses));
+        let script = Vec::from_iter([deleted("u")].into_iter().chain(responses));
         let requests = script.len();
         let key = ObjectKey::namespaced(Kind::Pod, "tsdb", "db-data-0");
         let (outcome, log) = run_action(Action::delete(key, "u".into()), script).await;
