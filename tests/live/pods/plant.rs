@@ -9,7 +9,7 @@ mod import;
 mod lifecycle;
 mod rest_front;
 mod restart_speed;
-mod split;
+mod scale_out;
 mod upgrade;
 mod zones;
 

@@ -1,4 +1,4 @@
-//! The benchmark of `scale_out = "split"` from 3 to 4 DataNodes, with both data models and a writing client.
+//! The benchmarks of the scale-outs that move no data, under a writing client: a compute pool, and `split` from 3 to 4 DataNodes.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,16 +16,37 @@ use crate::parallel::print_uncaptured;
 
 const WEEK_MS: u64 = 604_800_000;
 
+const COMPUTE_POOL: &str = r#"
+[cluster.db.pool.query]
+role = "compute"
+nodes = 1
+storage = { tier = "meta", size = "1Gi" }
+resources = { memory = "1Gi", requests = { cpu = "300m" }, limits = { cpu = "1" } }
+"#;
+
 #[test]
 #[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
-fn split_benchmark_with_a_large_fleet() {
+fn scale_out_benchmark_split_large_fleet() {
     assert!(share_after_split("large", 3_000) >= 0.2);
 }
 
 #[test]
 #[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
-fn split_benchmark_with_a_small_fleet() {
+fn scale_out_benchmark_split_small_fleet() {
     assert_eq!(share_after_split("small", 20), 0.0);
+}
+
+#[test]
+#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+fn scale_out_benchmark_compute() {
+    let mut plant = PodFixture::enter("compute");
+    plant.edit("role = \"control\"\nnodes = 3", "role = \"control\"\nnodes = 1");
+    plant.stack.push_str(COMPUTE_POOL);
+    plant.apply("created");
+    plant.start_writing();
+    plant.edit("\"compute\"\nnodes = 1", "\"compute\"\nnodes = 2").time_scale_out("db-query-1");
+    let written = plant.stop_writing();
+    plant.assert_rows(written);
 }
 
 /// Checks the forecast, and returns the new member's share of the next two time partitions.
@@ -49,11 +70,7 @@ fn share_after_split(name: &'static str, devices: u64) -> f64 {
         if has_sizes { Ok(plan) } else { Err(plan.to_string()) }
     });
     let forecast = plan["regions"][0]["comes"]["of_new"].as_f64().expect("a share") / 1000.0;
-    let (started, failed) = (Instant::now(), plant.writer.as_ref().expect("a writer").failed());
-    let run = plant.apply("split");
-    let added = started.elapsed().as_secs_f64() - start_seconds(&plant.pod("db-data-3"));
-    assert_eq!(plant.writer.as_ref().expect("a writer").failed(), failed);
-    assert!(!run.text.contains("move region"), "{}", run.text);
+    plant.time_scale_out("db-data-3");
     assert_eq!(plant.fleet_regions(), before);
 
     plant.write_weeks(devices, 3..5);
@@ -63,9 +80,7 @@ fn share_after_split(name: &'static str, devices: u64) -> f64 {
     });
     let (on_new, all): (Vec<u64>, Vec<u64>) = new.unzip();
     let share = on_new.iter().sum::<u64>() as f64 / all.iter().sum::<u64>() as f64;
-    print_uncaptured(&format!(
-        "{devices} devices: forecast {forecast:.3}, measured {share:.3}; tsinfra added {added:.1} s"
-    ));
+    print_uncaptured(&format!("{devices} devices: forecast {forecast:.3}, measured {share:.3}"));
     assert!((share - forecast).abs() <= 0.05, "{plan}");
     let written = plant.stop_writing();
     plant.assert_rows(written);
@@ -89,6 +104,17 @@ impl PodFixture {
     pub(super) fn pod(&self, name: &str) -> LiveObject {
         let mut pods = self.client.objects(Kind::Pod).into_iter();
         pods.find(|(key, _)| key.name == name).expect("a pod").1
+    }
+
+    /// Applies the stack, which must move no data and fail no write. Prints the time beyond the start of the new pod.
+    fn time_scale_out(&self, member: &str) {
+        let writer = self.writer.as_ref().expect("a writer");
+        let (started, failed) = (Instant::now(), writer.failed());
+        let run = self.apply("scaled out");
+        let added = started.elapsed().as_secs_f64() - start_seconds(&self.pod(member));
+        print_uncaptured(&format!("{}: tsinfra added {added:.1} s", self.name));
+        assert_eq!(writer.failed(), failed);
+        assert!(!run.text.contains("move region"), "{}", run.text);
     }
 
     fn plan_json(&self) -> Value {
