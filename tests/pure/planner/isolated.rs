@@ -48,7 +48,7 @@ fn applied() -> (Sandbox, Stack) {
 }
 
 /// Plans from an edited observation, which may be a state that the sandbox never produces.
-fn plan_edited(
+pub(super) fn plan_edited(
     world: &dyn World,
     stack: &Stack,
     purpose: PlanPurpose,
@@ -141,7 +141,7 @@ fn live(value: Value) -> LiveObject {
     LiveObject::new(value)
 }
 
-fn value<'a>(observed: &'a mut Observed, key: &ObjectKey) -> &'a mut Value {
+pub(super) fn value<'a>(observed: &'a mut Observed, key: &ObjectKey) -> &'a mut Value {
     observed.objects.get_mut(key).unwrap().value_mut()
 }
 

@@ -7,6 +7,7 @@ use tsinfra::plan::rule::Rule;
 use tsinfra::plan::step::StepId;
 
 use super::injected_faults::{edit, within};
+use super::isolated::{plan_edited, value};
 use super::missing_volumes::changed;
 use super::vgroup_migration::topology;
 use super::{selected, *};
@@ -283,4 +284,10 @@ fn unreached_config_node_gets_fix() {
             .is_some_and(|pod| runs(pod) && pod["metadata"]["deletionTimestamp"].is_null())
     });
     assert!(has_started && is_reported());
+
+    // After a Node was NotReady, only the pod's condition is false. The leader is healthy then.
+    let recovered = plan_edited(&world, &wanted, PlanPurpose::Apply, |observed| {
+        value(observed, &follower)["status"]["containerStatuses"][0]["ready"] = true.into();
+    });
+    assert!(!recovered.notes.iter().any(|note| note.contains("delete pod")));
 }

@@ -212,6 +212,7 @@ view! {
         restarts: Option<i64> = "/restartCount",
         /// Returns whether the startup probe has succeeded.
         has_started: bool = "/started",
+        is_ready: bool = "/ready",
         running: Option<&'a Value> = "/state/running",
         started_at: Option<&'a str> = "/state/running/startedAt",
         waiting_reason: Option<&'a str> = "/state/waiting/reason",

@@ -85,7 +85,9 @@ pub fn note_unreachable_voter(input: &PlanInput<'_>, plan: &mut PlanDraft, pool:
         let host_node = live.as_pod().node_name().and_then(|node| input.observed.node(node));
         !live.is_terminating() && host_node.flatten().is_some_and(LiveObject::is_ready)
     };
-    let since = member.pod.filter(is_on_ready_node).and_then(|live| live.as_pod().started_at());
+    // A Node that was NotReady leaves its pods unready for a while, although their probes succeed.
+    let status = member.pod.filter(is_on_ready_node).and_then(|live| live.as_pod().main_status());
+    let since = status.filter(|status| !status.is_ready()).and_then(|status| status.started_at());
     let (pod, was_member) = (&member.key, member.claim_with_member_id().is_some());
     if let Some(since) = since.filter(|_| was_member && pod.name != leader && pool.replicas() > 2) {
         plan.findings.note(format!(
