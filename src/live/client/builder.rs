@@ -148,6 +148,8 @@ fn connector_for(proxy: Option<Intercept>) -> Result<PoolFactory, Error> {
     // A query over a port-forward can be silent for an hour, and load balancers close idle
     // connections.
     direct.set_keepalive(Some(Duration::from_secs(30)));
+    // Otherwise, a request that is written in two parts can wait 40 ms for a delayed ACK.
+    direct.set_nodelay(true);
     let Some(proxy) = proxy else { return Ok(with_tls(direct)) };
     let address = proxy.uri().clone();
     match address.scheme_str() {

@@ -22,6 +22,9 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(1200);
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Under a writing client, the first reading shows some lag. A healthy peer needs milliseconds.
+pub(super) const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Returns the outcome of a step whose replicas still lag after [`TIMEOUT`].
 pub(super) fn timed_out(why: &str) -> StepOutcome {
     let timeout = seconds(TIMEOUT.as_secs());

@@ -121,6 +121,7 @@ impl<'a> StepWait<'a> {
 
     /// Checks the completion condition once, and reports the progress if the step must wait longer.
     async fn poll(&mut self, is_last: bool) -> Result<Polled<WaitOutcome>, StepOutcome> {
+        let was_lagging = self.replicas.is_some();
         let (progress, counts) = self.progress(is_last).await?;
         let outcome = match progress {
             StepProgress::Done => WaitOutcome::Done(self.job_output.take()),
@@ -131,8 +132,11 @@ impl<'a> StepWait<'a> {
                 let first_reason = why.first().cloned().unwrap_or_default();
                 self.report(StepEventKind::Waiting { done, total, counts, why });
                 self.cancel_if_stalled().await?;
-                let interval =
-                    if self.replicas.is_some() { catch_up::POLL_INTERVAL } else { POLL_INTERVAL };
+                let interval = match self.replicas {
+                    None => POLL_INTERVAL,
+                    Some(_) if was_lagging => catch_up::POLL_INTERVAL,
+                    Some(_) => catch_up::FIRST_POLL_INTERVAL,
+                };
                 return Ok(Polled::Pending { why: first_reason, interval });
             }
         };

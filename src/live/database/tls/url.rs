@@ -75,6 +75,7 @@ impl TlsUrl {
         let verifier = MemberVerifier::load(api, scope, &self.served, is_https).await?;
         let attempt = async || {
             let stream = TcpStream::connect((host, port)).await.map_err(ConnectionError::io)?;
+            stream.set_nodelay(true).map_err(ConnectionError::io)?;
             verifier.handshake(Box::new(TokioIo::new(stream)), host).await
         };
         for _ in (1..MIXED_ATTEMPTS).filter(|_| self.is_mixed) {
