@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tsinfra::backup::parse_time;
 use tsinfra::k8s::object::Kind;
 use tsinfra::observed::LiveObject;
 
 use super::PodFixture;
 use crate::bed;
 use crate::parallel::print_uncaptured;
+use crate::process::pause;
 
 const WEEK_MS: u64 = 604_800_000;
 
@@ -93,13 +93,6 @@ struct Replica {
     member: String,
 }
 
-/// Returns the time from a pod's creation until it was Ready.
-fn start_seconds(pod: &LiveObject) -> f64 {
-    let time = |text: Option<&str>| text.and_then(parse_time).expect("a time");
-    let ready = pod.condition("Ready").and_then(|ready| ready["lastTransitionTime"].as_str());
-    (time(ready) - time(pod.text("/metadata/creationTimestamp"))) as f64
-}
-
 impl PodFixture {
     pub(super) fn pod(&self, name: &str) -> LiveObject {
         let mut pods = self.client.objects(Kind::Pod).into_iter();
@@ -110,8 +103,21 @@ impl PodFixture {
     fn time_scale_out(&self, member: &str) {
         let writer = self.writer.as_ref().expect("a writer");
         let (started, failed) = (Instant::now(), writer.failed());
-        let run = self.apply("scaled out");
-        let added = started.elapsed().as_secs_f64() - start_seconds(&self.pod(member));
+        let (_, process) = self.start(&["apply", "--auto-approve"]);
+        let apply = std::thread::spawn(move || (process.wait(), started.elapsed()));
+        // The pod's own timestamps have whole seconds, which is too coarse.
+        let time_until = |condition: fn(&LiveObject) -> bool| loop {
+            let pods = self.client.objects(Kind::Pod);
+            if pods.iter().any(|(key, pod)| key.name == member && condition(pod)) {
+                break started.elapsed();
+            }
+            assert!(!apply.is_finished(), "{member} did not become ready");
+            pause(Duration::from_millis(100));
+        };
+        let (created, ready) = (time_until(|_| true), time_until(LiveObject::is_ready));
+        let (run, total) = apply.join().expect("the apply ends");
+        let run = self.assert_success("scaled out", &["apply"], run);
+        let added = (total - (ready - created)).as_secs_f64();
         print_uncaptured(&format!("{}: tsinfra added {added:.1} s", self.name));
         assert_eq!(writer.failed(), failed);
         assert!(!run.text.contains("move region"), "{}", run.text);
