@@ -27,7 +27,7 @@ pub fn rules(stack: &Stack, namespaced: bool) -> Vec<PolicyRule> {
     all.extend(drill_rules(stack, namespaced));
     let mut rules: Vec<PolicyRule> = Vec::new();
     for mut rule in all {
-        // This permission is optional, so the person who applies may be unable to grant it.
+        // The user may lack this optional permission, and then cannot grant it.
         rule.verbs.retain(|verb| (rule.resource, *verb) != ("pods", "patch"));
         if !rule.verbs.is_empty() && !rules.iter().any(|kept| kept.covers(&rule)) {
             rules.push(rule);

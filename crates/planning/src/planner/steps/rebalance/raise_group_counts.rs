@@ -33,22 +33,25 @@ pub fn steps(
         return future;
     };
     let version = versions::release(input, cluster.declared);
-    let split = GroupSplit { context, pool, version, layout: context.layout() };
+    let layout = context.layout();
+    let filled = members_of(cluster.declared, cluster, |choice| choice == ScaleOut::Split);
+    let mut empty = empty_members(&layout, context);
+    empty.retain(|member| context.address(*member).is_some_and(|address| filled.contains(address)));
+    let staying = layout.members().iter().filter(|member| member.move_role != MoveRole::Draining);
+    let (members, empty) = (staying.count() as u64, empty.len() as u64);
+    let split = GroupSplit { context, pool, version, layout, members, empty };
     for groups in future.iter_mut().filter(|_| has_mode(ScaleOut::Migrate).is_none()) {
         groups.keeps_history = split.change(version, groups, groups.limit).is_some();
     }
-    let filled = members_of(cluster.declared, cluster, |choice| choice == ScaleOut::Split);
-    let mut empty = empty_members(&split.layout, context);
-    empty.retain(|member| context.address(*member).is_some_and(|address| filled.contains(address)));
-    if empty.is_empty()
+    if empty == 0
         || !departing.is_empty()
         || plan.replaces.is_some()
         || topology.busy_reason().is_some()
     {
         return future;
     }
-    split.note_limits(plan, &future, empty.len() as u64);
-    let raised = split.raise_within_memory(plan, &future, empty.len() as u64);
+    split.note_limits(plan, &future);
+    let raised = split.raise_within_memory(plan, &future);
     if raised != future && cluster.declared.spread.is_none() && split.may_share_a_node() {
         split.note(
             plan,
@@ -81,6 +84,10 @@ struct GroupSplit<'a> {
     /// The release that runs after the plan's restarts.
     version: &'a str,
     layout: Layout,
+    /// The number of storage members that stay in the cluster.
+    members: u64,
+    /// How many of those members have no data yet.
+    empty: u64,
 }
 
 impl GroupSplit<'_> {
@@ -93,22 +100,20 @@ impl GroupSplit<'_> {
         engine.raise_group_count(version, self.database(groups), groups.limit, wanted)
     }
 
-    /// Returns the number of groups with which `empty` members get their share of a database's
+    /// Returns the number of groups with which the empty members get their share of a database's
     /// writes.
-    fn needed_count(&self, groups: &FutureGroups, empty: u64) -> Option<u64> {
-        let roles = self.layout.members().iter().map(|member| member.move_role);
-        let members = roles.filter(|role| *role != MoveRole::Draining).count() as u64;
-        groups.table.needed_count(members, empty)
+    fn needed_count(&self, groups: &FutureGroups) -> Option<u64> {
+        groups.table.needed_count(self.members, self.empty)
     }
 
     /// Raises each limit towards the needed count, by at most `added_max` groups.
-    fn raise(&self, future: &[FutureGroups], empty: u64, added_max: u64) -> Vec<FutureGroups> {
+    fn raise(&self, future: &[FutureGroups], added_max: u64) -> Vec<FutureGroups> {
         let policy = future_groups::policy(self.context.cluster, self.version);
         let creates_all = policy.is_some_and(|policy| policy.creates_raised_groups);
         let mut raised = future.to_vec();
         for groups in &mut raised {
             if self.change(self.version, groups, groups.limit).is_some()
-                && let Some(needed) = self.needed_count(groups, empty)
+                && let Some(needed) = self.needed_count(groups)
             {
                 let limit = needed.min(groups.table.group_count().saturating_add(added_max));
                 let count = if creates_all { limit } else { groups.table.grown_count(limit) };
@@ -133,18 +138,17 @@ impl GroupSplit<'_> {
         &self,
         plan: &mut PlanDraft,
         future: &[FutureGroups],
-        empty: u64,
     ) -> Vec<FutureGroups> {
-        let wanted = self.raise(future, empty, u64::MAX);
+        let wanted = self.raise(future, u64::MAX);
         let Some(member) = self.member_without_room(&wanted).filter(|_| wanted != future) else {
             return wanted;
         };
-        let counts = future.iter().filter_map(|groups| self.needed_count(groups, empty));
+        let counts = future.iter().filter_map(|groups| self.needed_count(groups));
         let candidates = Vec::from_iter(1..counts.max().unwrap_or(0));
         let fitting = candidates.partition_point(|added_max| {
-            self.member_without_room(&self.raise(future, empty, *added_max)).is_none()
+            self.member_without_room(&self.raise(future, *added_max)).is_none()
         });
-        let raised = self.raise(future, empty, fitting as u64);
+        let raised = self.raise(future, fitting as u64);
         let added = |groups: &FutureGroups| groups.count - groups.table.group_count();
         let [possible, needed] = [&raised, &wanted].map(|all| all.iter().map(added).sum::<u64>());
         let text = format!(
@@ -156,13 +160,13 @@ impl GroupSplit<'_> {
         raised
     }
 
-    /// Adds notes about the databases whose writes cannot reach the `empty` members.
-    fn note_limits(&self, plan: &mut PlanDraft, future: &[FutureGroups], empty: u64) {
+    /// Adds notes about the databases whose writes cannot reach the empty members.
+    fn note_limits(&self, plan: &mut PlanDraft, future: &[FutureGroups]) {
         let (mut unsupported, mut sparse) = (Vec::new(), Vec::new());
         for groups in future.iter().filter(|groups| groups.table.active_slots > 0) {
             if self.change(self.version, groups, groups.limit).is_none() {
                 unsupported.push(self.database(groups));
-            } else if groups.keeps_history && self.needed_count(groups, empty).is_none() {
+            } else if groups.keeps_history && self.needed_count(groups).is_none() {
                 sparse.push(self.database(groups));
             }
         }
