@@ -22,7 +22,7 @@ pub mod requires;
 mod hints;
 mod storage;
 mod tls;
-mod timezone;
+pub(crate) mod timezone;
 mod unattended;
 pub(super) mod parse_errors;
 

@@ -13,6 +13,7 @@ use tsinfra_model::stack::{Cluster, Stack};
 use super::known_settings::KnownSettings;
 use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
+use crate::syntax::timezone;
 
 /// The maximum length of a database setting's value, in bytes. All of a pod's settings must fit in
 /// its manifest.
@@ -226,9 +227,9 @@ fn check_settings(
         if !findings.is_valid(&path) {
             continue;
         }
-        if let Err(InvalidSetting { help }) =
-            driver(cluster.engine).check_setting_value(name, value)
-        {
+        let invalid = driver(cluster.engine).check_setting_value(name, value).err();
+        let help = invalid.map(|InvalidSetting { help }| help.to_string());
+        if let Some(help) = help.or_else(|| timezone::check_setting(name, value)) {
             let error = StackError::new(format!("invalid value {} for `{name}`", quoted(value)))
                 .label(findings.value_span(&path), "invalid value")
                 .help(help);

@@ -23,7 +23,7 @@ const KEEP_MAX: i64 = 1000;
 const REPOSITORY: Key = Key::new(
     "repository",
     ValueType::Any,
-    "The restic repository: `s3:URL`, `gs:BUCKET:/PATH`, `azure:CONTAINER:/PATH` or `rest:URL`. \
+    "The restic repository: `s3:URL`, `gs://BUCKET/PATH`, `azure://CONTAINER/PATH` or `rest:URL`. \
      For a PVC in the stack's namespace, use `{ claim = \"NAME\" }`.",
 )
 .example("\"s3:https://s3.plant.example/backups\"")

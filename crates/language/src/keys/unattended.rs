@@ -1,6 +1,5 @@
 //! The keys of `[unattended]`.
 
-use tsinfra_model::stack::schedule::MaintenanceWindow;
 use tsinfra_model::stack::unattended::Repair;
 
 use super::key::{Key, ValueType};
@@ -84,8 +83,8 @@ const KEYS: [Key; 8] = [
 const WINDOW_KEYS: [Key; 4] = [
     Key::new(
         "days",
-        ValueType::List(&ValueType::Keyword(|| MaintenanceWindow::DAYS.into())),
-        "The days on which the window opens.",
+        ValueType::List(&ValueType::Text),
+        "The days on which the window opens, such as `sat`, `Saturday` or `mon-fri`.",
     )
     .default("every day")
     .example("[\"sat\", \"sun\"]"),

@@ -95,7 +95,12 @@ impl<'a> Value<'a> {
 
     /// Returns the last key of the path, quoted for error messages.
     pub(crate) fn name(&self) -> String {
-        quoted(self.path.last().map_or("", String::as_str))
+        match self.path.as_slice() {
+            [.., list, index] if index.parse::<usize>().is_ok() => {
+                quoted(&format!("{list}[{index}]"))
+            }
+            path => quoted(path.last().map_or("", String::as_str)),
+        }
     }
 
     /// Reports an error at this value, and marks the value as invalid.

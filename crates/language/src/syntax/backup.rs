@@ -11,15 +11,12 @@ use tsinfra_model::stack::schedule::CronSchedule;
 
 use super::{engine_tables, image, storage};
 use crate::keys::backup::{CLAIM_KEYS, KEEP_KEYS};
-use crate::names::{self, SUBDOMAIN, TextError, TextFormat};
+use crate::names::{self, SUBDOMAIN, TextError};
 use crate::reader::{TomlTable, Value};
 
 const SCHEMES: [&str; 6] = ["s3:", "gs:", "azure:", "rest:", "b2:", "swift:"];
-const LOCATION: TextFormat<'_> = TextFormat {
-    check: location,
-    help: "use restic's notation, such as `s3:https://HOST/BUCKET/PATH`, `gs:BUCKET:/PATH` or \
-           `azure:CONTAINER:/PATH`. For a PVC, use `{ claim = \"NAME\" }`",
-};
+const LOCATION_HELP: &str = "use a URL such as `s3:https://HOST/BUCKET/PATH`, `gs://BUCKET/PATH` or \
+                             `azure://CONTAINER/PATH`. For a PVC, use `{ claim = \"NAME\" }`";
 
 pub(super) fn read(name: String, table: &TomlTable<'_>) -> BackupSpec {
     let cluster = table.read("cluster", Value::text).unwrap_or_default();
@@ -56,11 +53,16 @@ fn read_upload_limit(value: &Value<'_>) -> Option<u64> {
 
 fn read_schedule(value: &Value<'_>) -> Option<CronSchedule> {
     let help = "use minute, hour, day of the month, month and day of the week, such as `0 2 * * \
-                *` for 02:00 every day";
+                *` for 02:00 every day, or `@daily`";
     value.parse_text("cron expression", CronSchedule::parse, help)
 }
 
 fn read_retention(value: &Value<'_>) -> Retention {
+    if value.is_text() {
+        let help = "use rules that count backups, such as `keep = { daily = 7, monthly = 12 }`";
+        value.report_invalid("`keep` must be a table, not a string", "a string", help);
+        return Retention::default();
+    }
     let table = value.table_or_empty();
     let count = |value: &Value<'_>| value.number::<u32>("use the number of backups to keep");
     let [periods @ .., safety] = KEEP_KEYS;
@@ -109,7 +111,7 @@ fn read_location(value: &Value<'_>) -> Option<String> {
         value.report_invalid("the repository's URL contains credentials", "invalid value", help);
         return None;
     }
-    value.validated_text("repository", LOCATION)
+    value.parse_text("repository", parse_location, LOCATION_HELP)
 }
 
 fn has_login(location: &str) -> bool {
@@ -117,15 +119,31 @@ fn has_login(location: &str) -> bool {
     host.is_some_and(|host| host.contains('@'))
 }
 
-fn location(text: &str) -> Result<(), TextError> {
+/// Returns a repository's location in restic's notation.
+fn parse_location(text: &str) -> Result<String, TextError> {
     names::printable(text)?;
-    match SCHEMES.iter().find_map(|scheme| text.strip_prefix(scheme)) {
-        None | Some("") => Err(TextError::Malformed("it names no supported store")),
-        Some(rest) if rest.starts_with("//") => Err(TextError::Malformed(
-            "the store's host must follow `s3:`, as in `s3:s3.amazonaws.com/BUCKET`",
-        )),
-        Some(_) => Ok(()),
-    }
+    let store = SCHEMES.iter().find_map(|scheme| Some((*scheme, text.strip_prefix(scheme)?)));
+    let reason = match store.map(|(scheme, rest)| (scheme, rest, rest.strip_prefix("//"))) {
+        None | Some((_, "", _)) => "it names no supported store",
+        Some(("s3:", rest, _)) if rest.starts_with("//") || rest.starts_with("s3:") => {
+            "the store's host must follow `s3:`, as in `s3:s3.amazonaws.com/BUCKET`"
+        }
+        Some(("s3:", rest, _)) if !has_bucket(rest) => {
+            "it must name a host and a bucket, as in `s3:s3.amazonaws.com/BUCKET`"
+        }
+        Some(("rest:", _, Some(_))) => "a URL must follow `rest:`, as in `rest:https://HOST/PATH`",
+        Some((scheme, _, Some(url))) => match url.split_once('/').unwrap_or((url, "")) {
+            ("", _) => "it names no bucket",
+            (bucket, path) => return Ok(format!("{scheme}{bucket}:/{path}")),
+        },
+        Some(_) => return Ok(text.to_owned()),
+    };
+    Err(TextError::Malformed(reason))
+}
+
+fn has_bucket(url: &str) -> bool {
+    let mut parts = url.split_once("://").map_or(url, |(_, rest)| rest).split('/');
+    parts.next().zip(parts.next()).is_some_and(|(host, bucket)| ![host, bucket].contains(&""))
 }
 
 fn read_options(value: &Value<'_>) -> BTreeMap<String, String> {

@@ -5,6 +5,7 @@ use db_engine::cluster::{DatabaseSpec, EngineKind};
 use db_engine::drivers::driver;
 use db_engine::engine::{CountKey, CountKind, DatabaseKeys, Unsupported};
 use tsinfra_model::stack::Cluster;
+use tsinfra_model::stack::duration::{self, DAY_SECONDS};
 
 use super::settings;
 use crate::keys::engine::{self as keys, DIALECT};
@@ -152,10 +153,13 @@ pub(super) enum DaysError {
 
 /// Parses a number of days, with or without a unit.
 pub(super) fn parse_days(text: &str, min: u32, max: u32) -> Result<u32, DaysError> {
-    let text = text.to_ascii_lowercase();
-    let number = ["days", "day", "d"].iter().find_map(|unit| text.strip_suffix(unit));
-    let days = number.unwrap_or(&text).trim_end().parse().map_err(|_| DaysError::Syntax)?;
-    if (min..=max).contains(&days) { Ok(days) } else { Err(DaysError::OutOfRange { min, max }) }
+    let with_unit = || {
+        let seconds = duration::parse_unbounded(text).ok()?;
+        seconds.is_multiple_of(DAY_SECONDS).then_some(seconds / DAY_SECONDS)
+    };
+    let days = text.parse().ok().or_else(with_unit).ok_or(DaysError::Syntax)?;
+    let days = u32::try_from(days).ok().filter(|days| (min..=max).contains(days));
+    days.ok_or(DaysError::OutOfRange { min, max })
 }
 
 /// Validates a database name, and rejects the names of built-in databases. The rules are stricter

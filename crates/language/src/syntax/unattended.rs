@@ -55,11 +55,13 @@ fn read_allowed(list: &Value<'_>) -> BTreeSet<Repair> {
 
 fn read_window(value: &Value<'_>) -> Option<MaintenanceWindow> {
     let table = value.table()?;
-    let words: Vec<(&str, usize)> = MaintenanceWindow::DAYS.into_iter().zip(0..).collect();
-    let mut days = (0..words.len()).collect();
+    let mut days = (0..MaintenanceWindow::DAYS.len()).collect();
     if let Some(list) = table.get("days") {
         let items = list.list();
-        days = items.iter().filter_map(|day| day.keyword("day", &words)).collect();
+        let help = "use days or ranges, such as `days = [\"mon-fri\", \"Sunday\"]`";
+        let parse =
+            |item: &Value<'_>| item.parse_scalar("day", MaintenanceWindow::parse_days, help);
+        days = items.iter().filter_map(parse).flatten().collect();
         if items.is_empty() && list.is_valid() {
             let help = "list at least one day, or remove `days` to open the window every day";
             list.report_invalid("the window never opens", "no days", help);

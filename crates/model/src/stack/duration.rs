@@ -2,11 +2,14 @@
 
 /// The longest allowed duration. An operation that takes over a month should be planned again
 /// rather than awaited.
-const SECONDS_MAX: u64 = 30 * 24 * 3600;
+const SECONDS_MAX: u64 = 30 * DAY_SECONDS;
+
+pub const DAY_SECONDS: u64 = 24 * 3600;
 
 /// The units in their required order, each with its length in seconds and its accepted spellings.
-const UNITS: [(u64, &[&str]); 4] = [
-    (86_400, &["d", "day", "days"]),
+const UNITS: [(u64, &[&str]); 5] = [
+    (7 * DAY_SECONDS, &["w", "week", "weeks"]),
+    (DAY_SECONDS, &["d", "day", "days"]),
     (3600, &["h", "hr", "hrs", "hour", "hours"]),
     (60, &["m", "min", "mins", "minute", "minutes"]),
     (1, &["s", "sec", "secs", "second", "seconds"]),
@@ -18,17 +21,32 @@ pub enum DurationError {
     #[error("expected a value such as `90s`, `15m` or `1h30m`")]
     Syntax,
     /// A unit is repeated, or follows a smaller unit.
-    #[error("units must be in the order `d`, `h`, `m`, `s`, each at most once")]
+    #[error("units must be in the order `w`, `d`, `h`, `m`, `s`, each at most once")]
     UnitOrder,
+    #[error("`M` is ambiguous: use `m` for minutes, or `d` for days")]
+    MinutesOrMonths,
     #[error("must be greater than zero")]
     Zero,
     #[error("must be at most 30 days")]
     TooLong,
 }
 
-/// Parses a duration such as `1h30m` or `1 hour 30 min` into seconds.
+/// Parses a positive duration of at most 30 days into seconds.
 pub fn parse_seconds(text: &str) -> Result<u64, DurationError> {
-    let text: String = text.split_whitespace().collect::<String>().to_ascii_lowercase();
+    match parse_unbounded(text)? {
+        0 => Err(DurationError::Zero),
+        total @ 1..=SECONDS_MAX => Ok(total),
+        _ => Err(DurationError::TooLong),
+    }
+}
+
+/// Parses a duration such as `1h30m` or `1 hour 30 min` into seconds.
+pub fn parse_unbounded(text: &str) -> Result<u64, DurationError> {
+    let text: String = text.split_whitespace().collect();
+    if text.strip_suffix('M').is_some_and(|number| number.parse::<u64>().is_ok()) {
+        return Err(DurationError::MinutesOrMonths);
+    }
+    let text = text.to_ascii_lowercase();
     let mut rest = text.as_str();
     let mut units = UNITS.as_slice();
     let mut total: u64 = 0;
@@ -50,11 +68,7 @@ pub fn parse_seconds(text: &str) -> Result<u64, DurationError> {
         units = &units[index + 1..];
         rest = tail;
     }
-    match total {
-        0 => Err(DurationError::Zero),
-        1..=SECONDS_MAX => Ok(total),
-        _ => Err(DurationError::TooLong),
-    }
+    Ok(total)
 }
 
 /// Splits `text` before the first character that matches.
