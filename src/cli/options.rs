@@ -9,11 +9,13 @@ use super::input::inputs::InputOptions;
 use super::value_parsers;
 use crate::plan::selection::{Address, Selection};
 
+pub(super) const DEFAULT_STACK: &str = "stack.toml";
+
 /// The positional argument for the stack file.
 #[derive(Clone, Debug, Args)]
 pub(super) struct StackArgument {
     /// Path to the stack file
-    #[arg(value_name = "STACK", env = "TSINFRA_STACK", default_value = "stack.toml")]
+    #[arg(value_name = "STACK", env = "TSINFRA_STACK", default_value = DEFAULT_STACK)]
     pub(super) stack: PathBuf,
 }
 
@@ -57,10 +59,10 @@ pub(super) struct ConsentOptions {
 pub(super) struct SelectionOptions {
     /// Include only this address and the steps that it depends on: cluster.NAME,
     /// cluster.NAME.pool.POOL, storage.TIER, or an object address from a plan. Can be repeated
-    #[arg(long = "target", value_name = "ADDRESS")]
+    #[arg(long = "target", value_name = "ADDRESS", value_parser = value_parsers::address)]
     targets: Vec<Address>,
     /// Exclude this address and the steps that depend on it. Can be repeated
-    #[arg(long = "exclude", value_name = "ADDRESS")]
+    #[arg(long = "exclude", value_name = "ADDRESS", value_parser = value_parsers::address)]
     excludes: Vec<Address>,
 }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 use db_engine::cluster::EngineKind;
 
 use crate::language::is_dns_label;
+use crate::plan::selection::{Address, ParseAddressError};
+use crate::stack::addresses::ResourceAddress;
 use crate::stack::backup::parse_instant;
 use crate::stack::duration::{DurationError, parse_seconds};
 use crate::stack::nearest::canonical_word;
@@ -33,6 +35,12 @@ pub(super) enum OptionValueError {
 
 pub(super) fn stack_name(text: &str) -> Result<String, OptionValueError> {
     is_dns_label(text).then(|| text.to_owned()).ok_or(OptionValueError::StackName)
+}
+
+/// Parses an address. A plain name stands for a cluster.
+pub(super) fn address(text: &str) -> Result<Address, ParseAddressError> {
+    let cluster = || Address::ObjectOwner(ResourceAddress::cluster(text));
+    text.parse().or_else(|error| is_dns_label(text).then(cluster).ok_or(error))
 }
 
 pub(super) fn database_name(text: &str) -> Result<String, OptionValueError> {

@@ -8,6 +8,7 @@ use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::{RunOptions, StackArgument};
 use crate::cli::terminal::Terminal;
+use crate::cli::value_parsers;
 use crate::plan::PlanPurpose;
 use crate::plan::selection::{Address, Selection};
 
@@ -33,7 +34,7 @@ pub(crate) struct AdoptOptions {
     pub(crate) stack: StackArgument,
     /// Objects to adopt: cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, or an object address
     /// from a plan [default: all adoptable objects]
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ADDRESS", value_parser = value_parsers::address)]
     pub(crate) addresses: Vec<Address>,
     #[command(flatten)]
     pub(crate) run: RunOptions,
@@ -58,7 +59,7 @@ pub(crate) struct ForgetOptions {
     pub(crate) stack: PathBuf,
     /// Objects to stop managing: cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, or an object
     /// address from a plan
-    #[arg(value_name = "ADDRESS", required = true)]
+    #[arg(value_name = "ADDRESS", value_parser = value_parsers::address, required = true)]
     pub(crate) addresses: Vec<Address>,
     #[command(flatten)]
     pub(crate) run: RunOptions,

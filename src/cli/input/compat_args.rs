@@ -1,12 +1,14 @@
 //! Accepts familiar argument styles: Terraform's single dash (`-auto-approve`, `-out=FILE`,
-//! `-no-color`), kubectl's `-v 8`, and `help COMMAND`.
+//! `-no-color`), kubectl's `-v 8`, `help COMMAND`, and an omitted stack file.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::path::Path;
 
-use clap::{Arg, CommandFactory as _};
+use clap::{Arg, Command, CommandFactory as _};
 
 use crate::cli::args::Arguments;
+use crate::cli::options::DEFAULT_STACK;
 
 /// Terraform options that tsinfra lacks. They are listed so that an error names the entire option
 /// instead of its first letter.
@@ -73,7 +75,44 @@ pub(crate) fn normalize(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
             _ => arg,
         }
     });
-    rewrite_apply_destroy(rewrite_help(join_verbosity(rewritten)))
+    let args = rewrite_apply_destroy(rewrite_help(join_verbosity(rewritten)));
+    insert_default_stack(&command, args)
+}
+
+/// Rewrites `restart db-data-1` to `restart stack.toml db-data-1`, if the default stack file
+/// exists, and `db-data-1` does not look like a stack file.
+fn insert_default_stack(command: &Command, mut args: Vec<OsString>) -> Vec<OsString> {
+    let mut positions = (1..args.len()).filter(|at| {
+        let is_value = takes_value(command, &args[at - 1].to_string_lossy());
+        !is_value && (args[*at] == "-" || !args[*at].to_string_lossy().starts_with('-'))
+    });
+    let subcommand = positions.next().and_then(|at| command.find_subcommand(&args[at]));
+    let given: Vec<usize> = positions.collect();
+    let Some((subcommand, &first)) = subcommand.zip(given.first()) else { return args };
+    let declared: Vec<&Arg> = subcommand.get_positionals().collect();
+    let word = Path::new(&args[first]);
+    let is_file = word == "-" || word.exists() || word.extension().is_some_and(|end| end == "toml");
+    let default = std::env::var_os("TSINFRA_STACK").unwrap_or_else(|| DEFAULT_STACK.into());
+    // `history 12` needs no file.
+    let is_number = args[first].to_string_lossy().parse::<u64>().is_ok();
+    if given.len() < declared.len()
+        && declared[0].get_id() == "stack"
+        && !is_file
+        && (is_number || Path::new(&default).exists())
+    {
+        args.insert(first, default);
+    }
+    args
+}
+
+/// True if `word` is an option whose value is the next argument.
+fn takes_value(command: &Command, word: &str) -> bool {
+    let is_named = |option: &&Arg| {
+        option.get_long().is_some_and(|long| word.strip_prefix("--") == Some(long))
+            || option.get_short().is_some_and(|short| word == format!("-{short}"))
+    };
+    let mut named = command.get_subcommands().flat_map(Command::get_arguments).filter(is_named);
+    named.any(|option| option.get_action().takes_values() && !option.is_require_equals_set())
 }
 
 /// Rewrites Terraform's `apply -destroy` to `destroy`.

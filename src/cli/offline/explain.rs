@@ -6,7 +6,9 @@ use clap::Args;
 
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
+use crate::cli::input::source::StackSource;
 use crate::cli::offline::show;
+use crate::cli::value_parsers;
 use crate::language::diagnostics::ErrorCode;
 use crate::language::keys::{self, KeyEntry};
 use crate::observed::Observed;
@@ -58,8 +60,12 @@ pub(crate) fn run(options: &ExplainOptions, env: &CommandEnv) -> Result<Exit, Co
         pages = key_pages(&keys::search(&entries, &options.what));
     }
     if pages.is_empty() {
-        let address: Address =
-            options.what.parse().map_err(|_| no_match_error(&options.what, &entries))?;
+        let is_cluster = |source: StackSource| source.stack.clusters.contains_key(&options.what);
+        let address = value_parsers::address(&options.what).ok().filter(|_| {
+            options.what.contains(['.', '/'])
+                || env.read_stack(&options.stack).is_ok_and(is_cluster)
+        });
+        let address = address.ok_or_else(|| no_match_error(&options.what, &entries))?;
         pages.push(address_page(&address, options, env)?);
     }
     env.screen.print(&pages.join("\n"));

@@ -39,6 +39,7 @@ pub(super) struct NamedMember {
 /// Returns [`MemberNameError`] if the stack has no such member.
 pub(super) fn resolve(survey: &StackSurvey, name: &str) -> Result<NamedMember, MemberNameError> {
     let StackSurvey { stack, observed, .. } = survey;
+    let name = name.strip_prefix("pod/").unwrap_or(name);
     let model = survey.model();
     let members =
         || model.pools().flat_map(|pool| pool.members.iter().map(move |member| (pool, member)));

@@ -34,6 +34,9 @@ pub async fn restart(
             (None, vec![Address::Object(key)])
         }
         Some((_, Ok(part @ (Address::ObjectOwner(_) | Address::Module(_))))) => (None, vec![part]),
+        Some((name, _)) if clusters(stack, Some(name)).is_ok() => {
+            (None, vec![Address::ObjectOwner(ResourceAddress::cluster(name))])
+        }
         Some((name, _)) => {
             let NamedMember { pod, pool } = member_name::resolve(&survey, name)?;
             (Some(pod), vec![Address::ObjectOwner(pool)])

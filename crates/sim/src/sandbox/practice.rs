@@ -48,8 +48,10 @@ impl SimCluster {
         });
         let all: Vec<([String; 2], FaultTarget)> =
             nodes.chain(zones).chain(pods).chain(databases).collect();
-        let named: Vec<_> =
-            all.iter().filter(|(names, _)| names.iter().any(|known| known == name)).collect();
+        let given = name.strip_prefix("pod/").or(name.strip_prefix("node/")).unwrap_or(name);
+        let is_given =
+            |known: &String| known == given || known.strip_prefix("cluster.") == Some(given);
+        let named: Vec<_> = all.iter().filter(|(names, _)| names.iter().any(is_given)).collect();
         match named.as_slice() {
             [(_, target)] => Ok(target.clone()),
             [] => {
