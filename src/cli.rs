@@ -8,6 +8,7 @@ mod select_cluster;
 mod offline;
 mod input;
 mod command_env;
+mod consent_help;
 mod exit;
 mod help_groups;
 mod holder;
@@ -49,7 +50,8 @@ pub fn main() -> ExitCode {
                 error.kind(),
                 ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
             ) {
-                let grouped = help_groups::with_groups(Arguments::command());
+                let grouped =
+                    help_groups::with_groups(consent_help::with_consents(Arguments::command()));
                 error = grouped.try_get_matches_from(&argv).err().unwrap_or(error);
             }
             if let Some(tip) = input::compat_args::suggest_equivalent(&argv)

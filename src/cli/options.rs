@@ -19,38 +19,11 @@ pub(super) struct StackArgument {
     pub(super) stack: PathBuf,
 }
 
-/// The help for `--consent`. It is a constant because clap joins the lines of a doc comment.
-const CONSENT_HELP: &str = "\
-Confirm a change that is otherwise refused. Can be repeated.
-- cluster.NAME: destroy a protected or undeclared cluster, or
-  run a risky upgrade or downgrade
-- cluster.NAME.image-tag: use a tag that differs from `version`
-- storage.TIER: change `reclaim` from retain to delete
-- an object address: overwrite another manager's fields
-- PersistentVolume/NAME: wipe a released volume
-- cluster.NAME.rebind: reuse the volumes of a deleted namespace
-- cluster.NAME.start-empty: ignore those volumes
-- Pod/NAMESPACE/NAME: replace a failed member
-- cluster.NAME.database.NAME: accept the loss of data that
-  only the failed member had
-- cluster.NAME.database.NAME.keep: shorten the retention period
-- cluster.NAME.database.NAME.replicas: keep fewer replicas
-- cluster.NAME.database.NAME.overwrite: restore over a database
-- cluster.NAME.incomplete-restore: admit clients anyway
-- cluster.NAME[.database.NAME].restart-restore: drop what an
-  unfinished restore has loaded
-- helm/RELEASE, operator/NAME: take over an imported cluster
-- backup.NAME: skip the backup before a risky step
-- backup.NAME.expire: apply `keep` although it is suspended
-- cluster.NAME.unclean-stop: move replicas after an unclean stop
-- cluster.NAME.same-node: place replicas on fewer nodes
-- cluster.NAME.same-zone: place replicas in fewer zones";
-
 /// The `--consent` option.
 #[derive(Debug, Default, Args)]
 pub(super) struct ConsentOptions {
-    /// The addresses given with `--consent`.
-    #[arg(long = "consent", value_name = "ADDRESS", help = CONSENT_HELP)]
+    /// Confirm a change that is otherwise refused. Can be repeated
+    #[arg(long = "consent", value_name = "ADDRESS")]
     pub(super) addresses: Vec<String>,
 }
 
