@@ -12,6 +12,7 @@ mod consent_help;
 mod exit;
 mod help_groups;
 mod holder;
+mod limit_options;
 mod options;
 mod planning;
 mod terminal;

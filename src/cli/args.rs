@@ -52,7 +52,7 @@ Exit codes:
   1    Error, such as invalid input or a failed read
   2    plan --detailed-exitcode: there are changes (with --refresh-only: there is drift)
        status --detailed-exitcode: the stack needs attention
-       apply --allow: a step needs approval
+       plan --allow, apply --allow: a step needs approval
        unattended: the stack needs attention
        fmt --check: a file is not formatted
        images --check: an image is missing
@@ -221,16 +221,16 @@ impl CliCommand {
             Self::Rehearse(options) => options.json,
             Self::Status(options) => options.json,
             Self::Version(options) => options.json,
+            Self::Import(options) => options.json,
+            Self::Explain(options) => options.json,
+            Self::Unlock(options) => options.json,
             Self::Graph(_)
-            | Self::Import(_)
             | Self::Init(_)
             | Self::Fmt(_)
-            | Self::Explain(_)
             | Self::Schema(_)
             | Self::Docs(_)
             | Self::Completions(_)
             | Self::Connect(_)
-            | Self::Unlock(_)
             | Self::Load(_)
             | Self::Sandbox(_)
             | Self::Alerts(_)

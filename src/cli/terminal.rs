@@ -51,16 +51,8 @@ impl<'a> Terminal<'a> {
         Self { options, full: false, limits: RunLimits::NONE, env }
     }
 
-    /// Fails if `--json` is used without `--auto-approve`, because a program cannot answer a
-    /// confirmation prompt.
     pub(super) fn require_approval_for_json(self) -> Result<(), CommandError> {
-        if self.options.json && !self.options.auto_approve {
-            return Err(CommandError::new(
-                "cannot prompt for confirmation with --json",
-                "add --auto-approve, or apply a saved plan",
-            ));
-        }
-        Ok(())
+        confirm::require_approval_for_json(self.options.json, self.options.auto_approve)
     }
 
     /// Reads a stack file, after checking that its plan can be approved.
@@ -73,7 +65,6 @@ impl<'a> Terminal<'a> {
     pub(super) fn reconcile_selection(
         self,
         file: &Path,
-
         operation: Operation,
         consents: &[String],
         selection: Selection,
@@ -87,12 +78,11 @@ impl<'a> Terminal<'a> {
     /// Runs the operation that `resolve` finds for a command's arguments, such as a member's name.
     pub(super) fn reconcile_resolved(
         self,
-        file: &Path,
-
+        source: &StackSource,
         consents: &[String],
         resolve: impl AsyncFnOnce(&dyn World, &Stack) -> Result<Operation, PlanError>,
     ) -> Result<Reconciled, CommandError> {
-        let source = &self.read_stack(file)?;
+        self.require_approval_for_json()?;
         self.reconcile_with(source, async |reconciler| {
             let operation = resolve(reconciler.world, &source.stack).await?;
             reconciler.run(&planning::request(source, operation, consents)).await

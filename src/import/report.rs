@@ -2,9 +2,11 @@
 //! next commands.
 
 use db_engine::drivers::driver;
+use serde_json::{Value, json};
 
-use crate::import::Imported;
+use crate::import::{AuditFinding, Imported};
 use crate::plan::invocation::quoted;
+use crate::render::json::FORMAT_VERSION;
 use crate::render::text::wrap;
 use crate::wording::{count, escape_untrusted};
 
@@ -49,14 +51,27 @@ pub fn report(imported: &Imported, file: &str) -> String {
             ]);
         }
     }
-    let consents: String = imported
-        .consents
-        .iter()
-        .map(|consent| format!(" --consent {}", escape_untrusted(&quoted(consent))))
-        .collect();
     lines.push(format!(
-        "\nNothing in Kubernetes has changed. To take the cluster over without a restart, run:\n  \
-         tsinfra apply {file}{consents}"
+        "\nNothing in Kubernetes has changed. To take the cluster over without a restart, run:\n  {}",
+        escape_untrusted(&takeover_command(imported, file))
     ));
     lines.join("\n") + "\n"
+}
+
+pub fn json(imported: &Imported, file: &str) -> Value {
+    let finding =
+        |finding: &AuditFinding| json!({ "problem": finding.problem, "next": finding.next });
+    json!({
+        "format_version": FORMAT_VERSION,
+        "stack": imported.text,
+        "not_carried_over": imported.omissions,
+        "findings": Vec::from_iter(imported.findings.iter().map(finding)),
+        "consents": imported.consents,
+        "command": takeover_command(imported, file),
+    })
+}
+
+fn takeover_command(imported: &Imported, file: &str) -> String {
+    let flags = imported.consents.iter().map(|consent| format!(" --consent {}", quoted(consent)));
+    format!("tsinfra apply {file}{}", flags.collect::<String>())
 }

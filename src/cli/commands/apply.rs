@@ -1,7 +1,6 @@
 //! `tsinfra apply`: applies a stack file or a saved plan.
 
 use std::path::PathBuf;
-use std::str::FromStr;
 
 use clap::Args;
 
@@ -10,18 +9,17 @@ use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source::{self, StackOrPlan, StackSource};
 use crate::cli::input::stale_sources;
+use crate::cli::limit_options::{self, WindowOption};
 use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, SelectionOptions};
 use crate::cli::terminal::{Reconciled, Terminal};
 use crate::cli::worlds::AccessMode;
 use crate::cli::{planning, worlds};
 use crate::plan::Plan;
 use crate::plan::operation::Operation;
-use crate::plan::policy::{Policy, StepKind};
-use crate::reconcile::{ReconcileEnd, ReconcileRequest, RunLimits, SavedApplyError, journal};
+use crate::plan::policy::StepKind;
+use crate::reconcile::{ReconcileEnd, ReconcileRequest, RunLimits, SavedApplyError};
 use crate::render;
-use crate::stack::{MaintenanceWindow, Repair};
 use crate::world::World;
-use crate::world::records::StackRecords;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -63,10 +61,8 @@ pub(crate) struct ApplyOptions {
     /// with code 2. `tsinfra explain allow` lists the kinds
     #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
     pub(crate) allow: Vec<StepKind>,
-    /// Start a restart or a data move only if it is expected to finish in this window: "[DAYS]
-    /// FROM-TO ZONE", or `stack` for the stack's `unattended.window`
-    #[arg(long, value_name = "WINDOW")]
-    pub(crate) window: Option<WindowChoice>,
+    #[command(flatten)]
+    pub(crate) window: WindowOption,
     /// Only update the stack's state to match the live objects
     #[arg(long, conflicts_with_all = ["addresses", "targets", "excludes"])]
     pub(crate) refresh_only: bool,
@@ -84,72 +80,22 @@ pub(crate) struct ApplyOptions {
     pub(crate) selection: SelectionOptions,
 }
 
-#[derive(Clone, Debug)]
-pub(crate) enum WindowChoice {
-    FromStack,
-    Given(MaintenanceWindow),
-}
-
-impl WindowChoice {
-    /// Returns the window. `source` is `None` for a saved plan.
-    fn resolve(&self, source: Option<&StackSource>) -> Result<MaintenanceWindow, CommandError> {
-        let help = "give the window itself, such as --window \"sat 02:00-06:00 Asia/Shanghai\"";
-        match (self, source) {
-            (Self::Given(window), _) => Ok(window.clone()),
-            (Self::FromStack, Some(source)) => {
-                let window = source.stack.unattended.as_ref().and_then(|runs| runs.window.clone());
-                let message = "`--window stack` requires `unattended.window` in the stack";
-                window.ok_or_else(|| CommandError::new(message, help))
-            }
-            (Self::FromStack, None) => {
-                Err(CommandError::new("`--window stack` does not work with a saved plan", help))
-            }
-        }
-    }
-}
-
-impl FromStr for WindowChoice {
-    type Err = <MaintenanceWindow as FromStr>::Err;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text == "stack" { Ok(Self::FromStack) } else { text.parse().map(Self::Given) }
-    }
-}
-
 /// Applies a stack file or a saved plan.
 pub(crate) fn run(options: &ApplyOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let ApplyOptions { auto_approve, full, json, lock, .. } = *options;
     let input = source::read_stack_or_plan(&options.file, &env.target)?;
-    let limits = &limits(options, &input, env)?;
+    let source = if let StackOrPlan::Stack(source) = &input { Some(&**source) } else { None };
+    let limits = &RunLimits {
+        policy: limit_options::policy(&options.allow, source, env)?,
+        window: options.window.resolve(source)?,
+        ..RunLimits::default()
+    };
     let run = RunOptions { auto_approve: auto_approve || limits.policy.is_some(), json, lock };
     let terminal = Terminal { options: &run, full, limits, env };
     match input {
         StackOrPlan::Stack(source) => apply_stack(options, &source, terminal),
         StackOrPlan::Plan(plan) => apply_saved_plan(options, &plan, terminal),
     }
-}
-
-/// Converts `--allow` and `--window`.
-fn limits(
-    options: &ApplyOptions,
-    input: &StackOrPlan,
-    env: &CommandEnv,
-) -> Result<RunLimits, CommandError> {
-    let source = if let StackOrPlan::Stack(source) = input { Some(&**source) } else { None };
-    let mut policy =
-        Policy { allow: options.allow.iter().copied().collect(), unfinished: Vec::new() };
-    if let Some(StackSource { stack, digest, .. }) =
-        source.filter(|_| policy.allow.contains(&StepKind::Repair(Repair::FinishApproved)))
-    {
-        let world = env.open(stack, AccessMode::ReadOnly)?;
-        let records =
-            StackRecords { world: &world, namespace: &stack.namespace, stack: &stack.name };
-        let read = planning::runtime()?.block_on(journal::unfinished_plans(records, stack, digest));
-        policy.unfinished = read.map_err(CommandError::without_help)?;
-    }
-    let window = options.window.as_ref().map(|choice| choice.resolve(source)).transpose()?;
-    let policy = Some(policy).filter(|policy| !policy.allow.is_empty());
-    Ok(RunLimits { policy, window, ..RunLimits::default() })
 }
 
 fn apply_stack(

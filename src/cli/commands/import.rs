@@ -8,6 +8,7 @@ use clap::Args;
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::offline::init;
+use crate::cli::options::DEFAULT_STACK;
 use crate::cli::planning;
 use crate::cli::worlds::{self, AccessMode};
 use crate::import::{self, ClusterChoice, ImportError, ImportRequest};
@@ -47,6 +48,9 @@ pub(crate) struct ImportOptions {
     /// Stack name [default: the directory name, followed by the file name unless it is stack.toml]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
+    /// Print the stack and the report as JSON
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 pub(crate) fn run(options: &ImportOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
@@ -92,7 +96,7 @@ pub(crate) fn run(options: &ImportOptions, env: &CommandEnv) -> Result<Exit, Com
     };
     let runtime = planning::runtime()?;
     let imported = match runtime.block_on(import::import(&world, &request)) {
-        Err(ImportError::Ambiguous(clusters)) if io::stdin().is_terminal() => {
+        Err(ImportError::Ambiguous(clusters)) if io::stdin().is_terminal() && !options.json => {
             let source = choose(&clusters)?;
             runtime.block_on(import::import(
                 &world,
@@ -102,12 +106,19 @@ pub(crate) fn run(options: &ImportOptions, env: &CommandEnv) -> Result<Exit, Com
         result => result,
     }?;
 
-    if options.file == Path::new("-") {
-        screen.print(&imported.text);
-        screen.note(import::report::report(&imported, "stack.toml").trim_end());
+    let is_stdout = options.file == Path::new("-");
+    let file = if is_stdout {
+        DEFAULT_STACK.to_owned()
     } else {
         init::create(&options.file, &imported.text)?;
-        let file = quoted(&options.file.display().to_string());
+        quoted(&options.file.display().to_string())
+    };
+    if options.json {
+        screen.json_pretty(&import::report::json(&imported, &file));
+    } else if is_stdout {
+        screen.print(&imported.text);
+        screen.note(import::report::report(&imported, &file).trim_end());
+    } else {
         screen.print(&format!("Wrote {file}.\n\n{}", import::report::report(&imported, &file)));
     }
     Ok(Exit::Success)

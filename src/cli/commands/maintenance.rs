@@ -90,7 +90,7 @@ pub(crate) fn stop(options: &StopOptions, env: &CommandEnv) -> Result<Exit, Comm
     let StartOptions { stack, address, run } = &options.shared;
     let resolve = async |_: &dyn World, stack: &Stack| requested::stop(stack, address.as_deref());
     Terminal::new(run, env)
-        .reconcile_resolved(&stack.stack, &options.consent.addresses, resolve)
+        .reconcile_resolved(&env.read_stack(&stack.stack)?, &options.consent.addresses, resolve)
         .map(exit_code)
 }
 
@@ -98,14 +98,18 @@ pub(crate) fn start(options: &StartOptions, env: &CommandEnv) -> Result<Exit, Co
     let StartOptions { stack, address, run } = options;
     let resolve = async |_: &dyn World, stack: &Stack| requested::start(stack, address.as_deref());
 
-    Terminal::new(run, env).reconcile_resolved(&stack.stack, &[], resolve).map(exit_code)
+    Terminal::new(run, env)
+        .reconcile_resolved(&env.read_stack(&stack.stack)?, &[], resolve)
+        .map(exit_code)
 }
 
 pub(crate) fn vacate(options: &VacateOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let VacateOptions { stack, node, consent, run } = options;
     let resolve =
         async |world: &dyn World, stack: &Stack| requested::vacate(world, stack, node).await;
-    Terminal::new(run, env).reconcile_resolved(stack, &consent.addresses, resolve).map(exit_code)
+    Terminal::new(run, env)
+        .reconcile_resolved(&env.read_stack(stack)?, &consent.addresses, resolve)
+        .map(exit_code)
 }
 
 /// Members that stay down make the command fail.

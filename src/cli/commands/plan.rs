@@ -9,10 +9,11 @@ use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::saved;
 use crate::cli::options::{ConsentOptions, SelectionOptions, StackArgument};
 use crate::cli::output::plan_output::OutputFormats;
-use crate::cli::planning;
 use crate::cli::worlds::AccessMode;
+use crate::cli::{limit_options, planning};
 use crate::permissions::missing;
 use crate::plan::invocation::quoted;
+use crate::plan::policy::StepKind;
 use crate::plan::{Plan, PlanPurpose};
 use crate::wording::escape_untrusted;
 
@@ -63,6 +64,10 @@ pub(crate) struct PlanOptions {
     /// Exit with code 2 if there are changes (with --refresh-only: drift), or 0 if there are none
     #[arg(long)]
     pub(crate) detailed_exitcode: bool,
+    /// List the steps that `apply --allow` would not approve, and exit with code 2 if there are any
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["destroy", "refresh_only"])]
+    pub(crate) allow: Vec<StepKind>,
     /// Show all fields of new objects
     #[arg(long)]
     pub(crate) full: bool,
@@ -102,7 +107,11 @@ pub(crate) fn run(options: &PlanOptions, env: &CommandEnv) -> Result<Exit, Comma
         missing::add_note(&world, &mut plan).await;
         Ok::<Plan, CommandError>(plan)
     })?;
-    formats.emit(&plan, &env.screen)?;
+    let policy = limit_options::policy(&options.allow, Some(&source), env)?;
+    let unapproved = policy.as_ref().filter(|_| plan.refusals.is_empty());
+    let unapproved =
+        unapproved.map(|policy| Vec::from_iter(policy.unapproved(&plan).into_iter().cloned()));
+    formats.emit(&plan, unapproved.as_deref(), &env.screen)?;
     if let Some(path) = &options.out {
         saved::write(path, &plan)?;
         if !options.json && !formats.is_html_to_stdout() {
@@ -114,6 +123,9 @@ pub(crate) fn run(options: &PlanOptions, env: &CommandEnv) -> Result<Exit, Comma
             };
             env.screen.line(&format!("\nSaved the plan to {path}. {next_step}"));
         }
+    }
+    if unapproved.is_some_and(|steps| !steps.is_empty()) {
+        return Ok(Exit::Changes);
     }
     Ok(exit_code(&plan, options.detailed_exitcode))
 }

@@ -43,6 +43,6 @@ pub(crate) fn run(options: &RepairOptions, env: &CommandEnv) -> Result<Exit, Com
         requested::repair(world, stack, options.member.as_deref()).await
     };
     Ok(Terminal::new(&options.run, env)
-        .reconcile_resolved(&options.stack.stack, &[], resolve)?
+        .reconcile_resolved(&env.read_stack(&options.stack.stack)?, &[], resolve)?
         .exit)
 }

@@ -56,5 +56,7 @@ pub(crate) fn run(options: &ReplaceOptions, env: &CommandEnv) -> Result<Exit, Co
     let ReplaceOptions { stack, member, consent, run } = options;
     let resolve =
         async |world: &dyn World, stack: &Stack| requested::replace(world, stack, member).await;
-    Ok(Terminal::new(run, env).reconcile_resolved(stack, &consent.addresses, resolve)?.exit)
+    Ok(Terminal::new(run, env)
+        .reconcile_resolved(&env.read_stack(stack)?, &consent.addresses, resolve)?
+        .exit)
 }

@@ -4,8 +4,10 @@ use clap::Args;
 
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
+use crate::cli::limit_options::WindowOption;
 use crate::cli::options::{RunOptions, StackArgument};
 use crate::cli::terminal::Terminal;
+use crate::reconcile::RunLimits;
 use crate::stack::Stack;
 use crate::survey::requested;
 use crate::world::World;
@@ -24,6 +26,9 @@ Examples:
   # Restart one member
   tsinfra restart stack.toml history-data-1
 
+  # Start each restart only if it can finish by 06:00
+  tsinfra restart stack.toml --window '22:00-06:00 Europe/Berlin'
+
 Members restart one at a time. Each restart waits until the previous member is serving again and
 its replicas have caught up. Members that `status` lists as pending a restart get the updated pod
 template. The command is refused if the stack has unapplied changes.";
@@ -33,9 +38,11 @@ template. The command is refused if the stack has unapplied changes.";
 pub(crate) struct RestartOptions {
     #[command(flatten)]
     pub(crate) stack: StackArgument,
-    /// Cluster, pool or module address, or the pod name of a member [default: all members]
+    /// Name of a cluster or a member, or the address of a cluster, pool or module [default: all members]
     #[arg(value_name = "ADDRESS")]
     pub(crate) address: Option<String>,
+    #[command(flatten)]
+    pub(crate) window: WindowOption,
     #[command(flatten)]
     pub(crate) run: RunOptions,
 }
@@ -45,7 +52,9 @@ pub(crate) fn run(options: &RestartOptions, env: &CommandEnv) -> Result<Exit, Co
     let resolve = async |world: &dyn World, stack: &Stack| {
         requested::restart(world, stack, options.address.as_deref()).await
     };
-    Ok(Terminal::new(&options.run, env)
-        .reconcile_resolved(&options.stack.stack, &[], resolve)?
-        .exit)
+    let source = env.read_stack(&options.stack.stack)?;
+    let window = options.window.resolve(Some(&source))?;
+    let limits = &RunLimits { window, ..RunLimits::default() };
+    let terminal = Terminal { limits, ..Terminal::new(&options.run, env) };
+    Ok(terminal.reconcile_resolved(&source, &[], resolve)?.exit)
 }

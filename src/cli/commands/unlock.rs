@@ -1,6 +1,7 @@
 //! `tsinfra unlock`: force-releases a stack's lock.
 
 use clap::Args;
+use serde_json::json;
 
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
@@ -10,7 +11,7 @@ use crate::cli::planning;
 use crate::cli::worlds::{AccessMode, AnyWorld};
 use crate::lock::{self, StackLock};
 use crate::observed::{ObjectVersion, ReadScope};
-use crate::render::outcome;
+use crate::render::{self, outcome};
 use crate::stack::Stack;
 use crate::world::World;
 
@@ -31,20 +32,35 @@ pub(crate) struct UnlockOptions {
     /// Skip the confirmation prompt
     #[arg(long)]
     pub(crate) auto_approve: bool,
+    /// Print the result as JSON (requires --auto-approve)
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 /// Releases the lock after confirmation, regardless of its holder.
 pub(crate) fn run(options: &UnlockOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let screen = &env.screen;
+    confirm::require_approval_for_json(options.json, options.auto_approve)?;
     let source = env.read_stack(&options.stack.stack)?;
     let stack = &source.stack;
     let world = env.open(stack, AccessMode::Write)?;
     let runtime = planning::runtime()?;
-    let Some((lock, version)) = runtime.block_on(read_lock(&world, stack))? else {
-        screen.line(&format!("Stack `{}` is not locked.", stack.name));
-        return Ok(Exit::Success);
+    let report = |result: &str, removed: Option<&StackLock>| {
+        let message = format!("Stack `{}` is {result}.", stack.name);
+        if options.json {
+            let details = json!({ "removed_lock": removed.map(render::json::lock) });
+            screen.json_line(&render::json::report(&message, details));
+        } else {
+            screen.line(&message);
+        }
+        Ok(Exit::Success)
     };
-    screen.print(&outcome::held_by(&lock));
+    let Some((lock, version)) = runtime.block_on(read_lock(&world, stack))? else {
+        return report("not locked", None);
+    };
+    if !options.json {
+        screen.print(&outcome::held_by(&lock));
+    }
     if !options.auto_approve {
         let question =
             "Remove the lock? The process that holds the lock will stop before its next write.";
@@ -59,8 +75,7 @@ pub(crate) fn run(options: &UnlockOptions, env: &CommandEnv) -> Result<Exit, Com
             "the lock may have changed; check it with `tsinfra status`, then try again",
         )
     })?;
-    screen.line(&format!("Stack `{}` is unlocked.", stack.name));
-    Ok(Exit::Success)
+    report("unlocked", Some(&lock))
 }
 
 /// Returns a stack's lock and the version of its Lease, or `None` if the stack is not locked.

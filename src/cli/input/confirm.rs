@@ -27,3 +27,13 @@ pub(crate) fn prompt(
     }
     Err(CommandError::without_help("not confirmed; nothing was changed"))
 }
+
+/// Fails if `--json` is used without `--auto-approve`, because a program cannot answer a
+/// confirmation prompt.
+pub(crate) fn require_approval_for_json(json: bool, is_approved: bool) -> Result<(), CommandError> {
+    if json && !is_approved {
+        let message = "cannot prompt for confirmation with --json";
+        return Err(CommandError::new(message, "add --auto-approve"));
+    }
+    Ok(())
+}

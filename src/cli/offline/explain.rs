@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use serde_json::json;
 
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
@@ -15,6 +16,7 @@ use crate::observed::Observed;
 use crate::plan::rule::Rule;
 use crate::plan::selection::Address;
 use crate::planner::facts::objects::parts;
+use crate::render::json::FORMAT_VERSION;
 use crate::stack::nearest::nearest;
 use crate::{desired, render};
 
@@ -43,6 +45,9 @@ pub(crate) struct ExplainOptions {
     /// Path to the stack file; only needed for an address
     #[arg(value_name = "STACK", env = "TSINFRA_STACK", default_value = "stack.toml")]
     stack: PathBuf,
+    /// Print the matches as JSON
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 /// Prints everything that matches the query.
@@ -68,7 +73,13 @@ pub(crate) fn run(options: &ExplainOptions, env: &CommandEnv) -> Result<Exit, Co
         let address = address.ok_or_else(|| no_match_error(&options.what, &entries))?;
         pages.push(address_page(&address, options, env)?);
     }
-    env.screen.print(&pages.join("\n"));
+    if options.json {
+        let entry = |page: &String| json!({ "title": page.lines().next(), "text": page });
+        let matches = Vec::from_iter(pages.iter().map(entry));
+        env.screen.json_pretty(&json!({ "format_version": FORMAT_VERSION, "matches": matches }));
+    } else {
+        env.screen.print(&pages.join("\n"));
+    }
     Ok(Exit::Success)
 }
 

@@ -50,7 +50,7 @@ pub(crate) fn run(options: &ShowOptions, env: &CommandEnv) -> Result<Exit, Comma
         OutputFormats { html: options.html.as_deref(), full: options.full, json: options.json };
     formats.check()?;
     match source::read_stack_or_plan(&options.file, &env.target)? {
-        StackOrPlan::Plan(plan) => formats.emit(&plan, screen)?,
+        StackOrPlan::Plan(plan) => formats.emit(&plan, None, screen)?,
         StackOrPlan::Stack(_) if options.html.is_some() => {
             let (file, prefix) = (options.file.display(), "--html requires a saved plan, but");
             return Err(CommandError::new(

@@ -8,6 +8,7 @@ use crate::cli::exit::CommandError;
 use crate::cli::output::atomic_file;
 use crate::cli::output::screen::Screen;
 use crate::plan::Plan;
+use crate::plan::step::StepId;
 use crate::render::{self, html};
 use crate::wording::escape_untrusted;
 
@@ -36,12 +37,29 @@ impl OutputFormats<'_> {
         Ok(())
     }
 
-    pub(crate) fn emit(&self, plan: &Plan, screen: &Screen) -> Result<(), CommandError> {
+    /// `unapproved` has the steps that `--allow` does not cover, if that option is given.
+    pub(crate) fn emit(
+        &self,
+        plan: &Plan,
+        unapproved: Option<&[StepId]>,
+        screen: &Screen,
+    ) -> Result<(), CommandError> {
         if self.is_html_to_stdout() {
             screen.print(&html::page(plan, self.full));
             return Ok(());
         }
-        print_plan(plan, self.full, self.json, screen);
+        match unapproved {
+            Some(steps) if self.json => {
+                let mut document = render::json::plan(plan);
+                document["not_allowed"] = render::json::not_allowed(plan, steps)["steps"].take();
+                screen.json_pretty(&document);
+            }
+            Some(steps) => {
+                print_text(plan, self.full, screen);
+                screen.print(&render::outcome::allow_preview(plan, steps, screen.paint));
+            }
+            None => print_plan(plan, self.full, self.json, screen),
+        }
         let Some(path) = self.html else { return Ok(()) };
         write(path, plan, self.full)?;
         if !self.json {

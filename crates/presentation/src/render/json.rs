@@ -21,7 +21,7 @@ use super::{backups, events, outcome};
 
 /// The version of the JSON output. A minor version only adds fields, and a major version may change
 /// them.
-pub const FORMAT_VERSION: &str = "1.17";
+pub const FORMAT_VERSION: &str = "1.18";
 
 /// Converts a plan to JSON. Values that look like secrets are redacted.
 pub fn plan(plan: &Plan) -> Value {

@@ -70,15 +70,30 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
     text
 }
 
-/// Lists the steps that the allow-list does not cover, each with the kinds that would allow it.
 pub fn not_allowed(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
+    format!(
+        "\n{} --allow does not cover {}, and nothing was changed.\n{}To review and approve the \
+         plan, run the command without --allow.\n",
+        paint.removed("Not applied:"),
+        count(steps.len(), "step"),
+        unapproved_steps(plan, steps)
+    )
+}
+
+/// Formats the result of `plan --allow`.
+pub fn allow_preview(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
+    if steps.is_empty() {
+        return format!("\n{} --allow covers every step.\n", paint.added("Allowed:"));
+    }
+    let (head, number) = (paint.removed("Not allowed:"), count(steps.len(), "step"));
+    format!("\n{head} --allow does not cover {number}.\n{}", unapproved_steps(plan, steps))
+}
+
+/// Lists the steps that the allow-list does not cover, each with the kinds that would allow it.
+fn unapproved_steps(plan: &Plan, steps: &[StepId]) -> String {
     let order = plan.order().unwrap_or_default();
     let numbers: BTreeMap<&StepId, usize> = order.into_iter().zip(1..).collect();
-    let head = paint.removed("Not applied:");
-    let mut text = format!(
-        "\n{head} --allow does not cover {}, and nothing was changed.\n",
-        count(steps.len(), "step")
-    );
+    let mut text = String::new();
     for id in steps.iter().take(STEPS_SHOWN) {
         let kinds =
             allowing_kinds(plan, id).iter().map(|kinds| kinds.join(",")).collect::<Vec<String>>();
@@ -93,7 +108,7 @@ pub fn not_allowed(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
     if steps.len() > STEPS_SHOWN {
         let _ = writeln!(text, "  ! and {} more", steps.len() - STEPS_SHOWN);
     }
-    text + &paragraph("To review and approve the plan, run the command without --allow.", "", "")
+    text
 }
 
 /// Returns the alternative lists of kinds that allow a step.

@@ -76,12 +76,7 @@ fn switch(
     env: &CommandEnv,
 ) -> Result<Exit, CommandError> {
     let screen = &env.screen;
-    if options.json && !options.auto_approve {
-        return Err(CommandError::new(
-            "cannot prompt for confirmation with --json",
-            "add --auto-approve",
-        ));
-    }
+    confirm::require_approval_for_json(options.json, options.auto_approve)?;
     let identity = options.stack.read(env)?;
     let (stack, namespace) = (&identity.name, &identity.namespace);
     let (world, runtime) = (identity.open(AccessMode::Write, screen)?, planning::runtime()?);
