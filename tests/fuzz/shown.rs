@@ -55,7 +55,7 @@ pub(crate) fn json(value: &Value) -> String {
 /// Renders `text` through every output. Returns each output with a label.
 pub(crate) fn render_all(text: &str) -> Vec<(&'static str, String)> {
     let plan = hostile_plan(text);
-    let full = plan::Style { full: true, ..plan::Style::default() };
+    let full = plan::Style { detail: plan::PlanDetail::Full, ..plan::Style::default() };
     let mut pages = vec![
         ("a plan", plan::plan(&plan, plan::Style::default())),
         ("a plan in full", plan::plan(&plan, full)),

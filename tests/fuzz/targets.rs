@@ -167,7 +167,8 @@ fn create_plan(stack: &Stack, observed: &Observed, purpose: PlanPurpose) -> Plan
 }
 
 fn assert_plan_printable(plan: &Plan) {
-    let style = render::plan::Style { paint: Paint::default(), full: true };
+    let style =
+        render::plan::Style { paint: Paint::default(), detail: render::plan::PlanDetail::Full };
     assert_printable("a plan", &render::plan::plan(plan, style));
     assert_printable("a graph", &render::graph::dot(plan));
     assert_printable("a page", &render::html::page(plan, false));

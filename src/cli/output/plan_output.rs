@@ -9,6 +9,7 @@ use crate::cli::output::atomic_file;
 use crate::cli::output::screen::Screen;
 use crate::plan::Plan;
 use crate::plan::step::StepId;
+use crate::render::plan::{PlanDetail, Style};
 use crate::render::{self, html};
 use crate::wording::escape_untrusted;
 
@@ -79,7 +80,7 @@ pub(crate) fn print_plan(plan: &Plan, full: bool, json: bool, screen: &Screen) {
 }
 
 pub(crate) fn print_text(plan: &Plan, full: bool, screen: &Screen) {
-    let style = render::plan::Style { paint: screen.paint, full };
+    let style = Style { paint: screen.paint, detail: PlanDetail::from_flag(full) };
     screen.print(&render::plan::plan(plan, style));
 }
 

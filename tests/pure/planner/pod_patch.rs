@@ -144,7 +144,8 @@ fn literal_secret_is_not_shown() {
     };
     let stack = with_token("hunter2");
     let plan = plan(&sandbox(), &stack);
-    let style = render::plan::Style { full: true, ..Default::default() };
+    let style =
+        render::plan::Style { detail: render::plan::PlanDetail::Full, ..Default::default() };
     let shown = render::plan::plan(&plan, style) + &render::stack::text(&stack);
     assert!(
         shown.contains("Warning: variable `API_TOKEN`") && !shown.contains("hunter2"),

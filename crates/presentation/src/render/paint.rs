@@ -27,6 +27,19 @@ impl Paint {
         self.with(AnsiColor::Red.on_default(), text)
     }
 
+    /// Styles the labels at the start of lines that call for attention.
+    pub fn labels(self, text: &str) -> String {
+        let line = |line: &str| {
+            let mut labels =
+                ["Warning:", "Next:", "Not stable:", "Unfinished upgrade:"].into_iter();
+            match labels.find(|label| line.trim_start().starts_with(label)) {
+                Some(label) => line.replacen(label, &self.changed(label), 1),
+                None => line.to_owned(),
+            }
+        };
+        text.split_inclusive('\n').map(line).collect()
+    }
+
     /// Styles the most important text (bold).
     pub fn strong(self, text: &str) -> String {
         self.with(Style::new().bold(), text)

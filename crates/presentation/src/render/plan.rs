@@ -1,16 +1,19 @@
 //! Formats a plan as text: its changes, reasons, steps and refusals.
 //!
 //! A new object takes one line, to keep a first plan readable, and `--full` shows its fields.
-//! Updates always show every changed field.
+//! Updates show every changed field, except for a digest of other fields.
 
 use std::fmt::Write as _;
 
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::inventory::history::CommandKind;
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::object::{ANNOTATION_STACK_DIGEST, Kind, ObjectKey};
 use tsinfra_model::observed::DatabaseScope;
 use tsinfra_model::plan::drift::StateUpdateKind;
-use tsinfra_model::plan::{Change, ChangeOperation, Connection, FieldConflict, Plan, PlanPurpose};
+use tsinfra_model::plan::policy::STORED_KEY;
+use tsinfra_model::plan::{
+    Change, ChangeOperation, Connection, FieldChange, FieldConflict, Plan, PlanPurpose,
+};
 use tsinfra_model::stack::ResourceMove;
 
 use super::paint::Paint;
@@ -21,8 +24,26 @@ use super::text::{NAME_MAX, WIDTH, count, escape_untrusted, paragraph, truncate,
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Style {
     pub paint: Paint,
-    /// Whether to show every field of new objects.
-    pub full: bool,
+    pub detail: PlanDetail,
+}
+
+/// How much of a plan to show, from most to least.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PlanDetail {
+    /// Every field of new objects, and every step separately.
+    Full,
+    #[default]
+    Grouped,
+    /// No list of steps, for an approved plan whose progress follows.
+    WithoutSteps,
+    /// Only the StatefulSets and the notes, for the temporary stack of a drill.
+    Outline,
+}
+
+impl PlanDetail {
+    pub fn from_flag(is_full: bool) -> Self {
+        if is_full { Self::Full } else { Self::Grouped }
+    }
 }
 
 pub fn plan(plan: &Plan, style: Style) -> String {
@@ -30,14 +51,17 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     if plan.purpose == PlanPurpose::Refresh {
         text.push_str(&state_updates(plan, style.paint));
         text.push_str(&blocked(plan, style.paint));
-        text.push_str(&notes(plan));
+        text.push_str(&notes(plan, style.paint));
         return text;
     }
-    let objects = plan.changes.iter().map(|(key, change)| object(plan, key, change, style));
+    let (is_full, is_outline) =
+        (style.detail == PlanDetail::Full, style.detail == PlanDetail::Outline);
+    let shown = plan.changes.iter().filter(|(key, _)| !is_outline || key.kind == Kind::StatefulSet);
+    let objects = shown.map(|(key, change)| object(plan, key, change, style));
     if plan.is_empty() {
         text.push_str(&no_changes(plan, style.paint));
         text.extend(objects);
-        text.push_str(&notes(plan));
+        text.push_str(&notes(plan, style.paint));
         text.push_str(&partial(plan));
         return text;
     }
@@ -46,18 +70,20 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     text.push_str(&moved(plan));
     text.extend(objects);
     text.push_str(&conflicts(plan));
-    text.push_str(&steps::list(plan, style.full));
+    if style.detail < PlanDetail::WithoutSteps {
+        text.push_str(&steps::list(plan, is_full));
+    }
     for impact in &plan.impacts {
-        text.push_str(&region_impact::format_impact(plan, impact, style.full));
+        text.push_str(&region_impact::format_impact(plan, impact, is_full));
     }
     text.push_str(&blocked(plan, style.paint));
-    text.push_str(&notes(plan));
+    text.push_str(&notes(plan, style.paint));
     text.push_str(&partial(plan));
     // A backup or a restore changes no objects, and its duration depends on data whose size is
     // unknown.
-    if !plan.is_backup_command() {
+    if !plan.is_backup_command() && !is_outline {
         text.push_str(&summary(plan, style.paint));
-        text.push_str(&impact::text(plan));
+        text.push_str(&impact::text(plan, style.paint));
     }
     text
 }
@@ -226,7 +252,11 @@ fn legend(plan: &Plan, paint: Paint) -> String {
         .filter(|(operation, _, _)| plan.changes.values().any(|c| c.operation == *operation));
     let parts: Vec<String> =
         used.map(|(operation, _, word)| format!("{} {word}", sign(*operation, paint))).collect();
-    if parts.is_empty() { String::new() } else { format!("\n  {}\n\n", parts.join("   ")) }
+    match parts.as_slice() {
+        [] => String::new(),
+        [_] if plan.summary().add > 0 && plan.summary().destroy == 0 => "\n".to_owned(),
+        parts => format!("\n  {}\n\n", parts.join("   ")),
+    }
 }
 
 /// True if the plan's text includes the reason for an object's change.
@@ -271,8 +301,14 @@ fn object(plan: &Plan, key: &ObjectKey, change: &Change, style: Style) -> String
         text.push_str("      after adoption, the next apply would change:\n");
     }
     let shows_fields = [ChangeOperation::Update, ChangeOperation::Replace, ChangeOperation::Adopt];
-    if shows_fields.contains(&change.operation) || style.full {
-        for field in &change.fields {
+    let is_full = style.detail == PlanDetail::Full;
+    // The plan lists the changed keys of the stack, which say more than its digest.
+    let lists_keys = change.fields.iter().any(|field| field.path.starts_with(STORED_KEY));
+    let is_shown = |field: &&FieldChange| {
+        is_full || !(lists_keys && field.path.contains(ANNOTATION_STACK_DIGEST))
+    };
+    if shows_fields.contains(&change.operation) || is_full {
+        for field in change.fields.iter().filter(is_shown) {
             for line in values::lines(field, "      ", style.paint) {
                 let _ = writeln!(text, "{line}");
             }
@@ -328,15 +364,14 @@ fn blocked(plan: &Plan, paint: Paint) -> String {
     text
 }
 
-fn notes(plan: &Plan) -> String {
-    let mut text = String::new();
+fn notes(plan: &Plan, paint: Paint) -> String {
+    let mut text = String::from(if plan.notes.is_empty() { "" } else { "\n" });
     for note in &plan.notes {
-        text.push('\n');
         let warning = note.strip_prefix("Warning: ");
         let (label, note) = warning.map_or(("Note: ", note.as_str()), |rest| ("Warning: ", rest));
         text.push_str(&paragraph(note, label, "      "));
     }
-    text
+    paint.labels(&text)
 }
 
 fn partial(plan: &Plan) -> String {

@@ -165,7 +165,12 @@ fn full_plan_explains_imbalance() {
     assert_eq!((moving.members_out_of_bounds, moving.is_minimal), (5, false), "{moving:#?}");
     let obstacle = moving.obstacle.as_ref().unwrap();
     assert!(obstacle.starts_with("No set of moves can balance all members"), "{obstacle}");
-    let shown = |full| render::plan::plan(&plan, Style { full, ..Style::default() });
+    let shown = |full| {
+        render::plan::plan(
+            &plan,
+            Style { detail: render::plan::PlanDetail::from_flag(full), ..Style::default() },
+        )
+    };
     let is_reported = |text: String| text.contains("\n  No set of moves can balance all members");
     assert!(is_reported(shown(true)) && !is_reported(shown(false)), "{}", shown(true));
 }

@@ -6,21 +6,36 @@ use tsinfra_model::plan::follow_up::ChangeEstimate;
 use tsinfra_model::plan::impact::Impact;
 use tsinfra_model::wording::summarize_names;
 
-use crate::render::text::{bytes, count, escape_untrusted, paragraph, seconds};
+use crate::render::paint::Paint;
+use crate::render::text::{bytes, count, escape_untrusted, paragraph, seconds, wrap};
 
 const LABEL_WIDTH: usize = 15;
 
+const DURATION: &str = "Duration";
+
+/// The values of the rows that report no impact.
+const NO_IMPACT: [&str; 2] = ["none", "none expected"];
+
 /// Formats a plan's impact summary (restarts, downtime, data loss, duration). Empty for a plan
 /// without steps.
-pub(crate) fn text(plan: &Plan) -> String {
+pub(crate) fn text(plan: &Plan, paint: Paint) -> String {
     if plan.steps.is_empty() {
         return String::new();
     }
-    let lines = rows(plan).into_iter().map(|ImpactRow { label, value }| {
-        let first = format!("  {:LABEL_WIDTH$}", format!("{label}:"));
-        paragraph(&value, &first, &" ".repeat(first.len()))
+    let (title, rows) = (title(plan), rows(plan));
+    let is_risk = |row: &&ImpactRow| row.label != DURATION && !NO_IMPACT.contains(&&*row.value);
+    let duration = rows.iter().find(|row| row.label == DURATION).map_or("", |row| &row.value);
+    if !rows.iter().any(|row| is_risk(&row)) {
+        let line =
+            format!("{title}: no restarts, downtime, data moves or data loss; takes {duration}.");
+        return paragraph(&line, "", "  ");
+    }
+    let lines = rows.iter().map(|row| {
+        let first = format!("  {:LABEL_WIDTH$}", format!("{}:", row.label));
+        let line = wrap(&row.value, &first, &" ".repeat(first.len()));
+        (if is_risk(&row) { paint.changed(&line) } else { line }) + "\n"
     });
-    format!("\n{}:\n{}", title(plan), lines.collect::<String>())
+    format!("\n{title}:\n{}", lines.collect::<String>())
 }
 
 /// Returns the heading of the summary, which states what the summary covers.
@@ -78,7 +93,7 @@ fn rows_of(plan: &Plan, impact: &Impact) -> [ImpactRow; 6] {
         ("Downtime", disruption(impact).unwrap_or_else(|| "none expected".to_owned())),
         ("Data moved", or_none(impact.moves_data(), moved_amount(impact))),
         ("Data deleted", or_none(impact.deletes_data(), deleted)),
-        ("Duration", format!("{}{copying}", format_estimate(impact.estimated_seconds))),
+        (DURATION, format!("{}{copying}", format_estimate(impact.estimated_seconds))),
         ("Irreversible", irreversible.unwrap_or_else(|| "none".to_owned())),
     ]
     .map(|(label, value)| ImpactRow { label, value })

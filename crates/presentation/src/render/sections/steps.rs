@@ -16,11 +16,13 @@ use crate::render::text::{paragraph, seconds};
 /// except with `--full`.
 const MAX_LISTED_MOVES: usize = 6;
 
+/// The fewest consecutive, similar steps that become one entry.
+const MIN_GROUPED: usize = 3;
+
 /// The most members that such an entry names. More are counted.
 const MAX_NAMED_MEMBERS: usize = 4;
 
-/// Formats a plan's numbered steps, if any. A long run of replica moves becomes one entry unless
-/// `is_full` is set.
+/// Formats a plan's numbered steps, if any.
 pub fn list(plan: &Plan, is_full: bool) -> String {
     let Ok(order) = plan.order() else { return String::new() };
     if order.is_empty() {
@@ -41,8 +43,7 @@ pub(crate) fn heading(plan: &Plan) -> &'static str {
     }
 }
 
-/// One entry in a plan's printed step list: a single step, or a long run of replica moves shown as
-/// one.
+/// One entry in a plan's printed step list: a single step, or a run of similar steps.
 pub(crate) struct StepEntry<'a> {
     /// The 1-based number of the first step that this list entry covers.
     pub(crate) first: usize,
@@ -57,8 +58,8 @@ pub(crate) struct StepEntry<'a> {
     pub(crate) warning: Option<String>,
 }
 
-/// Returns the entries of a plan's printed step list. A long run of replica moves becomes one entry
-/// unless `is_full` is set.
+/// Returns the entries of a plan's printed step list. A run of replica moves or of similar steps
+/// becomes one entry, unless `is_full` is set.
 pub(crate) fn entries<'a>(
     plan: &Plan,
     order: &'a [&'a StepId],
@@ -70,11 +71,14 @@ pub(crate) fn entries<'a>(
     while !rest.is_empty() {
         let moves = if is_full { 0 } else { rest.iter().take_while(is_move).count() };
         let is_collapsed = moves > MAX_LISTED_MOVES;
-        let (these, others) = rest.split_at(if is_collapsed { moves } else { 1 });
-        entries.push(if is_collapsed {
-            collapsed_entry(plan, these, &numbers)
-        } else {
-            entry(plan, these, &numbers)
+        let similar = (!is_full && moves == 0).then(|| similar_steps(plan, rest)).flatten();
+        let length =
+            similar.as_ref().map_or(if is_collapsed { moves } else { 1 }, |run| run.length);
+        let (these, others) = rest.split_at(length);
+        entries.push(match similar {
+            Some(run) => grouped_entry(plan, these, run.position, &numbers),
+            None if is_collapsed => collapsed_entry(plan, these, &numbers),
+            None => entry(plan, these, &numbers),
         });
         rest = others;
     }
@@ -94,19 +98,75 @@ fn entry<'a>(
     numbers: &BTreeMap<&StepId, usize>,
 ) -> StepEntry<'a> {
     let step = &plan.steps[steps[0]];
-    let mut after: Vec<usize> =
-        step.after.iter().filter_map(|id| numbers.get(id).copied()).collect();
-    after.sort_unstable();
-    let timeout = || seconds(step.timeout_seconds);
+    let timeout = || seconds(step.timeout_seconds) + if steps.len() > 1 { " each" } else { "" };
     let until = || format!("until {} (timeout {})", until(&step.until), timeout());
     StepEntry {
         first: numbers[steps[0]],
         steps,
         title: step.title.clone(),
-        after,
+        after: dependencies(plan, steps, numbers),
         until: step.until.waits().then(until),
         warning: warning(step),
     }
+}
+
+/// Returns the sorted numbers of the earlier steps that must finish before one of `steps`.
+fn dependencies(plan: &Plan, steps: &[&StepId], numbers: &BTreeMap<&StepId, usize>) -> Vec<usize> {
+    let all = steps.iter().flat_map(|id| &plan.steps[*id].after).filter_map(|id| numbers.get(id));
+    let earlier = all.copied().filter(|number| *number < numbers[steps[0]]);
+    BTreeSet::from_iter(earlier).into_iter().collect()
+}
+
+/// Consecutive steps that differ only in one word of their titles, such as a member's name.
+struct SimilarSteps {
+    length: usize,
+    /// The index of the word that differs.
+    position: usize,
+}
+
+/// Returns the similar steps at the start of `steps`, if there are enough to group them.
+fn similar_steps(plan: &Plan, steps: &[&StepId]) -> Option<SimilarSteps> {
+    let first = &plan.steps[steps[0]];
+    let words: Vec<&str> = first.title.split(' ').collect();
+    let details = |step: &Step| (until(&step.until), step.timeout_seconds, step.risk);
+    let differing_word = |id: &&StepId| {
+        let step = &plan.steps[*id];
+        let others: Vec<&str> = step.title.split(' ').collect();
+        let mut differing = (0..words.len()).filter(|at| others.get(*at) != Some(&words[*at]));
+        let is_alike = others.len() == words.len() && details(step) == details(first);
+        differing.next().filter(|_| is_alike && differing.next().is_none())
+    };
+    let position = differing_word(steps.get(1)?)?;
+    let length =
+        1 + steps[1..].iter().take_while(|id| differing_word(id) == Some(position)).count();
+    (length >= MIN_GROUPED).then_some(SimilarSteps { length, position })
+}
+
+fn grouped_entry<'a>(
+    plan: &Plan,
+    steps: &'a [&'a StepId],
+    position: usize,
+    numbers: &BTreeMap<&StepId, usize>,
+) -> StepEntry<'a> {
+    let words = |id: &StepId| plan.steps[id].title.split(' ');
+    let name =
+        |id: &&StepId| words(id).nth(position).unwrap_or_default().trim_end_matches([',', ':']);
+    let names: Vec<&str> = steps.iter().map(name).collect();
+    let names = match names.as_slice() {
+        [first, .., last] if names.len() > MAX_NAMED_MEMBERS => {
+            format!("{first}, {} more and {last}", names.len() - 2)
+        }
+        [others @ .., last] => format!("{} and {last}", others.join(", ")),
+        [] => String::new(),
+    };
+    let word = |(at, word): (usize, &str)| {
+        if at == position { word.replacen(name(&steps[0]), &names, 1) } else { word.to_owned() }
+    };
+    let mut title = Vec::from_iter(words(steps[0]).enumerate().map(word)).join(" ");
+    if steps.windows(2).all(|pair| plan.steps[pair[1]].after.contains(pair[0])) {
+        title.push_str(", one at a time");
+    }
+    StepEntry { title, ..entry(plan, steps, numbers) }
 }
 
 /// Returns a single step list entry that summarizes consecutive replica moves.
@@ -115,7 +175,6 @@ fn collapsed_entry<'a>(
     steps: &'a [&'a StepId],
     numbers: &BTreeMap<&StepId, usize>,
 ) -> StepEntry<'a> {
-    let collapsed: BTreeSet<&StepId> = steps.iter().copied().collect();
     let all = || steps.iter().map(|id| &plan.steps[*id]);
     let groups: BTreeSet<i64> = all().filter_map(moved_group).collect();
     let cluster = all().find_map(|step| match &step.until {
@@ -142,11 +201,6 @@ fn collapsed_entry<'a>(
         "move {} {word}s{size} from {from} to {to}",
         format_thousands(u64::try_from(moves.len()).unwrap_or(u64::MAX))
     );
-    let after: BTreeSet<usize> = all()
-        .flat_map(|step| &step.after)
-        .filter(|id| !collapsed.contains(id))
-        .filter_map(|id| numbers.get(id).copied())
-        .collect();
     let timeout = seconds(all().map(|step| step.timeout_seconds).max().unwrap_or(0));
     let until = format!(
         "until each replica has moved and its replica group has a leader (timeout {timeout} \
@@ -156,7 +210,7 @@ fn collapsed_entry<'a>(
         first: numbers[steps[0]],
         steps,
         title,
-        after: after.into_iter().collect(),
+        after: dependencies(plan, steps, numbers),
         until: Some(until),
         warning: None,
     }
@@ -244,9 +298,9 @@ pub fn until(until: &Until) -> String {
         Until::PodsGone { .. } => "all pods of the StatefulSet have stopped".to_owned(),
         Until::Released { .. } => "the PVC is deleted and its volume is Released".to_owned(),
         Until::MemberRemoved { .. } => "the database no longer lists the member".to_owned(),
-        Until::MemberRejoined { .. } => "the database reports the member as running again, with \
-                                         all its replicas in sync"
-            .to_owned(),
+        Until::MemberRejoined { .. } => {
+            "the member runs again, with its replicas in sync".to_owned()
+        }
         Until::Restarted { .. } => "the same pod is ready again".to_owned(),
         Until::Database { fact, .. } => fact.describe(),
         Until::Expanded { size, .. } => {

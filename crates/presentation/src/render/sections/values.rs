@@ -44,7 +44,11 @@ pub fn lines(field: &FieldChange, indent: &str, paint: Paint) -> Vec<String> {
             vec![format!("{indent}{sign} {path}"), format!("{indent}  {further}:{by}")]
         }
     };
+    let fits = |text: &str| deeper.len() + text.chars().count() + " ->".len() <= WIDTH;
     match (before, after) {
+        (Some(before), Some(after)) if [&before, &after].iter().all(|text| fits(text)) => {
+            lines.extend(wrap(&value, &deeper, &deeper).lines().map(str::to_owned));
+        }
         (Some(before), Some(after)) => lines.extend(word_diff_lines(&before, &after, &deeper)),
         _ => lines.extend(wrap(&value, &deeper, &deeper).lines().map(str::to_owned)),
     }

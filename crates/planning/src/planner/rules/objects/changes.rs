@@ -121,7 +121,7 @@ fn creation(
             found.merge(refused::refuse(input, key, why))
         }
         Some(Preview::Unchecked(why)) => {
-            found.note(format!("Kubernetes could not validate the new objects in advance: {why}."));
+            found.note(format!("Kubernetes could not validate the new objects: {why}."));
         }
         Some(Preview::Stored(_) | Preview::Conflict(_)) | None => {}
     }
