@@ -25,6 +25,7 @@ use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
+use crate::render::plan::{PlanDetail, Style};
 use crate::stack::Stack;
 use crate::survey::PlanError;
 use crate::world::World;
@@ -33,8 +34,7 @@ use crate::{render, wording};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Terminal<'a> {
     pub(super) options: &'a RunOptions,
-    /// True if a printed plan shows every field of new objects.
-    pub(super) full: bool,
+    pub(super) detail: PlanDetail,
     pub(super) limits: &'a RunLimits,
     pub(super) env: &'a CommandEnv,
 }
@@ -48,7 +48,7 @@ pub(super) struct Reconciled {
 
 impl<'a> Terminal<'a> {
     pub(super) fn new(options: &'a RunOptions, env: &'a CommandEnv) -> Self {
-        Self { options, full: false, limits: RunLimits::NONE, env }
+        Self { options, detail: PlanDetail::default(), limits: RunLimits::NONE, env }
     }
 
     pub(super) fn require_approval_for_json(self) -> Result<(), CommandError> {
@@ -119,7 +119,7 @@ impl<'a> Terminal<'a> {
     ) -> Result<T, CommandError> {
         let runtime = planning::runtime()?;
         let (stop, progress, interrupts) = Default::default();
-        let printer = EventPrinter { terminal: self, stop, progress, interrupts };
+        let printer = EventPrinter { terminal: self, world, stop, progress, interrupts };
         let not_confirmed = Cell::new(None);
         let reconciler = Reconciler {
             world,
@@ -141,6 +141,9 @@ impl<'a> Terminal<'a> {
         if self.options.auto_approve {
             return Ok(());
         }
+        if self.plan_detail(plan).is_none() {
+            plan_output::print_text(plan, false, &self.env.screen);
+        }
         let (prompt, word) = confirmation_prompt(plan);
         confirm::prompt(&prompt, word, "--auto-approve", &self.env.screen)
     }
@@ -152,9 +155,29 @@ impl<'a> Terminal<'a> {
             if plan.is_empty() && !plan.conclusions.is_empty() {
                 self.env.screen.json_line(&render::json::conclusions(plan));
             }
-        } else {
-            plan_output::print_text(plan, self.full, &self.env.screen);
+        } else if let Some(detail) = self.plan_detail(plan) {
+            let style = Style { paint: self.env.screen.paint, detail };
+            self.env.screen.print(&render::plan::plan(plan, style));
         }
+    }
+
+    /// Returns how much of a plan to print. `None` for a drill's clean-up and its use of the
+    /// repository.
+    fn plan_detail(self, plan: &Plan) -> Option<PlanDetail> {
+        // Refusals, `--allow` and an irreversible step refer to the numbers of the steps.
+        let is_approved = self.options.auto_approve && self.limits.policy.is_none();
+        Some(match self.detail {
+            PlanDetail::Full => PlanDetail::Full,
+            _ if !plan.refusals.is_empty() => PlanDetail::Grouped,
+            PlanDetail::Outline if plan.restores().next().is_some() => PlanDetail::Outline,
+            PlanDetail::Outline
+                if plan.purpose != PlanPurpose::Apply || plan.is_backup_command() =>
+            {
+                return None;
+            }
+            _ if is_approved && plan.impact().irreversible.is_none() => PlanDetail::WithoutSteps,
+            _ => PlanDetail::Grouped,
+        })
     }
 
     fn print_not_started(self, plan: &Plan) {
@@ -178,7 +201,11 @@ impl<'a> Terminal<'a> {
                 screen.json_line(&render::json::halt_message(plan, outcome));
             }
             screen.json_line(&render::json::outcome_message(plan, outcome, complete, left));
-        } else if complete && plan.has_work() && !plan.is_backup_command() {
+        } else if complete
+            && plan.has_work()
+            && !plan.is_backup_command()
+            && self.detail < PlanDetail::Outline
+        {
             screen.print(&render::outcome::complete(plan, screen.paint));
         } else if !complete {
             screen.print(&render::outcome::halted(plan, outcome, screen.paint));
@@ -188,6 +215,7 @@ impl<'a> Terminal<'a> {
 
 struct EventPrinter<'a> {
     terminal: Terminal<'a>,
+    world: &'a dyn World,
     stop: Arc<AtomicBool>,
     /// The progress display of the plan that is being applied, or `None` while no plan is being
     /// applied.
@@ -229,19 +257,21 @@ impl EventPrinter<'_> {
                 let task =
                     handle_interrupts(signals, Arc::clone(&self.stop), plan.command(), *screen);
                 self.interrupts.replace(Some(tokio::spawn(task))).inspect(JoinHandle::abort);
-                if !json && !plan.steps.is_empty() {
+                let detail = self.terminal.detail;
+                if !json && !plan.steps.is_empty() && detail < PlanDetail::Outline {
                     screen.line("");
                 }
-                *progress = Some(ProgressDisplay::new(screen, json));
+                *progress = Some(ProgressDisplay::new(screen, json, plan, detail));
             }
             ReconcileEvent::Lock(event) => {
                 progress.iter().for_each(|display| display.report_lock(event))
             }
             ReconcileEvent::Step(plan, event) => {
-                progress.iter().for_each(|display| display.report_event(plan, event))
+                let now = self.world.timestamp();
+                progress.iter_mut().for_each(|display| display.report_event(plan, event, &now))
             }
             ReconcileEvent::Replan(event) => {
-                progress.iter().for_each(|display| display.report_replan(event))
+                progress.iter_mut().for_each(|display| display.report_replan(event))
             }
             ReconcileEvent::Applied { plan, outcome, is_complete } => {
                 progress.take().into_iter().for_each(ProgressDisplay::finish);

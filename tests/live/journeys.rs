@@ -164,7 +164,7 @@ fn shrinking(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
 
     transcript.remark("interrupt and resume the decommissioning");
     stage.write("stack.toml", &three);
-    let mut apply = stage.program(&["apply", "--auto-approve"]);
+    let mut apply = stage.program(&["apply", "--auto-approve", "--json"]);
     apply.args(stage.target()).stdout(std::process::Stdio::piped());
     let mut apply = apply.spawn().expect("the binary starts");
     let out = std::io::BufReader::new(apply.stdout.take().expect("standard output is piped"));
@@ -295,7 +295,8 @@ fn killed(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     let mut apply = apply.spawn().expect("the binary starts");
     let out = std::io::BufReader::new(apply.stdout.take().expect("standard output is piped"));
     let started = "create StatefulSet/killed/db-config: started";
-    let seen = std::io::BufRead::lines(out).any(|line| line.is_ok_and(|line| line == started));
+    let seen =
+        std::io::BufRead::lines(out).any(|line| line.is_ok_and(|line| line.contains(started)));
     assert!(seen, "the ConfigNode step never started");
     apply.kill().expect("killed");
     apply.wait().expect("the process exits");

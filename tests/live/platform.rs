@@ -143,7 +143,7 @@ fn deleted_quota_is_not_reported() {
     let stack = small_stack("lifted", 2).replacen("4Gi\" }", slow, 1);
     let apply_until = |stack: &str, words: &str| {
         stage.write("stack.toml", stack);
-        let mut apply = stage.program(&["apply", "--auto-approve"]);
+        let mut apply = stage.program(&["apply", "--auto-approve", "--full"]);
         apply.args(stage.target());
         let kill_handle = Arc::new(KillHandle::default());
         let process = Process::start(apply, &kill_handle);

@@ -14,7 +14,8 @@ fn late_failure_of_a_load_fails_the_repair() {
     stage.write("stack.toml", &CLOUD.replace("NAME", "repair"));
     assert_eq!(stage.tsinfra(&["apply", "--auto-approve"]).code, Some(0));
     stage.twin().load("repair", "db", Load { databases: 1, groups: 2, bytes: 1024, partitions: 1 });
-    let repair = || stage.tsinfra(&["repair", "stack.toml", "db-data-0", "--auto-approve"]);
+    let repair =
+        || stage.tsinfra(&["repair", "stack.toml", "db-data-0", "--auto-approve", "--json"]);
 
     stage.twin().block_schema_writes(true);
     let failed = repair();

@@ -15,6 +15,7 @@ pub mod monitoring;
 pub mod outcome;
 pub mod paint;
 pub mod plan;
+pub mod progress;
 pub mod roles;
 pub mod stack;
 pub mod starter;

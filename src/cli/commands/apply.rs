@@ -18,7 +18,7 @@ use crate::plan::Plan;
 use crate::plan::operation::Operation;
 use crate::plan::policy::StepKind;
 use crate::reconcile::{ReconcileEnd, ReconcileRequest, RunLimits, SavedApplyError};
-use crate::render;
+use crate::render::{self, plan::PlanDetail};
 use crate::world::World;
 
 pub(crate) const EXAMPLES: &str = "\
@@ -66,7 +66,7 @@ pub(crate) struct ApplyOptions {
     /// Only update the stack's state to match the live objects
     #[arg(long, conflicts_with_all = ["addresses", "targets", "excludes"])]
     pub(crate) refresh_only: bool,
-    /// Show all fields of new objects
+    /// Show all fields of new objects, every step, and every reason for waiting
     #[arg(long)]
     pub(crate) full: bool,
     /// Print events as JSON, one per line (requires --auto-approve, --allow or a saved plan)
@@ -91,7 +91,7 @@ pub(crate) fn run(options: &ApplyOptions, env: &CommandEnv) -> Result<Exit, Comm
         ..RunLimits::default()
     };
     let run = RunOptions { auto_approve: auto_approve || limits.policy.is_some(), json, lock };
-    let terminal = Terminal { options: &run, full, limits, env };
+    let terminal = Terminal { options: &run, detail: PlanDetail::from_flag(full), limits, env };
     match input {
         StackOrPlan::Stack(source) => apply_stack(options, &source, terminal),
         StackOrPlan::Plan(plan) => apply_saved_plan(options, &plan, terminal),

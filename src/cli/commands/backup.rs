@@ -19,6 +19,7 @@ use crate::plan::operation::Operation;
 use crate::reconcile::drill::{DrillError, DrillRequest};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, Reconciler};
 use crate::render::json::FORMAT_VERSION;
+use crate::render::plan::PlanDetail;
 use crate::stack::nearest::nearest;
 use crate::stack::{BackupAt, BackupRequest, BackupSpec, Stack};
 use crate::survey::{self, StackSurvey};
@@ -95,6 +96,9 @@ pub(crate) struct DrillOptions {
     /// Only remove the copy that a killed drill has left
     #[arg(long, conflicts_with_all = ["at", "with_plan"])]
     pub(crate) clean_up: bool,
+    /// Show the whole plan and every step of each part
+    #[arg(long)]
+    pub(crate) full: bool,
 }
 
 /// Returns the backup with this name or address, or all backups.
@@ -212,7 +216,8 @@ pub(crate) fn list(options: &ListOptions, env: &CommandEnv) -> Result<Exit, Comm
 pub(crate) fn drill(options: &DrillOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let screen = &env.screen;
     let (shared, json) = (&options.shared, options.shared.run.json);
-    let terminal = Terminal::new(&shared.run, env);
+    let detail = if options.full { PlanDetail::Full } else { PlanDetail::Outline };
+    let terminal = Terminal { detail, ..Terminal::new(&shared.run, env) };
     let source = terminal.read_stack(&shared.stack.stack)?;
     let backups = select(&source.stack, shared.name.as_deref())?;
     if matches!(options.at, BackupAt::Id(_)) && backups.len() > 1 {
@@ -228,7 +233,7 @@ pub(crate) fn drill(options: &DrillOptions, env: &CommandEnv) -> Result<Exit, Co
             if json {
                 screen.json_line(&render::json::drill_part(&backup.name, part))
             } else {
-                screen.print(&format!("\nDrill of {}: {part}\n\n", backup.address()))
+                screen.print(&format!("\nDrill of {}: {part}\n", backup.address()))
             }
         };
         let request = DrillRequest { backup, at: options.at.clone(), with_plan: options.with_plan };

@@ -68,7 +68,7 @@ pub(crate) struct PlanOptions {
     #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
     #[arg(conflicts_with_all = ["destroy", "refresh_only"])]
     pub(crate) allow: Vec<StepKind>,
-    /// Show all fields of new objects
+    /// Show all fields of new objects, and every step
     #[arg(long)]
     pub(crate) full: bool,
     /// Print the plan as JSON

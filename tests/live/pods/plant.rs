@@ -193,7 +193,7 @@ impl PodFixture {
 
     /// Starts a command, and kills it while a region moves.
     pub(crate) fn kill_during_move(&self, arguments: &[&str]) {
-        let (kill_handle, process) = self.start(arguments);
+        let (kill_handle, process) = self.start(&[arguments, &["--full"]].concat());
         process.wait_for_output("is still moving");
         kill_handle.kill();
         process.wait();

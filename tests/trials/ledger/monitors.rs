@@ -139,7 +139,7 @@ impl Ledger {
             self.require(holds, rule, &format!("{} (deleted: {})", ended.text, backup.id))
         };
         check(backup.site == site.name, "20: a site deleted the backup of another site");
-        let plan = ended.text.split(": started").next().unwrap_or_default();
+        let plan = ended.text.split(": done after").next().unwrap_or_default();
         check(plan.contains(&backup.id), "19: a deleted backup is missing from the plan");
         if backup.site != site.name || backup.is_damaged {
             return;

@@ -207,7 +207,7 @@ pub fn is_newer_image(old: &str, new: &str) -> bool {
     version(old).zip(version(new)).is_some_and(|(old, new)| new > old)
 }
 
-fn typical_seconds(step: &Step) -> u64 {
+pub fn typical_seconds(step: &Step) -> u64 {
     if let Some(seconds) = step.action.backup().and_then(|action| action.expected_seconds) {
         return seconds;
     }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use tsinfra_execution::apply::end_label;
 use tsinfra_execution::apply::event::{StepEvent, StepEventKind};
 use tsinfra_model::plan::Plan;
-use tsinfra_model::plan::step::Action;
 
 use super::paint::Paint;
 use super::text::{
@@ -45,16 +44,6 @@ pub fn format_event(title: &str, kind: &StepEventKind, paint: Paint, width: usiz
 pub fn title(plan: &Plan, event: &StepEvent) -> String {
     let title = plan.steps.get(&event.step).map_or(event.step.0.as_str(), |step| &step.title);
     escape_untrusted(&truncate(title, NAME_MAX))
-}
-
-/// True if a progress event should be printed. `Started` events are printed only for steps that
-/// wait for a condition.
-pub fn should_print(plan: &Plan, event: &StepEvent) -> bool {
-    let waits = plan
-        .steps
-        .get(&event.step)
-        .is_some_and(|step| step.until.waits() || matches!(step.action, Action::Backup(_)));
-    event.kind != StepEventKind::Started || waits
 }
 
 /// Formats the reasons and the progress of a wait, such as `restart …: demo-data-1 is starting; 1

@@ -41,7 +41,7 @@ fn real_database_lifecycle() {
         "nodes = 3\nstorage = { tier = \"disk\"",
         "scale_out = \"migrate\"\nnodes = 4\nstorage = { tier = \"disk\"",
     );
-    let moved = plant.apply("3 -> 4 DataNodes");
+    let moved = plant.run("3 -> 4 DataNodes", &["apply", "--auto-approve", "--full"]);
     assert!(
         moved.text.contains("comparing the replicas") && !moved.text.contains("not compared"),
         "{}",

@@ -124,7 +124,7 @@ pub(crate) fn disruption(impact: &Impact) -> Option<String> {
 }
 
 /// Formats an estimated duration in seconds as text, rounded to minutes.
-fn format_estimate(time: u64) -> String {
+pub(crate) fn format_estimate(time: u64) -> String {
     match time {
         ..45 => "less than 1m".to_owned(),
         _ => format!("about {}", seconds(time.saturating_add(30) / 60 * 60)),

@@ -48,9 +48,9 @@ fn real_database_backup_failures_leave_nothing() {
     // The store hangs, so that each of these failures happens while hard links exist.
     let start_upload = || {
         let (kill_handle, backup) = plant.start(&BACKUP);
-        backup.wait_for_output("export the data on each member, with the stack lock: started");
+        backup.wait_for_output("read the definitions and fingerprints of cluster.db: done");
         store.signal("-STOP");
-        backup.wait_for_output("read the fingerprints again: started");
+        backup.wait_for_output("with the stack lock: done");
         assert!(store.files_on_nodes(plant.name).iter().any(|it| it.contains("/backup/files/")));
         (kill_handle, backup)
     };

@@ -1,0 +1,129 @@
+//! Turns the events of an apply into log lines, and into a block that a terminal keeps current.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tsinfra_execution::apply::event::{StepEvent, StepEventKind};
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::impact::typical_seconds;
+use tsinfra_model::plan::step::{Step, StepId, Until};
+
+use super::events;
+use super::paint::Paint;
+use super::plan::PlanDetail;
+use super::sections::impact::format_estimate;
+use super::text::wrap_progress;
+
+/// How long a step waits before the log gives the reason. Shorter waits are routine.
+const QUIET_PERIOD: Duration = Duration::from_secs(15);
+
+/// The shortest time between two reasons of a step that differ only in their numbers.
+const COUNTER_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The most running steps that the block lists. Hundreds of steps may be waiting.
+const LISTED_MAX: usize = 6;
+
+/// The most lines that one step has in the block.
+const STEP_LINES_MAX: usize = 3;
+
+#[derive(Debug)]
+pub struct ApplyProgress {
+    detail: PlanDetail,
+    done: usize,
+    total: usize,
+    estimated_seconds: u64,
+    /// The sums of the typical seconds of the finished steps, and of all steps.
+    finished_work: u64,
+    total_work: u64,
+    running: BTreeMap<StepId, RunningStep>,
+}
+
+#[derive(Debug, Default)]
+struct RunningStep {
+    started_at: Duration,
+    /// The step's title, and the reason why it waits.
+    status: String,
+    logged_reason: String,
+    logged_at: Duration,
+}
+
+impl ApplyProgress {
+    pub fn new(plan: &Plan, detail: PlanDetail) -> Self {
+        Self {
+            detail,
+            done: 0,
+            total: plan.steps.len(),
+            estimated_seconds: plan.impact().estimated_seconds,
+            finished_work: 0,
+            total_work: plan.steps.values().map(typical_seconds).fold(0, u64::saturating_add),
+            running: BTreeMap::new(),
+        }
+    }
+
+    /// Records an event. Returns its line for a log, if it has one.
+    pub fn record(&mut self, plan: &Plan, event: &StepEvent, paint: Paint) -> Option<String> {
+        let (step, title) = (plan.steps.get(&event.step), events::title(plan, event));
+        let new =
+            || RunningStep { started_at: event.at, status: title.clone(), ..Default::default() };
+        let running = self.running.entry(event.step.clone()).or_insert_with(new);
+        let is_logged = match &event.kind {
+            StepEventKind::Started => false,
+            StepEventKind::Warning { .. } => true,
+            StepEventKind::Waiting { why, .. } => {
+                running.status = events::waiting(&title, &event.kind);
+                let is_routine = event.at < running.started_at + QUIET_PERIOD;
+                (!is_routine || self.detail == PlanDetail::Full)
+                    && running.note_reason(why.join("; "), event.at)
+            }
+            StepEventKind::Failed { .. } => self.running.remove(&event.step).is_some(),
+            StepEventKind::Done { .. } => {
+                self.running.remove(&event.step);
+                self.done += 1;
+                self.finished_work =
+                    self.finished_work.saturating_add(step.map_or(0, typical_seconds));
+                self.detail < PlanDetail::Outline || step.is_some_and(is_milestone)
+            }
+        };
+        let (done, total) = (self.done, self.total.to_string());
+        let text = || events::line_within(plan, event, paint, usize::MAX);
+        is_logged.then(|| format!("[{done:>width$}/{total}] {}", text(), width = total.len()))
+    }
+
+    /// Returns the number of finished steps and the time left.
+    pub fn summary(&self) -> String {
+        let remaining = self.total_work.saturating_sub(self.finished_work);
+        let left = self.estimated_seconds.saturating_mul(remaining) / self.total_work.max(1);
+        format!("{} of {} steps done, {} left", self.done, self.total, format_estimate(left))
+    }
+
+    /// Lists the running steps, each with the reason why it waits.
+    pub fn running_steps(&self, width: usize) -> String {
+        let mut lines = Vec::new();
+        for step in self.running.values().take(LISTED_MAX) {
+            let text = wrap_progress(&step.status, width.saturating_sub(2));
+            lines.extend(text.lines().take(STEP_LINES_MAX).map(|line| format!("  {line}")));
+        }
+        let more = self.running.len().saturating_sub(LISTED_MAX);
+        lines.extend((more > 0).then(|| format!("  and {more} more")));
+        lines.join("\n")
+    }
+}
+
+impl RunningStep {
+    /// Returns whether a reason is new enough for the log, and remembers it if so.
+    fn note_reason(&mut self, reason: String, now: Duration) -> bool {
+        let words = |text: &str| text.replace(|ch: char| ch.is_ascii_digit() || ch == '.', "");
+        let is_new = words(&reason) != words(&self.logged_reason)
+            || reason != self.logged_reason && now >= self.logged_at + COUNTER_INTERVAL;
+        let is_logged = is_new && !reason.is_empty();
+        if is_logged {
+            (self.logged_reason, self.logged_at) = (reason, now);
+        }
+        is_logged
+    }
+}
+
+/// True if a drill reports the step: it starts the members, or it uses the backup.
+fn is_milestone(step: &Step) -> bool {
+    step.action.backup().is_some() || matches!(step.until, Until::RolledOut { .. })
+}
