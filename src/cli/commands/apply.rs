@@ -1,5 +1,6 @@
 //! `tsinfra apply`: applies a stack file or a saved plan.
 
+use std::cell::Cell;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -17,7 +18,9 @@ use crate::cli::{planning, worlds};
 use crate::plan::Plan;
 use crate::plan::operation::Operation;
 use crate::plan::policy::StepKind;
-use crate::reconcile::{ReconcileEnd, ReconcileRequest, RunLimits, SavedApplyError};
+use crate::reconcile::{
+    ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits, SavedApplyError,
+};
 use crate::render::{self, plan::PlanDetail};
 use crate::world::World;
 
@@ -108,7 +111,7 @@ fn apply_stack(
     let request = planning::request(source, operation, &options.consent.addresses);
     let request = ReconcileRequest { selection: options.selection.to_selection(), ..request };
     let print_summary = async |world: &dyn World, plan: &Plan| {
-        if !plan.steps.is_empty() && !options.json && !options.refresh_only {
+        if !options.json && !options.refresh_only {
             let stack = source.stack.with_original_names(&plan.names);
             // The apply has succeeded, so a failed read only omits the assigned ports.
             let observed = world.observe(&render::clients::scope(&stack)).await.unwrap_or_default();
@@ -117,8 +120,17 @@ fn apply_stack(
         }
     };
     let Reconciled { plan, exit } = terminal.reconcile_with(source, async |reconciler| {
-        let (plan, end) = reconciler.run(&request).await?;
-        if end == ReconcileEnd::Complete {
+        let changes_access = Cell::new(false);
+        let on_event = |event: ReconcileEvent<'_>| {
+            if let ReconcileEvent::Applying(plan) = event {
+                changes_access.update(|before| {
+                    before || render::clients::changes_access(&source.stack, plan)
+                });
+            }
+            (reconciler.on_event)(event);
+        };
+        let (plan, end) = Reconciler { on_event: &on_event, ..reconciler }.run(&request).await?;
+        if end == ReconcileEnd::Complete && changes_access.get() {
             print_summary(reconciler.world, &plan).await;
         }
         Ok((plan, end))

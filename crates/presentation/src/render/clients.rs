@@ -4,12 +4,16 @@
 use std::fmt::Write as _;
 
 use db_engine::cluster::ClientProtocol;
+use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
 use db_engine::engine::ClientEndpoint;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::views::ServiceView;
 use tsinfra_model::names;
 use tsinfra_model::observed::{Observed, ReadScope};
 use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::plan::step::{Step, Until};
+use tsinfra_model::plan::{ChangeOperation, Plan};
 use tsinfra_model::stack::{Cluster, ExposeKind, Stack};
 use tsinfra_planning::desired::{certificates, members, services};
 
@@ -33,6 +37,26 @@ pub fn scope(stack: &Stack) -> ReadScope {
         gets: exposed.map(|cluster| services::client_key(stack, cluster)).collect(),
         ..ReadScope::default()
     }
+}
+
+/// True if a plan changes the address, the credentials or the certificates that clients use.
+pub fn changes_access(stack: &Stack, plan: &Plan) -> bool {
+    let stack = stack.with_original_names(&plan.names);
+    let is_client_service = |key: &ObjectKey| {
+        stack.clusters.values().any(|cluster| services::client_key(&stack, cluster) == *key)
+    };
+    let sets_password = |step: &Step| {
+        matches!(&step.until, Until::Database { fact: DatabaseCondition::PasswordSet, .. })
+    };
+    let mut changes = plan.changes.iter().filter(|(_, change)| {
+        !matches!(change.operation, ChangeOperation::Delete | ChangeOperation::Keep)
+    });
+    plan.steps.values().any(sets_password)
+        || changes.any(|(key, change)| {
+            key.kind == Kind::Secret
+                || is_client_service(key)
+                || change.fields.iter().any(|field| field.path.contains("[name=certificates]"))
+        })
 }
 
 /// Describes how to connect to each cluster. A Service that `observed` lacks gets the command that
