@@ -212,7 +212,7 @@ fn statuses(text: &str) -> Vec<(&'static str, String)> {
         }
         observed.databases.insert("demo".to_owned(), view);
         let desired = desired::build(&stack, &observed);
-        pages.push(("a status", status::text(&stack, &desired, &observed)));
+        pages.push(("a status", status::text(&stack, &desired, &observed, Default::default())));
         pages.push(("a status for programs", json(&status::json(&stack, &desired, &observed))));
     }
     pages

@@ -337,7 +337,7 @@ fn printed(bytes: &[u8]) {
 fn check_status(observed: &Observed) {
     let stack = quickstart();
     let desired = desired::build(&stack, observed);
-    assert_printable("a status", &status::text(&stack, &desired, observed));
+    assert_printable("a status", &status::text(&stack, &desired, observed, Default::default()));
     shown::json(&status::json(&stack, &desired, observed));
 }
 

@@ -74,7 +74,7 @@ impl CostMeter {
         meter.measure("status", async |world| {
             let seen =
                 survey::observe(world, &stack, |_| ()).await.expect("the cluster is readable");
-            render::status::text(&seen.stack, &seen.desired, &seen.observed)
+            render::status::text(&seen.stack, &seen.desired, &seen.observed, Default::default())
         });
         meter.plan_and_apply("change", &changed, PlanPurpose::Apply);
         meter.plan_and_apply("destroy", &changed, PlanPurpose::Destroy);

@@ -139,7 +139,7 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
         }
         screen.json_pretty(&document);
     } else {
-        screen.print(&render::status::text(stack, desired, observed));
+        screen.print(&render::status::text(stack, desired, observed, screen.paint));
         screen.print(&render::status::notes(&warnings));
         if let Some(runs) = &runs {
             screen.print(&render::status::unattended::text(runs, &source.invocation));
@@ -147,7 +147,9 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
         for (name, deployment) in &deployments {
             screen.print(&tolerance::outage_text(name, deployment, &outage));
         }
-        screen.print(&next.as_ref().map_or_else(String::new, render::status::next));
+        screen.print(
+            &screen.paint.labels(&next.as_ref().map(render::status::next).unwrap_or_default()),
+        );
     }
     let needs_attention = next.is_some()
         || runs_error.is_some()

@@ -151,7 +151,7 @@ fn status_reports_cluster_id_mismatch() {
         let seen = block_on(world.observe(&scope::scope(&stack))).unwrap();
         let desired = desired::build(&stack, &seen);
         let json = render::status::json(&stack, &desired, &seen);
-        (render::status::text(&stack, &desired, &seen), json)
+        (render::status::text(&stack, &desired, &seen, Default::default()), json)
     };
     assert!(!shown().0.contains("different database"), "{}", shown().0);
     bootstrap_second_cluster(&world);

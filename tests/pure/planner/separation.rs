@@ -464,7 +464,8 @@ fn status_reports_groups_on_one_node_if_there_are_other_nodes() {
         let (setup, pools) = (Setup { nodes, ..IOTDB }, [("a", 4, None)]);
         let seen =
             block_on(survey::observe(&setup.loaded(&pools), &setup.stack(&pools), |_| ())).unwrap();
-        let text = render::status::text(&seen.stack, &seen.desired, &seen.observed);
+        let text =
+            render::status::text(&seen.stack, &seen.desired, &seen.observed, Default::default());
         assert_eq!(text.contains("all replicas on one Kubernetes node"), is_reported, "{text}");
     }
 }

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use db_engine::cluster::VolumeContent;
 use db_engine::engine::{Topology, TopologyMember, host};
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_ZONE, ObjectKey};
+use tsinfra_model::k8s::scheduling::zone_of_volume;
 use tsinfra_model::names;
 use tsinfra_model::observed::{DatabaseScope, LiveObject, Member, Observed};
 use tsinfra_model::stack::Stack;
@@ -101,6 +102,11 @@ impl<'a> MemberModel<'a> {
     /// Returns the zone of the pod's Node, if the Node has one.
     pub fn zone(&self) -> Option<&'a str> {
         self.live_node()?.label(LABEL_ZONE).filter(|zone| !zone.is_empty())
+    }
+
+    /// Returns the zone to which the member's volumes are tied, if they were read.
+    pub fn volume_zone(&self) -> Option<&'a str> {
+        self.storage.iter().find_map(|storage| zone_of_volume(&storage.volume?.value))
     }
 
     /// Returns the member's existing PVC for this content.

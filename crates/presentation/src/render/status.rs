@@ -28,9 +28,10 @@ use tsinfra_planning::model::pool::PoolModel;
 use tsinfra_planning::model::{Model, upgrade};
 
 use super::outcome::held_by;
+use super::paint::Paint;
 use super::replication;
 use super::sections::leaders;
-use super::text::{MAX_DISPLAYED_CHARS, escape_untrusted, truncate, wrap};
+use super::text::{MAX_DISPLAYED_CHARS, escape_untrusted, paragraph, truncate, wrap};
 use crate::advice::disks::forecast::{ClusterDisks, Disk, StackSamples};
 use crate::advice::replication::health;
 use crate::advice::tolerance::deployment::Deployment;
@@ -54,6 +55,9 @@ struct MemberRow {
     /// `ready`, or the reason why the pod is not ready.
     pod: String,
     node: String,
+    zone: Option<String>,
+    /// True if the pod is ready, and the database reports the member as running.
+    is_healthy: bool,
     /// The phase and the size of the member's PVCs.
     claim: String,
     disks: Vec<Disk>,
@@ -92,6 +96,8 @@ impl MemberRow {
             title: title.unwrap_or("-").to_owned(),
             pod,
             node: member.node.unwrap_or("-").to_owned(),
+            zone: member.zone().or_else(|| member.volume_zone()).map(str::to_owned),
+            is_healthy: member.is_healthy(),
             claim: claims(member, observed),
             disks: disks.of(member),
             database,
@@ -254,7 +260,53 @@ pub fn next_json(advice: Option<&Advice>) -> Value {
     json!(advice.map(|advice| json!({ "why": advice.why, "command": advice.command })))
 }
 
-pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
+/// Formats a cluster's members as a table, and the pod states that are too long for it.
+fn member_table(
+    rows: &[MemberRow],
+    terms: &EngineTerms,
+    is_stopped: bool,
+    paint: Paint,
+) -> (String, String) {
+    let held = format!("{}S", terms.shard.to_uppercase());
+    let header =
+        ["MEMBER", "ROLE", "VERSION", "POD", "NODE", "ZONE", "PVC", "USED", "DATABASE", &held];
+    let has_zones = rows.iter().any(|member| member.zone.is_some());
+    let shown = |cells: [&str; 10]| -> Vec<String> {
+        let cells = cells.into_iter().zip(header).filter(|(_, name)| has_zones || *name != "ZONE");
+        cells.map(|(cell, _)| escape_untrusted(&truncate(cell, CELL_MAX))).collect()
+    };
+    let (mut table, mut reasons) = (Table::new(), String::new());
+    table.load_style(presets::NOTHING);
+    table.set_header(shown(header));
+    for member in rows {
+        let MemberRow { name, title, pod, node, claim, database, regions, .. } = member;
+        let pod = match pod.as_str() {
+            NO_POD if is_stopped => "stopped",
+            NO_POD => "missing",
+            long if long.chars().count() > POD_WIDTH => {
+                reasons.push_str(&paragraph(&format!("{name}: {long}"), "  ", "    "));
+                "see below"
+            }
+            short => short,
+        };
+        let [version, zone] =
+            [&member.version, &member.zone].map(|cell| cell.as_deref().unwrap_or("-"));
+        let used = disks::cell(&member.disks);
+        table.add_row(shown([
+            name, title, version, pod, node, zone, claim, &used, database, regions,
+        ]));
+    }
+    let members = std::iter::once(None).chain(rows.iter().map(Some));
+    let lines = table.lines().zip(members).map(|(line, member)| match member {
+        None => paint.strong(line.trim_end()) + "\n",
+        Some(member) if member.is_healthy => paint.added(line.trim_end()) + "\n",
+        Some(_) if is_stopped => paint.faint(line.trim_end()) + "\n",
+        Some(_) => paint.removed(line.trim_end()) + "\n",
+    });
+    (lines.collect(), reasons)
+}
+
+pub fn text(stack: &Stack, desired: &Desired, observed: &Observed, paint: Paint) -> String {
     let mut text = format!("Stack `{}` in namespace `{}`\n", stack.name, stack.namespace);
     text.push_str(&lock(stack, observed).map_or_else(String::new, |lock| held_by(&lock)));
     let samples = StackSamples::read(stack, observed);
@@ -263,30 +315,10 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
         let terms = cluster.engine.info().terms;
         let line = format!("Cluster `{name}` ({engine}): {}", database_line(cluster, observed));
         text.push_str(&format!("\n{}\n\n", wrap(&line, "", "  ")));
-        let held = format!("{}S", terms.shard.to_uppercase());
-        let mut table = Table::new();
-        table.load_style(presets::NOTHING);
-        table.set_header(["MEMBER", "ROLE", "POD", "NODE", "PVC", "USED", "DATABASE", &held]);
-        let mut reasons = String::new();
-        let absent = if shutdown(cluster, observed).is_some() { "stopped" } else { "missing" };
-        for member in member_rows(&samples, cluster, observed) {
-            let MemberRow { name, title, pod, node, claim, disks, database, regions, .. } = member;
-            let pod = if pod == NO_POD {
-                absent.to_owned()
-            } else if pod.chars().count() > POD_WIDTH {
-                reasons.push_str(&wrap(&format!("{name}: {pod}"), "  ", "    "));
-                reasons.push('\n');
-                "see below".to_owned()
-            } else {
-                pod
-            };
-            let row = [name, title, pod, node, claim, disks::cell(&disks), database, regions];
-            table.add_row(row.map(|cell| escape_untrusted(&truncate(&cell, CELL_MAX))));
-        }
-        for line in table.lines() {
-            text.push_str(line.trim_end());
-            text.push('\n');
-        }
+        let rows = member_rows(&samples, cluster, observed);
+        let (table, mut reasons) =
+            member_table(&rows, terms, shutdown(cluster, observed).is_some(), paint);
+        text.push_str(&table);
         reasons.push_str(&disks::unmeasured(cluster, observed));
         reasons.extend(upgrade::unfinished(stack, observed, cluster).as_ref().map(upgrade_lines));
         if let Some(topology) = cluster.topology {
@@ -308,7 +340,7 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
     for warning in advice::warnings(stack, observed) {
         text.push_str(&format!("\n{}\n", wrap(&warning, "Warning: ", "      ")));
     }
-    text + &notes(&interference_warnings(stack, desired, observed))
+    paint.labels(&text) + &notes(&interference_warnings(stack, desired, observed))
 }
 
 pub fn notes(notes: &[String]) -> String {
@@ -327,6 +359,7 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
                     "runs": member.title,
                     "pod": member.pod,
                     "node": member.node,
+                "zone": member.zone,
                     "claim": member.claim,
                     "disks": disks::json(&member.disks),
                     "database": member.database,

@@ -41,7 +41,7 @@ fn status(world: &Sandbox, stack: &Stack) -> (String, Option<String>) {
         &world.timestamp(),
     );
     (
-        render::status::text(&survey.stack, &survey.desired, &survey.observed),
+        render::status::text(&survey.stack, &survey.desired, &survey.observed, Default::default()),
         next.map(|it| it.command),
     )
 }

@@ -49,7 +49,12 @@ fn without_spread_colocation_is_only_reported() {
                 "{:?}",
                 plan.notes
             );
-            let status = render::status::text(&seen.stack, &seen.desired, &seen.observed);
+            let status = render::status::text(
+                &seen.stack,
+                &seen.desired,
+                &seen.observed,
+                Default::default(),
+            );
             assert!(render::text::unwrap_lines(&status).contains(key), "{status}");
             assert_eq!(advice(&seen, &world), None);
         }
