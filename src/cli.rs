@@ -15,6 +15,7 @@ mod holder;
 mod limit_options;
 mod options;
 mod planning;
+mod stack_choice;
 mod terminal;
 mod value_parsers;
 mod worlds;

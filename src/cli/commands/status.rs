@@ -7,10 +7,10 @@ use crate::advice::tolerance::outage::AssumedOutage;
 use crate::advice::unattended::UnattendedStatus;
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::options::StackArgument;
 use crate::cli::output::delay::report_delays;
 use crate::cli::output::screen::Screen;
 use crate::cli::planning;
+use crate::cli::stack_choice::StackChoice;
 use crate::cli::worlds::AccessMode;
 use crate::desired::spread;
 use crate::k8s::object::Kind;
@@ -27,6 +27,9 @@ pub(crate) const EXAMPLES: &str = "\
 Examples:
   # Show the status of all members
   tsinfra status stack.toml
+
+  # Without the stack file, if the stack has `[unattended]`
+  tsinfra status --namespace tsdb
 
   # Print the status as JSON
   tsinfra status stack.toml --json
@@ -46,7 +49,7 @@ to run next.";
 #[derive(Debug, Args)]
 pub(crate) struct StatusOptions {
     #[command(flatten)]
-    pub(crate) stack: StackArgument,
+    pub(crate) stack: StackChoice,
     /// Exit with code 2 if the stack needs attention, or 0 if it does not
     #[arg(long)]
     pub(crate) detailed_exitcode: bool,
@@ -62,7 +65,7 @@ pub(crate) struct StatusOptions {
 /// Prints each member's status in Kubernetes and in the database, and the next command to run.
 pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let screen = &env.screen;
-    let source = env.read_stack(&options.stack.stack)?;
+    let source = options.stack.source(env)?;
     let stack = &source.stack;
     let world = env.open(stack, AccessMode::ReadOnly)?;
     let extend_scope = |scope: &mut ReadScope| {

@@ -1,12 +1,10 @@
 //! `tsinfra unattended`: one unattended run, as the CronJob starts it.
 
 pub(crate) mod history;
-mod identity;
 pub(crate) mod pause;
 mod webhook;
 
 use clap::Args;
-use identity::{StackChoice, StackIdentity};
 use serde_json::json;
 use webhook::Webhook;
 
@@ -14,6 +12,7 @@ use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::holder;
 use crate::cli::options::{LockOptions, RunOptions};
+use crate::cli::stack_choice::{StackChoice, StackIdentity};
 use crate::cli::terminal::Terminal;
 use crate::cli::worlds::AccessMode;
 use crate::lock::UNATTENDED_HOLDER;

@@ -198,24 +198,28 @@ pub(crate) fn read_module(path: &Path) -> Result<String, ModuleFileError> {
     encoding::decode(&bytes).map(Cow::into_owned).map_err(|_| ModuleFileError::NotUtf8(path.into()))
 }
 
-/// Converts the cluster, namespace and input options back to arguments, to repeat in the commands
-/// that messages suggest.
-fn target_args(options: &TargetOptions, stack: &Stack) -> Vec<String> {
-    let TargetOptions { sandbox, kubeconfig, context, namespace, inputs } = options;
+/// Converts the cluster and namespace options back to arguments, to repeat in the commands that
+/// messages suggest.
+pub(crate) fn connection_args(options: &TargetOptions) -> Vec<String> {
+    let TargetOptions { sandbox, kubeconfig, context, namespace, inputs: _ } = options;
     let flags = [
         ("--kubeconfig", kubeconfig.as_ref().map(|file| file.display().to_string())),
         ("--context", context.clone()),
         ("--namespace", namespace.clone()),
     ];
     let flags = flags.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?]));
-    let args = sandbox.then(|| "--sandbox".to_owned()).into_iter().chain(flags.flatten());
+    sandbox.then(|| "--sandbox".to_owned()).into_iter().chain(flags.flatten()).collect()
+}
+
+/// Like [`connection_args`], with the input options that are not secret.
+fn target_args(options: &TargetOptions, stack: &Stack) -> Vec<String> {
     let secrets = stack.clusters.values().flat_map(Cluster::literal_secrets);
     let pools = stack.clusters.values().flat_map(|cluster| cluster.pools.values());
     let variables = pools.flat_map(|pool| pool.pod.patch.literal_env());
     let variables = variables.filter(|(name, value)| db_engine::secret::looks_secret(name, value));
     let secrets = secrets.map(|(_, value)| value.as_str());
     let secrets: Vec<&str> = secrets.chain(variables.map(|(_, value)| value)).collect();
-    args.chain(inputs.to_args(&secrets)).collect()
+    connection_args(options).into_iter().chain(options.inputs.to_args(&secrets)).collect()
 }
 
 /// Applies options such as `--namespace` and `--context` to a stack's namespace and target.

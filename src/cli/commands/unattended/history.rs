@@ -5,10 +5,10 @@ use serde_json::json;
 
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::options::StackArgument;
 use crate::cli::output::plan_output;
 use crate::cli::output::screen::Screen;
 use crate::cli::planning;
+use crate::cli::stack_choice::StackChoice;
 use crate::cli::worlds::AccessMode;
 use crate::inventory::history::{History, RunEntry};
 use crate::plan::saved;
@@ -22,6 +22,9 @@ Examples:
   # List who applied what, when, and with what result
   tsinfra history stack.toml
 
+  # The same without the stack file
+  tsinfra history --namespace tsdb
+
   # Show the plan of run 12
   tsinfra history stack.toml 12
 
@@ -31,7 +34,7 @@ state.";
 #[derive(Debug, Args)]
 pub(crate) struct HistoryOptions {
     #[command(flatten)]
-    pub(crate) stack: StackArgument,
+    pub(crate) stack: StackChoice,
     /// The number of the run whose plan to show
     #[arg(value_name = "RUN")]
     pub(crate) run: Option<u64>,
@@ -42,16 +45,16 @@ pub(crate) struct HistoryOptions {
 
 pub(crate) fn run(options: &HistoryOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let screen = &env.screen;
-    let source = env.read_stack(&options.stack.stack)?;
-    let (stack, namespace) = (&source.stack.name, &source.stack.namespace);
-    let world = env.open(&source.stack, AccessMode::ReadOnly)?;
+    let identity = options.stack.find(env)?;
+    let (stack, namespace) = (&identity.name, &identity.namespace);
+    let world = identity.open(AccessMode::ReadOnly, screen)?;
     let read =
         planning::runtime()?.block_on(StackRecords { world: &world, namespace, stack }.read());
     let all: History = read.map_err(CommandError::without_help)?;
     match options.run {
         Some(id) => {
             let run = all.runs.iter().find(|run| run.id == id).ok_or_else(|| {
-                let help = format!("run `{}` to list the runs", source.invocation.command("history STACK"));
+                let help = format!("run `{}` to list the runs", identity.invocation.command("history STACK"));
                 CommandError::new(format!("the history of stack `{stack}` has no run {id}"), help)
             })?;
             show(run, options.json, screen)?;

@@ -3,11 +3,11 @@
 use clap::Args;
 use serde_json::json;
 
-use super::identity::StackChoice;
 use super::not_installed;
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::confirm;
+use crate::cli::stack_choice::StackChoice;
 use crate::cli::worlds::AccessMode;
 use crate::cli::{holder, planning};
 use crate::desired::unattended::cron_job_key;
