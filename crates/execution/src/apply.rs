@@ -9,6 +9,7 @@
 mod backup;
 mod catch_up;
 mod completion;
+mod dead_end;
 pub mod event;
 pub mod expect;
 mod heartbeats;

@@ -259,6 +259,10 @@ impl LiveObject {
         !self.is_ready() && self.as_pod().statuses().any(fails)
     }
 
+    pub fn is_unschedulable(&self) -> bool {
+        self.condition("PodScheduled").is_some_and(|scheduled| scheduled["status"] == "False")
+    }
+
     /// Returns whether the pod was ready, and has become unready although its container is still
     /// running.
     pub fn has_lost_readiness(&self) -> bool {

@@ -69,6 +69,8 @@ pub enum OutageCause {
     /// The database refused a query with this code.
     Refused(i64),
     Uninitialized,
+    /// The database rejected all credentials that tsinfra knows.
+    LoginRejected,
 }
 
 /// Why a database could not be read. It is serialized as its message.
@@ -85,6 +87,14 @@ pub struct Outage {
 impl Outage {
     pub fn timeout(message: String) -> Self {
         Self { message, causes: [OutageCause::Timeout].into() }
+    }
+
+    pub fn login_rejected(message: String) -> Self {
+        Self { message, causes: [OutageCause::LoginRejected].into() }
+    }
+
+    pub fn is_login_rejected(&self) -> bool {
+        self.causes.contains(&OutageCause::LoginRejected)
     }
 
     pub fn from_response_error(engine: &(impl Protocol + ?Sized), error: &ResponseError) -> Self {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use db_engine::engine::{Engine, Login, Protocol, ResponseError};
+use db_engine::engine::{Engine, Login, Outage, Protocol, ResponseError};
 use db_engine::statement::{Answer, Statement};
 use tokio::time::timeout;
 
@@ -125,7 +125,7 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
                 }
             }
         }
-        Err(QueryError::AllMembers(denied.unwrap_or_default().into()))
+        Err(QueryError::AllMembers(Outage::login_rejected(denied.unwrap_or_default())))
     }
 
     /// Opens the connection that `statement` needs, so that a failure to connect is known to have

@@ -7,6 +7,7 @@ use tsinfra_model::observed::{Observed, ReadScope};
 use tsinfra_model::plan::step::{Action, Step, Until};
 use tsinfra_model::world::{ReadError, StepOutput};
 
+use super::dead_end::{DeadEnd, DeadEndTimer, LOGIN_PAUSE};
 use super::event::StepEventKind;
 use super::lock_guard::POLL_INTERVAL;
 use super::outcome::StepOutcome;
@@ -77,6 +78,7 @@ struct StepWait<'a> {
     scope: ReadScope,
     rollback: RollbackDetector,
     stall: StallDetector,
+    dead_end: DeadEndTimer,
     /// Tracks replication lag once the step's completion condition holds but replicas are still
     /// catching up. Otherwise `None`.
     replicas: Option<CatchUp>,
@@ -110,6 +112,7 @@ impl<'a> StepWait<'a> {
             scope: wait::scope(&step.until, context.plan),
             rollback: rollback.with_action(&step.action),
             stall: StallDetector::default(),
+            dead_end: DeadEndTimer::default(),
             replicas: None,
             failed_reads: 0,
             resync_at: context.world.elapsed() + RESYNC_INTERVAL,
@@ -182,6 +185,9 @@ impl<'a> StepWait<'a> {
         let regions_left = rollback::regions_left(until, &observed);
         self.stall.observe(regions_left, self.context.world.elapsed());
         let mut progress = self.rollback.progress(until, &observed);
+        if matches!(progress, StepProgress::Pending { .. }) {
+            self.end_if_hopeless(&observed).await?;
+        }
         if let Until::JobCompleted { object } = until {
             self.job_output = jobs::output(object, &observed);
         }
@@ -204,6 +210,18 @@ impl<'a> StepWait<'a> {
             _ => Vec::new(),
         };
         Ok((progress, counts))
+    }
+
+    /// Fails the step if it has waited long enough for something that only a person can fix.
+    async fn end_if_hopeless(&mut self, observed: &Observed) -> Result<(), StepOutcome> {
+        let found = DeadEnd::find(self.context.plan, self.step, observed);
+        if let Some(why) = self.dead_end.observe(found.as_ref(), self.context.world.elapsed()) {
+            return Err(StepOutcome::TimedOut(why));
+        }
+        if found.is_some_and(|found| found.is_rejected_login()) {
+            self.context.sleep(LOGIN_PAUSE).await?;
+        }
+        Ok(())
     }
 
     /// Reads the objects and databases that a waiting step depends on. If cached data would end the

@@ -12,6 +12,8 @@ const REASONS_MAX: usize = 3;
 
 const NAMES_MAX: usize = 3;
 
+const LOG_LINES_MAX: usize = 5;
+
 /// Event reasons that describe one failed attempt, so a retry may still succeed. The StatefulSet
 /// and Job controllers, external-resizer and the kubelet emit these warnings.
 const ATTEMPT_WARNINGS: [&str; 3] =
@@ -148,9 +150,7 @@ fn diagnose_pod(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Optio
         return Some((1, format!("{name}: {claim}")));
     }
     let scheduled = pod.condition("PodScheduled");
-    let is_scheduled =
-        scheduled.is_none_or(|condition| condition.get("status") != Some(&"False".into()));
-    if !is_scheduled {
+    if pod.is_unschedulable() {
         let message =
             scheduled.and_then(|condition| condition.get("message")).and_then(Value::as_str);
         return Some((
@@ -246,6 +246,19 @@ fn waiting_container(pod: &LiveObject) -> Option<String> {
 /// failure.
 pub fn is_crashing(pod: &LiveObject) -> bool {
     pod.as_pod().all_statuses().any(|status| status.waiting_reason() == Some("CrashLoopBackOff"))
+}
+
+/// Returns the last log lines of a container that has failed, as a sentence to append to another.
+/// Empty if there are none. The kubelet copies them into the pod's status.
+pub fn log_tail(pod: &LiveObject) -> String {
+    let ends = pod.as_pod().all_statuses().filter_map(|status| status.last_termination());
+    let log = ends.filter(|end| end["exitCode"] != 0).find_map(|end| end["message"].as_str());
+    let lines = log.into_iter().flat_map(str::lines).map(str::trim).filter(|line| !line.is_empty());
+    let lines: Vec<&str> = lines.collect();
+    match &lines[lines.len().saturating_sub(LOG_LINES_MAX)..] {
+        [] => String::new(),
+        last => format!(". Its log ends with: {}", last.join(" | ").trim_end_matches('.')),
+    }
 }
 
 fn unbound_claim(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<String> {

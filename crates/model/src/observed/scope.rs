@@ -147,3 +147,21 @@ impl DatabaseScope {
         ports.peek().is_none() || ports.any(|port| port["containerPort"] == self.port)
     }
 }
+
+impl DatabaseScope {
+    /// Returns the fix for a rejected login, as a sentence without its full stop.
+    pub fn login_fix(&self) -> String {
+        match &self.credentials {
+            Some(secret) => format!(
+                "If `password` in Secret `{secret}` has changed, put the database's current \
+                 password in the Secret's key `previous`. If the database's password has changed, \
+                 put it in `password`"
+            ),
+            None => {
+                "Create a Secret with the database's `user` and `password`, and name it in the \
+                     cluster's `credentials`"
+                    .to_owned()
+            }
+        }
+    }
+}

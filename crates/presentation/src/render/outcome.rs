@@ -225,6 +225,16 @@ pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
                  allow `finish-approved`."
             )
         }
+        _ if outcome.has_timed_out() && plan.purpose == PlanPurpose::Apply => format!(
+            "{}Run `{}` for the next step, and then `{command}` again.",
+            if has_started {
+                "Completed steps are not rolled back, and Kubernetes continues any operation that \
+                 has started. "
+            } else {
+                ""
+            },
+            plan.effective_invocation().command("status STACK")
+        ),
         (false, true) => "Create a new plan and apply it.".to_owned(),
         (false, false) => format!("Run `{command}` again to create a new plan."),
         (true, _) => format!(

@@ -274,7 +274,7 @@ fn query_topology(
     let has_secret =
         scope.credentials.as_ref().is_some_and(|name| !scope.generates_password || exists(name));
     if is_password_set && !has_secret && !engine.info().logs_in_with_certificate() {
-        return Err(format!("{} rejected the default password", key.name).into());
+        return Err(Outage::login_rejected(format!("{} rejected the default password", key.name)));
     }
     let query = |statements: &[Statement]| {
         run_statements(cluster, engine, &member, statements).ok_or_else(no_response)

@@ -1,0 +1,111 @@
+//! Ends a wait that cannot succeed until a person acts, long before its timeout.
+
+use std::time::Duration;
+
+use db_engine::engine::host;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::step::{Action, Step, Until};
+use tsinfra_model::wording::seconds;
+
+use super::pods;
+
+/// How long a pod may crash or stay unschedulable. The kubelet's back-off grows to 5 minutes, and a
+/// cluster autoscaler needs a few minutes to add a node.
+const POD_PATIENCE: Duration = Duration::from_secs(300);
+
+/// How long an image pull may fail. The kubelet tries four times in this period.
+const PULL_PATIENCE: Duration = Duration::from_secs(120);
+
+/// How long a login may fail after the apply has changed something. A member that has just started
+/// may not know the password yet.
+const LOGIN_PATIENCE: Duration = Duration::from_secs(60);
+
+/// The pause after a rejected login. Repeated failures can lock the account.
+pub(super) const LOGIN_PAUSE: Duration = Duration::from_secs(15);
+
+/// A problem that Kubernetes and the database do not resolve automatically.
+pub(super) struct DeadEnd {
+    /// The pod with the problem, or `None` for a rejected login.
+    pod: Option<ObjectKey>,
+    patience: Duration,
+    /// False while a crashing container runs, because this start may succeed.
+    is_current: bool,
+    why: String,
+}
+
+impl DeadEnd {
+    /// Returns the first problem that keeps a waiting step from completing.
+    pub(super) fn find(plan: &Plan, step: &Step, observed: &Observed) -> Option<Self> {
+        let mut pods = observed.of_kind(Kind::Pod).filter(|(key, _)| is_awaited(&step.until, key));
+        let of_pod = pods.find_map(|(key, pod)| Self::of_pod(key, pod, observed));
+        of_pod.or_else(|| Self::of_login(plan, step, observed))
+    }
+
+    fn of_pod(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<Self> {
+        let (patience, is_current) = match pod {
+            _ if pod.is_terminating() => return None,
+            _ if pod.as_pod().lacks_image() => (PULL_PATIENCE, true),
+            _ if pod.is_unschedulable() || pods::is_crashing(pod) => (POD_PATIENCE, true),
+            _ if pod.is_crash_looping() => (POD_PATIENCE, false),
+            _ => return None,
+        };
+        let (_, why) = pods::why_pod_not_ready(key, pod, observed)?;
+        Some(Self { pod: Some(key.clone()), patience, is_current, why: why + &pods::log_tail(pod) })
+    }
+
+    fn of_login(plan: &Plan, step: &Step, observed: &Observed) -> Option<Self> {
+        let why = observed.databases.iter().find_map(|(cluster, view)| match view {
+            DatabaseView::Unreachable { why } if why.is_login_rejected() => {
+                let fix = plan.database(cluster)?.login_fix();
+                Some(format!("the database rejects the login: {why}. {fix}"))
+            }
+            _ => None,
+        })?;
+        let follows_change = step.action != Action::Await || !step.after.is_empty();
+        let patience = if follows_change { LOGIN_PATIENCE } else { Duration::ZERO };
+        Some(Self { pod: None, patience, is_current: true, why })
+    }
+
+    pub(super) fn is_rejected_login(&self) -> bool {
+        self.pod.is_none()
+    }
+}
+
+fn is_awaited(until: &Until, pod: &ObjectKey) -> bool {
+    match until {
+        Until::RolledOut { object, .. } | Until::Started { object, .. } => {
+            tsinfra_model::names::set_of_pod(pod).as_ref() == Some(object)
+        }
+        Until::MemberRejoined { object, .. } | Until::Restarted { object, .. } => object == pod,
+        Until::Joined { addresses, .. } => {
+            let prefix = addresses.range(pod.name.clone()..);
+            prefix
+                .take_while(|address| address.starts_with(&pod.name))
+                .any(|address| host(address) == pod.name)
+        }
+        _ => false,
+    }
+}
+
+/// Measures how long the same pod, or the login, has had a problem.
+#[derive(Default)]
+pub(super) struct DeadEndTimer {
+    pod: Option<ObjectKey>,
+    since: Option<Duration>,
+}
+
+impl DeadEndTimer {
+    /// Records the result of one poll. Returns the reason to end the wait, if it is time.
+    pub(super) fn observe(&mut self, found: Option<&DeadEnd>, now: Duration) -> Option<String> {
+        let since = self.since.take().filter(|_| found.is_some_and(|found| found.pod == self.pod));
+        let (found, since) = (found?, since.unwrap_or(now));
+        *self = Self { pod: found.pod.clone(), since: Some(since) };
+        let waited = seconds(found.patience.as_secs());
+        (found.is_current && now >= since + found.patience).then(|| match found.patience {
+            Duration::ZERO => found.why.clone(),
+            _ => format!("no progress for {waited}: {}", found.why),
+        })
+    }
+}
