@@ -5,6 +5,7 @@ mod certificates;
 pub mod disks;
 mod problems;
 mod health;
+mod nodes;
 mod upgrade;
 pub mod replication;
 pub mod tolerance;
@@ -109,6 +110,9 @@ fn next_for_problem(
         ));
         return advice(why, &format!("start STACK {address}"));
     }
+    if let Some(why) = health::rejected_login(survey) {
+        return advice(format!("{why}. Then run:"), "apply STACK");
+    }
     let problem = problems::first(survey, now);
     // An expired certificate explains an outage, and an expiring one matters more than a member
     // that is starting.
@@ -133,6 +137,10 @@ fn next_for_problem(
             .or_else(|| advice(why.to_owned(), command_for_plan(moves?)));
     };
     let HealthProblem { member, why, is_transient, is_explained_by_plan } = &problem;
+    if let Some(advice) = member.as_ref().and_then(|pod| nodes::next(survey, pod, why, invocation))
+    {
+        return Some(advice);
+    }
     let Some(plan) = plan.filter(|_| !is_explained_by_plan) else {
         return advice(format!("{why}."), "plan STACK");
     };
@@ -166,10 +174,7 @@ fn next_for_problem(
     if plan.steps.values().any(|step| !step.is_passive()) {
         return advice(format!("{why}."), command_for_plan(plan));
     }
-    Some(Advice {
-        command: diagnostic_command(survey, invocation, &problem),
-        why: format!("{why}."),
-    })
+    Some(diagnosis(survey, invocation, &problem))
 }
 
 /// Reports a database outage while an apply holds the lock. An apply can wait a long time, but
@@ -235,33 +240,47 @@ fn after_dead_holder(lock: &StackLock, invocation: &Invocation) -> Advice {
     Advice { why, command: invocation.command(next) }
 }
 
-/// Returns the command that shows why a member is not running, for problems that no apply fixes.
-fn diagnostic_command(
-    survey: &StackSurvey,
-    invocation: &Invocation,
-    problem: &HealthProblem,
-) -> String {
-    let target = connection(&survey.stack);
-    match &problem.member {
-        Some(pod) if target != Connection::Sandbox => {
-            let what = if survey.observed.objects.get(pod).is_some_and(pods::is_crashing) {
-                format!("logs {} --previous", pod.name)
-            } else {
-                format!("describe pod {}", pod.name)
-            };
-            kubectl(&target, &survey.stack.namespace, &what)
+/// Returns the advice for a problem that no apply fixes. An apply would only time out.
+fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProblem) -> Advice {
+    let (model, target) = (survey.model(), connection(&survey.stack));
+    let HealthProblem { member, why, .. } = problem;
+    let Some((pool, member)) = member.as_ref().and_then(|pod| model.member(pod)) else {
+        return Advice { why: format!("{why}."), command: invocation.command("apply STACK") };
+    };
+    let (name, namespace) = (&member.key.name, &survey.stack.namespace);
+    // The sandbox has no logs, and its members fail because of injected failures.
+    let inspect = |arguments: String, fault: &str| match target {
+        Connection::Sandbox => format!("tsinfra sandbox recover {fault}"),
+        _ => kubectl(&target, namespace, &arguments),
+    };
+    match member.pod {
+        Some(pod) if pod.is_unschedulable() => Advice {
+            why: format!(
+                "{why}. Add a node that can run the pod, or uncordon one. Then check again:"
+            ),
+            command: invocation.command("status STACK"),
+        },
+        Some(pod) if pods::is_crashing(pod) || pod.is_crash_looping() => {
+            let failed_node =
+                member.node.filter(|_| member.live_node().is_some_and(|node| !node.is_ready()));
+            Advice {
+                why: format!(
+                    "{why}{}. Fix the cause that the log shows, and the member restarts automatically.",
+                    pods::log_tail(pod)
+                ),
+                command: inspect(format!("logs {name} --previous"), failed_node.unwrap_or(name)),
+            }
         }
-        // An apply would only time out. The sandbox has no logs, and its members crash because of
-        // injected failures.
-        Some(pod) if survey.observed.objects.get(pod).is_some_and(pods::is_crashing) => {
-            let node = survey.observed.objects.get(pod).and_then(|live| live.as_pod().node_name());
-            let is_down = |node: &&str| {
-                survey.observed.node(node).flatten().is_some_and(|live| !live.is_ready())
-            };
-            format!("tsinfra sandbox recover {}", node.filter(is_down).unwrap_or(&pod.name))
+        _ if target == Connection::Sandbox && (member.has_topology || !member.is_serving()) => {
+            Advice { why: format!("{why}."), command: invocation.command("apply STACK") }
         }
-        // An apply waits for the missing member and reports the cause.
-        _ => invocation.command("apply STACK"),
+        _ => Advice {
+            why: format!("{why}."),
+            command: inspect(
+                format!("describe pod {name}"),
+                &format!("cluster.{}", pool.cluster.name),
+            ),
+        },
     }
 }
 

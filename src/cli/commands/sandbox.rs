@@ -61,7 +61,7 @@ enum SandboxCommand {
         /// Node name, zone, pod name, `cluster.NAME`, `repository` or `repository-data`
         name: String,
     },
-    /// Clear a failure
+    /// Clear a failure, or add a node in place of a deleted one
     Recover {
         /// Node name, zone, pod name, `cluster.NAME`, `repository` or `repository-data` [default:
         /// all failures]

@@ -38,6 +38,18 @@ pub(super) fn outage(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option
     }
 }
 
+/// Describes a rejected login and its fix, without the last full stop. While a member is down, the
+/// database may only be unable to check the password.
+pub(super) fn rejected_login(survey: &StackSurvey) -> Option<String> {
+    survey.model().clusters.iter().find_map(|cluster| {
+        let why = cluster.outage.filter(|why| why.is_login_rejected())?;
+        let (address, fix) = (&cluster.address, cluster.database.login_fix());
+        let is_up = cluster.members().all(|member| member.is_serving());
+        is_up
+            .then(|| format!("The database of {address} runs, but rejects the login: {why}. {fix}"))
+    })
+}
+
 /// True if a cluster is down on purpose, so that its missing members are not a problem.
 pub(super) fn is_stopped(survey: &StackSurvey, name: &str) -> bool {
     survey.observed.shutdown(&survey.stack.name, name).is_some()

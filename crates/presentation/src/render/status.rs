@@ -161,6 +161,9 @@ pub fn database_line(cluster: &DesiredCluster, observed: &Observed) -> String {
                 _ => line,
             }
         }
+        Some(DatabaseView::Unreachable { why }) if why.is_login_rejected() => {
+            "the database rejects the login".to_owned()
+        }
         Some(DatabaseView::Unreachable { why }) => {
             let is_stuck = observed.is_leader_hung(
                 &cluster.database,

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use tsinfra_model::k8s::fields::path::touches;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::k8s::fields::{hex, names};
-use tsinfra_model::k8s::object::{ANNOTATION_RESTARTED, Kind, ObjectKey};
+use tsinfra_model::k8s::object::{ANNOTATION_RESTARTED, Kind, Labels, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Managers, WarningEvent};
 
 use super::backups::state::SimBackups;
@@ -62,6 +62,9 @@ pub struct SimCluster {
     /// The space in use on each PVC. Only tests set it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub used_bytes: BTreeMap<ObjectKey, u64>,
+    /// The Nodes that the user has deleted, with their labels. No stack brings them back.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub deleted_nodes: BTreeMap<String, Labels>,
     /// A cache that records which simulated controllers have no work, so that a simulation step can
     /// skip them.
     #[serde(skip)]

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, Labels, ObjectKey, text_map};
 use tsinfra_model::lock::{StackLock, next_epoch};
 use tsinfra_model::stack::nearest::nearest;
 use tsinfra_model::wording::summarize_names;
 
 use super::cluster::SimCluster;
+use super::controllers::nodes::add_node;
 use super::fault_state::{DatabaseFault, FaultTarget};
 
 /// The duration of a failure that is not ended explicitly: longer than any sandbox session.
@@ -34,10 +35,14 @@ impl SimCluster {
             "repository-data" => return Ok(FaultTarget::RepositoryData),
             _ => {}
         }
-        let nodes = self.keys_of(Kind::Node).into_iter();
+        let deleted =
+            self.deleted_nodes.keys().map(|name| ObjectKey::cluster_scoped(Kind::Node, name));
+        let nodes = self.keys_of(Kind::Node).into_iter().chain(deleted);
         let nodes =
             nodes.map(|key| ([key.name.clone(), key.to_string()], FaultTarget::Node(key.name)));
-        let zones = self.zones().into_keys();
+        let emptied = self.deleted_nodes.values().filter_map(|labels| labels.get(LABEL_ZONE));
+        let zones =
+            BTreeSet::from_iter(self.zones().into_keys().chain(emptied.cloned())).into_iter();
         let zones =
             zones.map(|zone| ([zone.clone(), format!("Zone/{zone}")], FaultTarget::Zone(zone)));
         let pods = self.keys_of(Kind::Pod).into_iter();
@@ -92,13 +97,26 @@ impl SimCluster {
             (cluster.remaining_faults(), cluster.backups.is_unreachable, cluster.backups.is_corrupt)
         };
         let before = faults(self);
+        let has_added = self.replace_deleted_nodes(target);
         match target {
             Some(target) => self.clear_fault(target),
             None => self.clear_faults(),
         }
-        let has_ended = faults(self) != before;
+        let has_ended = has_added || faults(self) != before;
         self.advance(DETECTION_TIME);
         has_ended
+    }
+
+    /// Adds a node in place of each deleted one that `target` covers. Returns whether it added any.
+    fn replace_deleted_nodes(&mut self, target: Option<&FaultTarget>) -> bool {
+        let is_covered = |name: &String, labels: &mut Labels| match target {
+            Some(FaultTarget::Node(node)) => node == name,
+            Some(FaultTarget::Zone(zone)) => labels.get(LABEL_ZONE) == Some(zone),
+            other => other.is_none(),
+        };
+        let covered = Vec::from_iter(self.deleted_nodes.extract_if(.., is_covered));
+        covered.iter().for_each(|(name, labels)| add_node(self, name, labels));
+        !covered.is_empty()
     }
 
     /// Cordons or uncordons a node as `kubectl` does, with the taint that the node controller adds.
@@ -120,6 +138,10 @@ impl SimCluster {
     /// Deletes an object as `kubectl delete` does. Returns whether it existed.
     pub fn delete_manually(&mut self, object: &ObjectKey) -> bool {
         let exists = self.get(object).is_some();
+        if let Some(node) = self.get(object).filter(|_| object.kind == Kind::Node) {
+            let labels = text_map(node["metadata"].get("labels"));
+            self.deleted_nodes.insert(object.name.clone(), labels);
+        }
         self.delete(object);
         self.advance(DETECTION_TIME);
         exists

@@ -165,7 +165,9 @@ fn nodes_needed(pool: &Pool) -> usize {
 /// Adds the missing prerequisites. Never removes anything or changes a label's value.
 pub(super) fn add_missing(cluster: &mut SimCluster, prerequisites: &Prerequisites) {
     for (name, labels) in &prerequisites.nodes {
-        add_node(cluster, name, labels);
+        if !cluster.deleted_nodes.contains_key(name) {
+            add_node(cluster, name, labels);
+        }
     }
     for (labels, at_least) in &prerequisites.node_groups {
         label_nodes(cluster, labels, *at_least);
@@ -197,7 +199,8 @@ fn label_nodes(cluster: &mut SimCluster, labels: &Labels, at_least: usize) {
     let required = json!(labels);
     let has_them = |node: &Value| has_labels(at(node, "/metadata/labels"), &required);
     let matching = cluster.of_kind(Kind::Node).filter(|(_, node)| has_them(node)).count();
-    let mut missing = at_least.saturating_sub(matching);
+    let deleted = cluster.deleted_nodes.values().filter(|own| has_labels(&json!(own), &required));
+    let mut missing = at_least.saturating_sub(matching + deleted.count());
     let can_label = |_: &ObjectKey, node: &Value| {
         let node_labels = at(node, "/metadata/labels");
         let mut all = labels.iter();
@@ -214,7 +217,7 @@ fn label_nodes(cluster: &mut SimCluster, labels: &Labels, at_least: usize) {
     // A hostname selector matches a single node, which was already created by name.
     while missing > 0 && !labels.contains_key("kubernetes.io/hostname") {
         let name = format!("worker-{number}");
-        if cluster.node(&name).is_none() {
+        if cluster.node(&name).is_none() && !cluster.deleted_nodes.contains_key(&name) {
             add_node(cluster, &name, labels);
             missing -= 1;
         }

@@ -11,7 +11,8 @@ use crate::planner::findings::{RefusalDraft, consent_flags};
 /// The fix for a member on a failed node whose volume is not tied to that node.
 pub const FIX_RESCHEDULE: &str = "delete the failed Node object or taint it with \
                                   node.kubernetes.io/out-of-service, so that Kubernetes \
-                                  reschedules the pod on another node with its data intact";
+                                  reschedules the pod on another node with its data intact. A zonal \
+                                  volume needs a node in its zone";
 
 /// Describes the data that force-removing a member loses. `None` if all of the member's data has
 /// other replicas.

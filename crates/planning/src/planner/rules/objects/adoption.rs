@@ -103,7 +103,8 @@ pub fn check_eject(input: &PlanInput<'_>) -> Findings {
         return Findings::default();
     }
     let reason = "the CronJob would keep running tsinfra after the eject";
-    let help = "remove `[unattended]` from the stack, and run `tsinfra apply STACK` first";
+    let help = "remove `[unattended]`, and the backups' `schedule` and `drill`, from the stack. Then \
+                run `tsinfra apply STACK`";
     Findings::blocked(cron_job, Rule::Declared, reason, help)
 }
 

@@ -1,0 +1,66 @@
+//! The advice for a member that lacks a Kubernetes node, but whose volumes can follow it.
+
+use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
+use tsinfra_model::k8s::scheduling;
+use tsinfra_model::plan::Connection;
+use tsinfra_model::plan::invocation::{Invocation, kubectl, quoted};
+use tsinfra_planning::desired::storage::node_of_volume;
+use tsinfra_planning::survey::{StackSurvey, connection};
+
+use super::Advice;
+
+/// Returns the advice for a member on a failed node, or in a zone without a usable node. `problem`
+/// describes the member's state.
+pub(super) fn next(
+    survey: &StackSurvey,
+    pod: &ObjectKey,
+    problem: &str,
+    invocation: &Invocation,
+) -> Option<Advice> {
+    let (model, target) = (survey.model(), connection(&survey.stack));
+    let (pool, member) = model.member(pod)?;
+    let volumes: Vec<_> =
+        member.storage.iter().map(|storage| storage.volume).collect::<Option<_>>()?;
+    if volumes.iter().any(|volume| node_of_volume(&volume.value).is_some()) {
+        return None;
+    }
+    let has_node = |zone: &&str| {
+        let nodes = survey.observed.of_kind(Kind::Node).map(|(_, node)| node);
+        let mut in_zone = nodes.filter(|node| node.label(LABEL_ZONE) == Some(zone));
+        in_zone.any(|node| scheduling::accepts(pool.template(), &node.value))
+    };
+    let has_nodes = survey.observed.of_kind(Kind::Node).next().is_some();
+    let empty_zone = member.volume_zone().filter(|zone| has_nodes && !has_node(zone));
+    let zone_note = empty_zone
+        .map(|zone| format!(" The member's volume is in {zone}, which has no usable node."))
+        .unwrap_or_default();
+    if let Some(node) =
+        member.node.filter(|_| member.live_node().is_some_and(|node| !node.is_ready()))
+    {
+        let add = empty_zone.map(|zone| format!("add a node in {zone}, and ")).unwrap_or_default();
+        let why = format!(
+            "{problem}.{zone_note} If {node} is powered off and will not recover, {add}delete the \
+             Node. The member then restarts on another node with its data:"
+        );
+        let command = match target {
+            Connection::Sandbox => format!("tsinfra sandbox delete Node/{node}"),
+            _ => {
+                kubectl(&target, &survey.stack.namespace, &format!("delete node {}", quoted(node)))
+            }
+        };
+        return Some(Advice { why, command });
+    }
+    let zone = empty_zone.filter(|_| member.pod.is_some_and(|pod| pod.is_unschedulable()))?;
+    let simulate = match target {
+        Connection::Sandbox => {
+            format!(" In the sandbox, `tsinfra sandbox recover {zone}` adds it.")
+        }
+        _ => String::new(),
+    };
+    let why = format!(
+        "{} is unschedulable.{zone_note} Add a node in {zone}, or uncordon one.{simulate} Then \
+         check again:",
+        pod.name
+    );
+    Some(Advice { why, command: invocation.command("status STACK") })
+}
