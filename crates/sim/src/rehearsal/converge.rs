@@ -3,7 +3,6 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use tsinfra_execution::apply::StepOutcome;
@@ -55,10 +54,8 @@ pub(super) async fn converge(
         last = describe_end(end.as_ref());
         let fix = end.and_then(Result::ok).and_then(|run| find_fix(scene, trial, &run));
         reruns += usize::from(fix.is_none() || scene.fixes.get() >= MAX_FIXES);
-        match follow_fixes(&SimulatedUser { scene, trial, executor }, fix, &mut consents).await {
-            ControlFlow::Continue(edited) => stack = edited.map_or(stack, Cow::Owned),
-            ControlFlow::Break(()) => return reruns,
-        }
+        let user = SimulatedUser { scene, trial, executor };
+        stack = follow_fixes(&user, fix, &mut consents).await.map_or(stack, Cow::Owned);
         scene.advance(DELIVERY_PAUSE);
     }
     scene.monitor.borrow_mut().report(format!("not converged after {RERUNS_MAX} runs: {last}"));
@@ -78,19 +75,17 @@ fn describe_end(end: Option<&ActorResult>) -> String {
 }
 
 /// Follows the fix that a refusal suggests. If the fix runs an apply that suggests another fix,
-/// follows the next fix. Returns the stack if a fix edited it, or `Break` if the user can do
-/// nothing.
+/// follows the next fix. Returns the stack if a fix edited it.
 async fn follow_fixes(
     user: &SimulatedUser<'_, impl Executor>,
     mut fix: Option<Fix>,
     consents: &mut Vec<String>,
-) -> ControlFlow<(), Option<Stack>> {
+) -> Option<Stack> {
     let SimulatedUser { scene, trial, .. } = *user;
     let (all, mut edited) = (&Selection::default(), None);
     while let Some(next) = fix.take().filter(|_| scene.fixes.get() < MAX_FIXES) {
         scene.fixes.set(scene.fixes.get() + 1);
         match next {
-            Fix::Unavailable => return ControlFlow::Break(()),
             Fix::Consent(more) => {
                 consents.extend(more);
                 scene.monitor.borrow_mut().allow_colocation(consents);
@@ -128,7 +123,7 @@ async fn follow_fixes(
             }
         }
     }
-    ControlFlow::Continue(edited)
+    edited
 }
 
 /// Returns the fix that a run suggests.

@@ -43,9 +43,6 @@ pub(super) enum Fix {
     Relabel(ObjectKey),
     /// Restores the volumes of a database from a backup.
     RestoreVolumes,
-    /// The fix is to put a removed pool back into the stack, but the trial does not have the pool's
-    /// declaration.
-    Unavailable,
 }
 
 impl Fix {
@@ -75,7 +72,7 @@ impl Fix {
             });
         }
         if help.contains("] back into the stack") {
-            let Some(previous) = previous else { return Some(Self::Unavailable) };
+            let previous = previous?;
             let ResourceAddress::Pool(cluster, pool) = word("put [")?.parse().ok()? else {
                 return None;
             };
