@@ -1,5 +1,6 @@
 //! `tsinfra init`: creates a starter stack file.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -13,13 +14,13 @@ use crate::cli::options::TargetOptions;
 use crate::cli::output::screen::Screen;
 use crate::cli::worlds::{self, AccessMode};
 use crate::cli::{planning, value_parsers};
-use crate::k8s::object::{Kind, Labels};
+use crate::k8s::object::{Kind, LABEL_ZONE, Labels};
 use crate::k8s::scheduling;
 use crate::k8s::views::PodView;
 use crate::observed::{ListRequest, Observed, ReadScope};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
-use crate::render::starter::{self, StarterOptions, VolumeSource};
+use crate::render::starter::{self, StarterOptions, StarterProfile, VolumeSource};
 use crate::stack::Reclaim;
 use crate::world::World as _;
 use crate::{language, live};
@@ -31,6 +32,9 @@ Examples:
 
   # Create a stack for IoTDB on local volumes
   tsinfra init plant.toml --engine iotdb --disks local
+
+  # Create a production stack, with zones, backups and unattended runs
+  tsinfra init plant.toml --engine iotdb --disks csi --production
 
   # Print the stack instead of writing a file
   tsinfra init - --engine kaiwudb --disks csi
@@ -61,6 +65,9 @@ pub(crate) struct InitOptions {
     /// its CSI volumes unless the StorageClass retains them
     #[arg(long)]
     throwaway: bool,
+    /// Run the cluster in three zones, with scheduled backups, drills and unattended repairs
+    #[arg(long, conflicts_with = "throwaway")]
+    production: bool,
 }
 
 /// The value of `--disks`.
@@ -112,16 +119,13 @@ pub(crate) fn run(options: &InitOptions, env: &CommandEnv) -> Result<Exit, Comma
     };
     let current = || live::current_context(target.kubeconfig.as_deref());
     let context = target.context.clone().or_else(current).filter(|_| !target.sandbox);
-    let is_throwaway = options.throwaway;
-    let starter = StarterOptions {
-        name,
-        namespace,
-        context,
-        file: file.clone(),
-        engine,
-        disks,
-        is_throwaway,
+    let profile = match (options.throwaway, options.production) {
+        (true, _) => StarterProfile::Throwaway,
+        (_, true) => StarterProfile::Production,
+        _ => StarterProfile::Protected,
     };
+    let starter =
+        StarterOptions { name, namespace, context, file: file.clone(), engine, disks, profile };
     let text = starter::text(&starter);
     if is_stdout {
         screen.print(&text);
@@ -220,13 +224,18 @@ fn read_cluster(target: &TargetOptions, screen: &Screen) -> Observed {
     observed.unwrap_or_default()
 }
 
-/// Returns the schedulable nodes' hostname labels, which local volumes are bound to.
+/// Returns the schedulable nodes' hostname labels, which local volumes are bound to. The first
+/// nodes are in different zones.
 fn schedulable_nodes(observed: &Observed) -> Vec<String> {
     let any_pod = PodView(&serde_json::Value::Null);
     let nodes = observed
         .of_kind(Kind::Node)
         .map(|(_, node)| node)
         .filter(|node| scheduling::accepts(any_pod, &node.value));
+    let mut zones = BTreeSet::new();
+    let (first, others): (Vec<_>, Vec<_>) =
+        nodes.partition(|node| zones.insert(node.label(LABEL_ZONE)));
+    let nodes = first.into_iter().chain(others);
     nodes.filter_map(|node| Some(node.label("kubernetes.io/hostname")?.to_owned())).collect()
 }
 

@@ -1,5 +1,7 @@
 //! Generates a small, complete starter stack, with comments on the values to change.
 
+mod production;
+
 use db_engine::cluster::{EngineKind, KaiwudbVariant, Role};
 use db_engine::drivers::driver;
 use sha2::{Digest as _, Sha256};
@@ -19,9 +21,17 @@ pub struct StarterOptions {
     pub file: String,
     pub engine: EngineKind,
     pub disks: VolumeSource,
-    /// True for a disposable cluster: it has no deletion protection, and its CSI volumes are
-    /// deleted with it.
-    pub is_throwaway: bool,
+    pub profile: StarterProfile,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StarterProfile {
+    /// A disposable cluster: it has no deletion protection, and its CSI volumes are deleted with
+    /// it.
+    Throwaway,
+    Protected,
+    /// A protected cluster in three zones, with backups and unattended runs.
+    Production,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +76,9 @@ pub fn text(starter: &StarterOptions) -> String {
 }
 
 fn unformatted_text(starter: &StarterOptions) -> String {
-    let StarterOptions { name, namespace, context, file, engine, disks, is_throwaway } = starter;
+    let StarterOptions { name, namespace, context, file, engine, disks, profile } = starter;
+    let is_throwaway = *profile == StarterProfile::Throwaway;
+    let is_production = *profile == StarterProfile::Production;
     let (driver, title, word) = (driver(*engine), engine.title(), engine.as_str());
     // Control members need little space, so they get their own tier and cannot take a data volume.
     let has_control_pool = driver.info().voters_count().is_none()
@@ -99,11 +111,14 @@ fn unformatted_text(starter: &StarterOptions) -> String {
     }
     let reclaim = match disks {
         VolumeSource::Csi(Some((_, Reclaim::Retain))) => "\"retain\"",
-        _ if *is_throwaway => "\"delete\"",
+        _ if is_throwaway => "\"delete\"",
         _ => "\"retain\"    # `destroy` and scale-in keep the volumes",
     };
     for (tier, size) in &tiers {
         text.push_str(&storage(word, disks, tier, size, reclaim));
+        if is_production && *disks == VolumeSource::Csi(None) {
+            text.push_str("expandable = true\n");
+        }
     }
     text.push_str(&format!(
         "\n[cluster.db]\nengine  = \"{word}\"\nversion = \"{}\"\n",
@@ -113,6 +128,12 @@ fn unformatted_text(starter: &StarterOptions) -> String {
         text.push_str("protect = true    # `destroy` requires --consent cluster.db\n");
     }
     text.push_str(&security(*engine));
+    text.push_str(&if is_production {
+        production::replication(*engine)
+    } else {
+        "# To survive the loss of a zone, set `spread = \"zone\"` before the first apply.\n"
+            .to_owned()
+    });
     for (tier, size) in tiers {
         let (role, memory, note) = match tier {
             "meta" => ("control", "2Gi", "stores metadata; use an odd number of members"),
@@ -125,6 +146,11 @@ fn unformatted_text(starter: &StarterOptions) -> String {
             if tier == "meta" { "config" } else { "data" },
             " ".repeat(16 - role.len()),
         ));
+    }
+    if is_production {
+        let is_local = matches!(disks, VolumeSource::Local(_));
+        let drill_path = is_local.then(|| format!("/data/{word}/drill"));
+        text.push_str(&production::operations(name, drill_path.as_deref()));
     }
     text
 }
@@ -142,8 +168,7 @@ fn security(engine: EngineKind) -> String {
         EngineKind::Kaiwudb(_) => String::new(),
     };
     keys + "network_policy = { clients = [{ labels = {} }] }    # admits clients only from this \
-            namespace\n# To survive the loss of a zone, set `spread = \"zone\"` before the first \
-            apply.\n"
+            namespace\n"
 }
 
 /// Returns the `[storage.TIER]` TOML table for one tier, with enough volumes for the pool that uses

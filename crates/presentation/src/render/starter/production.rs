@@ -1,0 +1,56 @@
+//! The parts that `init --production` adds to a starter stack.
+
+use db_engine::cluster::EngineKind;
+
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+/// Returns the last keys of the cluster's table, and the engine's tables.
+pub(super) fn replication(engine: EngineKind) -> String {
+    let tables = match engine {
+        EngineKind::Iotdb => {
+            r#"
+# IoTDB ignores zones when it places new regions, so each zone has exactly one DataNode.
+[cluster.db.iotdb]
+schema_replication = 3
+data_replication = 2 # cannot be changed later
+"#
+        }
+        EngineKind::Tdengine => {
+            r#"
+# TDengine ignores zones when it places new vgroups, so each zone has exactly one dnode.
+[cluster.db.tdengine]
+mnodes = 3
+settings = { supportVnodes = 32 } # the most vgroups that the cluster can hold
+
+[cluster.db.database.metrics] # declare every database, because TDengine's default is 1 replica
+replica = 3
+vgroups = 4 # cannot be changed later
+"#
+        }
+        EngineKind::Kaiwudb(_) => "",
+    };
+    format!("spread = \"zone\" # requires nodes in three zones\n{tables}")
+}
+
+/// Returns the tables of the backups and of the unattended runs.
+pub(super) fn operations(stack: &str, drill_path: Option<&str>) -> String {
+    let drill_path =
+        drill_path.map(|path| format!("drill_path = \"{path}\"\n")).unwrap_or_default();
+    format!(
+        r#"
+[backup.nightly]
+cluster = "db"
+repository = "s3:https://s3.example.com/backups/{stack}" # your store and bucket
+secret = "backup-login" # create it with RESTIC_PASSWORD and the store's keys
+schedule = "30 2 * * *"
+drill = "0 4 * * sun" # verifies the newest backup by restoring it
+{drill_path}keep = {{ daily = 7, weekly = 4, monthly = 12 }}
+max_age = "26h"
+before_risky_steps = true
+
+[unattended]
+image = "registry.example.com/tsinfra:{RELEASE}" # your copy of the tsinfra image
+allow = ["backup", "drill", "restore-objects", "renew-certificates", "restart-stuck"]
+"#
+    )
+}
