@@ -87,6 +87,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::AfterChanges(removals::warn_permanent_members),
     Check::AfterChanges(tiers::warn_shared_nodes),
     Check::Stack(membership::spread::warn_crowded),
+    Check::Cluster(membership::zone_quorum::warn),
 ];
 
 /// Computes the object changes of an apply, and the refusals and notes that do not depend on its

@@ -17,3 +17,4 @@ pub mod node_volumes;
 pub mod failed_members;
 pub mod down_members;
 pub mod restarts;
+pub mod zone_quorum;

@@ -44,6 +44,7 @@ pub fn needs_node_list(
             || stack.unattended.is_some()
                 && !observed.objects.contains_key(&cron_job_key(&stack.namespace, &stack.name))
             || spread::report::needs_nodes(desired, observed)
+            || super::zone_quorum::needs_nodes(observed)
             || desired
                 .clusters
                 .values()
