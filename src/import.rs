@@ -8,14 +8,16 @@ mod document;
 mod pod;
 pub mod report;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use audit::AuditFinding;
 use db_engine::drivers::driver;
 use db_engine::engine::{COPY_THE_DATA, EffectiveSetting, ForeignConfig, Topology, Unsupported};
 
 use crate::backup::request::{DataRequest, DataResponse};
+use crate::desired::{self, pod::differences};
 use crate::k8s::object::{Kind, Labels, ObjectKey};
+use crate::k8s::views::StatefulSetView;
 use crate::observed::foreign::owners::{self, PreviousOwner};
 use crate::observed::foreign::{self, ForeignSet, VolumeLayout};
 use crate::observed::{DatabaseScope, ListRequest, Observed, ReadScope};
@@ -45,6 +47,8 @@ pub struct Imported {
     pub findings: Vec<AuditFinding>,
     /// The parts of the old pod templates that the stack lacks, each with the reason.
     pub omissions: Vec<String>,
+    /// The differences between the old pod templates and the new ones, by StatefulSet.
+    pub differences: BTreeMap<String, Vec<String>>,
     /// The consents that the first apply needs.
     pub consents: BTreeSet<String>,
 }
@@ -125,7 +129,22 @@ pub async fn import(
         stack.clusters.values().flat_map(|cluster| foreign::objects(&stack, &observed, cluster));
     let previous = objects.flat_map(|(_, live)| PreviousOwner::of(live));
     let consents = previous.map(|owner| owner.address()).collect();
-    Ok(Imported { findings: audit::findings(&cluster, &stack), text, stack, omissions, consents })
+    let (findings, differences) =
+        (audit::findings(&cluster, &stack), template_differences(&cluster, &stack));
+    Ok(Imported { text, stack, findings, omissions, differences, consents })
+}
+
+fn template_differences(
+    cluster: &FoundCluster<'_>,
+    stack: &Stack,
+) -> BTreeMap<String, Vec<String>> {
+    let desired = desired::build(stack, &Observed::default());
+    let compare = |FoundPool { set, .. }: &FoundPool<'_>| {
+        let new = StatefulSetView(&desired.objects.get(set.key)?.manifest).template();
+        let lines = differences::list(set.live.as_set().template(), set.container, new);
+        Some((set.key.name.clone(), lines))
+    };
+    cluster.pools.iter().filter_map(compare).collect()
 }
 
 async fn read_namespace(world: &dyn World, namespace: &str) -> Result<Observed, ReadError> {

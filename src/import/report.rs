@@ -42,6 +42,10 @@ pub fn report(imported: &Imported, file: &str) -> String {
         lines.push("\nNot carried over. Members lose these at their next restart:".to_owned());
         lines.extend(imported.omissions.iter().map(|omission| paragraph(omission, "  - ", "    ")));
     }
+    for (set, differences) in &imported.differences {
+        lines.push(format!("\nThe next restart changes the pods of {}:", escape_untrusted(set)));
+        lines.extend(differences.iter().map(|difference| paragraph(difference, "  - ", "    ")));
+    }
     if !imported.findings.is_empty() {
         lines.push("\nFindings:".to_owned());
         for finding in &imported.findings {
@@ -65,6 +69,7 @@ pub fn json(imported: &Imported, file: &str) -> Value {
         "format_version": FORMAT_VERSION,
         "stack": imported.text,
         "not_carried_over": imported.omissions,
+        "template_differences": imported.differences,
         "findings": Vec::from_iter(imported.findings.iter().map(finding)),
         "consents": imported.consents,
         "command": takeover_command(imported, file),

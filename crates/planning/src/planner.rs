@@ -80,6 +80,7 @@ fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
     if draft.converges(input) {
         draft.findings.merge(restarts::refuse_other_changes(input, draft));
         draft.findings.merge(restarts::note_pending(input, draft));
+        draft.findings.merge(restarts::note_replaced_templates(input, draft));
         draft.findings.merge(setting_changes::report(input, draft));
         draft.findings.merge(region_memory::refuse(input, &draft.changes));
         draft.findings.merge(memory::warn(input, draft));

@@ -1,6 +1,7 @@
 //! Builds a pool's pod template from the database engine's container settings and the user's pod
 //! settings.
 
+pub mod differences;
 pub mod images;
 pub mod member_pod;
 pub mod keepalive;

@@ -107,7 +107,8 @@ pub fn dropped(manifest: &Value, live: &Value, managers: &FieldOwners) -> BTreeS
     found.collect()
 }
 
-fn is_default(field: &str, value: &Value) -> bool {
+/// True if the API server fills in this value for a field that a manifest omits.
+pub fn is_default(field: &str, value: &Value) -> bool {
     let text = value.to_string();
     ["null", "{}"].contains(&text.as_str())
         || SERVER_CHOSEN.contains(&field)

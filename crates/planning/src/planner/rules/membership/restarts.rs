@@ -8,6 +8,7 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange, Plan, Refusal};
 use tsinfra_model::wording::summarize_names;
 
+use crate::desired::pod::differences;
 use crate::model::upgrade::pod_version;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::objects::differences::{is_in_template, restarts_members};
@@ -41,6 +42,27 @@ pub fn note_pending(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
             );
             found.note_for(cluster.pools.iter().map(|pool| &pool.stateful_set), text);
         }
+    }
+    found
+}
+
+/// Lists what changes in the pods that a plan restarts for the first time after a takeover.
+pub fn note_replaced_templates(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
+    let mut found = Findings::default();
+    for pool in input.model.pools() {
+        let restarted =
+            pool.members.iter().filter(|member| draft.steps.contains(&delete_id(&member.key)));
+        let inherited = restarted
+            .filter_map(|member| member.pod)
+            .find(|pod| pod.label(LABEL_INHERITED).is_some());
+        let Some(old) = inherited.map(|pod| pod.as_pod()) else { continue };
+        let Some(database) = old.main_container() else { continue };
+        let text = format!(
+            "The restart replaces the previous owner's pod template in {}: {}.",
+            pool.address,
+            differences::list(old, database, pool.template()).join("; ")
+        );
+        found.note_for([&pool.stateful_set], text);
     }
     found
 }
