@@ -139,8 +139,9 @@ impl Audit<'_> {
                  restarts."
                     .to_owned(),
                 format!(
-                    "Set `{key} = 3` and apply before the first restart. The plan adds mnodes \
-                     without a restart."
+                    "Set `{key} = 3`{} and apply before the first restart. The plan adds mnodes \
+                     without a restart.",
+                    if topology.members.len() < 3 { " and `nodes = 3`," } else { "" }
                 ),
             ),
             (2, Some(key)) => self.add(

@@ -145,6 +145,9 @@ fn image(cluster: &FoundCluster<'_>, defaults: &Stack) -> Value {
         == vendor.repository.trim_start_matches("docker.io/");
     let is_pinned = tag.contains(driver(declared.engine).normalize_version(&declared.version))
         && cluster.pools.iter().all(|pool| pool.set.image_tag() == tag);
+    let digest = pool.set.image_digest();
+    let is_shared = cluster.pools.iter().all(|pool| pool.set.image_digest() == digest);
+    let tag = [tag, if is_shared { digest } else { "" }].concat();
     let template = pool.set.live.as_set().template();
     let secrets: Vec<&Value> = template.pull_secrets().map(|secret| &secret["name"]).collect();
     let image = json!({

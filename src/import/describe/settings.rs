@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::import::document::{CarryOver, OptionalPart};
 use crate::import::{FoundCluster, FoundPool};
 use crate::observed::foreign;
+use crate::stack::schedule::zone_name;
 
 const TIME_ZONE: &str = "timezone";
 
@@ -83,7 +84,12 @@ pub(super) fn required(cluster: &FoundCluster<'_>) -> Result<Value, Unsupported>
     }
     own.extend((!fixed.is_empty()).then(|| ("settings", json!(fixed))));
     let zone = |pool: &FoundPool<'_>| {
-        pool.config.settings.get(TIME_ZONE).or(pool.set.resolved.env.get("TZ")).cloned()
+        let env = &pool.set.resolved.env;
+        let mut options = env.values().flat_map(|value| value.split_whitespace());
+        let of_jvm = options.find_map(|option| zone_name(option.strip_prefix("-Duser.timezone=")?));
+        of_jvm
+            .map(str::to_owned)
+            .or_else(|| pool.config.settings.get(TIME_ZONE).or(env.get("TZ")).cloned())
     };
     Ok(json!({
         "engine": kind.as_str(),

@@ -69,6 +69,11 @@ impl<'a> ForeignSet<'a> {
         self.split_image().1
     }
 
+    /// Returns the digest that pins the image, with its `@`. Empty if there is none.
+    pub fn image_digest(&self) -> &str {
+        self.resolved.image.find('@').map_or("", |at| &self.resolved.image[at..])
+    }
+
     fn split_image(&self) -> (&str, &str) {
         let image = self.resolved.image.split('@').next().unwrap_or_default();
         image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((image, ""))
@@ -100,11 +105,9 @@ impl<'a> ForeignSet<'a> {
             layout.paths.insert(log_mount.to_owned(), path);
         }
         let inside = format!("{}/", config.data_dir);
-        if let Some(mount) = self
-            .container
-            .mounts()
-            .find(|mount| mount.path().is_some_and(|path| path.starts_with(&inside)))
-        {
+        if let Some(mount) = self.container.mounts().find(|mount| {
+            mount.path().is_some_and(|path| path.trim_end_matches('/').starts_with(&inside))
+        }) {
             let reason = format!(
                 "a separate volume is mounted at {}, inside the data directory",
                 mount.path().unwrap_or_default()

@@ -32,7 +32,8 @@ impl Import for Tdengine {
         config.understood.extend(ADDRESS_PARTS.map(str::to_owned));
         let mut entries: Vec<(&str, &str)> = Vec::new();
         for (path, text) in container.files.iter().filter(|(path, _)| path.ends_with("/taos.cfg")) {
-            let lines = text.lines().filter_map(|line| line.trim().split_once(char::is_whitespace));
+            let lines = text.lines().map(without_comment);
+            let lines = lines.filter_map(|line| line.trim().split_once(char::is_whitespace));
             entries.extend(
                 lines.filter_map(|(name, value)| Some((setting_named(name)?, value.trim()))),
             );
@@ -62,6 +63,12 @@ impl Import for Tdengine {
     fn data_marker(&self, _role: Role) -> &'static str {
         "dnode/dnode.json"
     }
+}
+
+/// Removes a comment from a line of `taos.cfg`. A `#` inside a word is part of the value.
+fn without_comment(line: &str) -> &str {
+    let mut starts = line.match_indices('#').map(|(at, _)| at);
+    starts.find(|at| line[..*at].ends_with(char::is_whitespace)).map_or(line, |at| &line[..at])
 }
 
 fn read_settings(
