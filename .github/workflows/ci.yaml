@@ -8,6 +8,7 @@ on:
   schedule:
     - cron: "0 2 * * 6"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read

@@ -13,7 +13,11 @@ defaults:
     shell: bash
 
 jobs:
+  test:
+    uses: ./.github/workflows/ci.yaml
+
   build:
+    needs: test
     strategy:
       matrix:
         include:
@@ -36,8 +40,10 @@ jobs:
         run: test "$(docker run --rm --read-only tsinfra version)" = "tsinfra ${GITHUB_REF_NAME#v}"
       - name: Pack the binary
         run: |
-          docker cp "$(docker create tsinfra):/bin/tsinfra" tsinfra
-          tar --create --gzip --file "tsinfra-${GITHUB_REF_NAME#v}-linux-$ARCHITECTURE.tar.gz" tsinfra README.md LICENSE*
+          container=$(docker create tsinfra)
+          docker cp "$container:/bin/tsinfra" tsinfra
+          docker cp "$container:/licenses/THIRD-PARTY.yaml" THIRD-PARTY.yaml
+          tar --create --gzip --file "tsinfra-${GITHUB_REF_NAME#v}-linux-$ARCHITECTURE.tar.gz" tsinfra README.md LICENSE THIRD-PARTY.yaml
       - uses: actions/upload-artifact@v4
         with:
           name: binary-${{ matrix.architecture }}

@@ -85,7 +85,8 @@ const STACK: [Key; 8] = [
         "requires",
         ValueType::Text,
         "A version constraint for tsinfra itself. Versions of tsinfra that do not match reject \
-         the stack.",
+         the stack. A version without an operator also admits later ones with the same major \
+         version.",
     )
     .default("any version")
     .example("\">=0.1, <0.3\""),

@@ -51,7 +51,9 @@ pub fn satisfies(bound: &str, release: &str) -> Result<bool, ConstraintError> {
         ">" => Ok(current > required && !is_prefix),
         "<" => Ok(current < required),
         "<=" => Ok(current < required || is_prefix),
-        "=" | "==" | "" => Ok(is_prefix),
+        "=" | "==" => Ok(is_prefix),
+        // The stack language stays compatible within a major version.
+        "" => Ok(current >= required && current.first() == required.first()),
         operator => Err(ConstraintError::UnknownOperator(operator.to_owned())),
     }
 }
