@@ -2,7 +2,7 @@
 //! in a real Kubernetes cluster.
 //!
 //! It contacts no cluster unless `TSINFRA_CONFORMANCE_CONTEXT` names a kubeconfig context. See
-//! docs/tests.md.
+//! docs/conformance.md.
 
 #![allow(clippy::print_stdout, reason = "the test reports its progress")]
 
@@ -82,7 +82,7 @@ fn simulated_kaiwudb_passes() {
 
 #[test]
 fn the_manual_has_a_row_for_every_scenario() {
-    for page in [include_str!("../../docs/versions.md"), include_str!("../../docs/tests.md")] {
+    for page in [include_str!("../../docs/versions.md"), include_str!("../../docs/conformance.md")] {
         for scenario in SCENARIOS {
             assert!(page.contains(&format!("\n| `{}` |", scenario.name())), "{scenario:?}");
         }

@@ -316,7 +316,7 @@ fn every_planted_bug_is_detected() {
         missed.join("\n"),
         detected.join("\n")
     );
-    assert_eq!(bugs.len(), 64, "docs/tests.md states the number");
+    assert_eq!(bugs.len(), 64, "TESTING.md states the number");
     #[expect(clippy::print_stdout, reason = "the test reports how many trials ran")]
     {
         println!("{} planted mistakes, all caught, in {trials} trials", bugs.len());
