@@ -82,7 +82,8 @@ fn simulated_kaiwudb_passes() {
 
 #[test]
 fn the_manual_has_a_row_for_every_scenario() {
-    for page in [include_str!("../../docs/versions.md"), include_str!("../../docs/conformance.md")] {
+    let versions = include_str!("../../docs/versions.md");
+    for page in [versions, include_str!("../../docs/conformance.md")] {
         for scenario in SCENARIOS {
             assert!(page.contains(&format!("\n| `{}` |", scenario.name())), "{scenario:?}");
         }
