@@ -42,7 +42,8 @@ const COMMANDS: &[&str] = &[
 
 /// Compares `text` with `golden/NAME.txt`. `UPDATE_GOLDEN=1` rewrites the file.
 pub(super) fn check(name: &str, text: &str) {
-    for line in text.lines() {
+    // A log has exactly one line for each step, however long its title is.
+    for line in text.lines().filter(|line| line.get(8..11) != Some("Z [")) {
         assert!(line.chars().count() <= 100, "{name}: a line over 100 columns: {line}");
     }
     golden_file::assert_matches(format!("tests/command/golden/{name}.txt"), text);

@@ -5,19 +5,10 @@ use std::path::Path;
 
 use serde_json::json;
 use tsinfra::k8s::object::{Kind, ObjectKey};
+use tsinfra::render::text::unwrap_lines;
 use tsinfra::sandbox::Sandbox;
 
-use super::{err, folder, layouts, out, run};
-
-#[track_caller]
-fn tsinfra(folder: &Path, line: &str, code: i32) -> String {
-    let mut words: Vec<&str> = line.split(' ').collect();
-    words.push("--sandbox");
-    let output = run(folder, &words);
-    let text = out(&output) + &err(&output);
-    assert_eq!(output.status.code(), Some(code), "{line}: {text}");
-    text
-}
+use super::{folder, in_sandbox as tsinfra, layouts, out, run};
 
 fn installed(yaml: &str) -> tempfile::TempDir {
     let folder = folder();
@@ -128,4 +119,38 @@ fn import_overwrites_nothing_and_needs_a_namespace() {
     assert_eq!(fs::read_to_string(folder.join("plant.toml")).expect("the file"), "mine");
     let printed = out(&run(folder, &["import", "-", "-n", "tsdb", "--sandbox", "--name", "plant"]));
     assert!(tsinfra::language::read("-", &printed).is_ok(), "{printed}");
+}
+
+#[test]
+fn import_and_the_first_restart_list_every_change_of_the_pods() {
+    let variable = "{ name: IOTDB_JMX_OPTS, value: \"-XX:MaxDirectMemorySize=3g \
+                    -Duser.timezone=Asia/Shanghai -Dstore.password=hunter2\" }";
+    let (config, data) = layouts::LAYOUTS[0].1.split_once("init-datanode").expect("two pools");
+    let data = data
+        .replacen("apache/iotdb:2.0.5-standalone", "plant.local/iotdb:2.0.5-datanode", 1)
+        .replacen(" env:\n", &format!(" env:\n            - {variable}\n"), 1)
+        .replacen("/iotdb/data,", "/iotdb/data/,", 1);
+    let folder = installed(&format!("{config}init-datanode{data}"));
+    let folder = folder.path();
+    let report = tsinfra(folder, "import -n tsdb --name plant --json", 0);
+    let json: serde_json::Value = serde_json::from_str(&report).expect("JSON");
+    assert!(json["stack"].as_str().expect("a stack").contains("Asia/Shanghai"), "{report}");
+    let takeover = json["command"].as_str().expect("a command").trim_start_matches("tsinfra ");
+    tsinfra(folder, &format!("{takeover} --auto-approve"), 0);
+    let restart = unwrap_lines(&tsinfra(folder, "restart --auto-approve", 0));
+    for text in [report, restart] {
+        for change in ["2.0.5-datanode", "MaxDirectMemorySize=3g", "resources.limits.memory: none"]
+        {
+            assert!(text.contains(change), "{change}: {text}");
+        }
+        assert!(!text.contains("hunter2"), "{text}");
+    }
+}
+
+#[test]
+fn import_keeps_an_image_digest() {
+    let image = format!("tdengine:3.3.6.6@sha256:{}", "a".repeat(64));
+    let folder = installed(&layouts::LAYOUTS[2].1.replace("tdengine:3.3.6.6", &image));
+    let text = tsinfra(folder.path(), "import - -n tsdb --name plant", 0);
+    assert!(text.contains("\"3.3.6.6@sha256:aaaa"), "{text}");
 }

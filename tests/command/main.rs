@@ -1,5 +1,7 @@
 //! Tests of the binary as a subprocess: exit codes, output streams, help, JSON and stored files.
 
+mod advice;
+mod arguments;
 mod backups;
 mod confirmation;
 mod directories;
@@ -29,7 +31,9 @@ mod formatting;
 mod load;
 mod object_names;
 mod html;
+mod output_size;
 mod partial_plans;
+mod production;
 mod registry_logins;
 mod rehearse;
 mod released;
@@ -77,4 +81,22 @@ fn err(output: &Output) -> String {
 
 fn folder() -> tempfile::TempDir {
     tempfile::tempdir().expect("a directory")
+}
+
+/// Runs a command line in the sandbox, checks its exit code, and returns both streams.
+#[track_caller]
+fn in_sandbox(folder: &Path, line: &str, code: i32) -> String {
+    let output = run(folder, &Vec::from_iter(line.split(' ').chain(["--sandbox"])));
+    let text = out(&output) + &err(&output);
+    assert_eq!(output.status.code(), Some(code), "{line}: {text}");
+    text
+}
+
+/// Replaces the first occurrence of a text in a folder's `stack.toml`.
+#[track_caller]
+fn edit_stack(folder: &Path, old: &str, new: &str) {
+    let path = folder.join("stack.toml");
+    let text = std::fs::read_to_string(&path).expect("a stack");
+    assert!(text.contains(old), "{old}: {text}");
+    std::fs::write(path, text.replacen(old, new, 1)).expect("written");
 }

@@ -2,7 +2,7 @@
 
 use db_engine::cluster::EngineKind;
 use tsinfra::language::is_dns_label;
-use tsinfra::render::starter::{StarterOptions, VolumeSource, name, text};
+use tsinfra::render::starter::{StarterOptions, StarterProfile, VolumeSource, name, text};
 use tsinfra::stack::{Reclaim, Target};
 
 use crate::planner::assert_converges;
@@ -21,11 +21,16 @@ fn starter_stacks_are_valid_and_apply() {
                 name: "plant".to_owned(),
                 namespace: None,
                 context: Some("arn:aws:eks/\"prod\" ${a}".to_owned()),
-                is_throwaway: engine == EngineKind::Tdengine,
+                profile: if engine == EngineKind::Tdengine {
+                    StarterProfile::Throwaway
+                } else {
+                    StarterProfile::Protected
+                },
                 file: "plant.toml".to_owned(),
                 engine,
                 disks,
             };
+            let is_throwaway = starter.profile == StarterProfile::Throwaway;
             let text = text(&starter);
             assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
             assert_converges(&text);
@@ -34,8 +39,8 @@ fn starter_stacks_are_valid_and_apply() {
                 stack.target,
                 Target::Kubernetes { kubeconfig: None, context: starter.context }
             );
-            assert_eq!(stack.clusters["db"].protect, (!starter.is_throwaway).then_some(true));
-            let deletes = starter.is_throwaway && matches!(starter.disks, VolumeSource::Csi(_));
+            assert_eq!(stack.clusters["db"].protect, (!is_throwaway).then_some(true));
+            let deletes = is_throwaway && matches!(starter.disks, VolumeSource::Csi(_));
             assert!(
                 stack.storage.values().all(|tier| (tier.reclaim == Reclaim::Delete) == deletes)
             );

@@ -17,3 +17,4 @@ mod schedules;
 mod spread;
 mod stack;
 mod state;
+mod typed_values;

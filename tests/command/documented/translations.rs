@@ -12,7 +12,9 @@ fn outline(page: &str, warning: &str) -> [usize; 3] {
 
 #[test]
 fn chinese_pages_match_the_english_pages() {
-    let pages = section_pages(&["Get started", "How-to", "Troubleshooting"]);
+    let mut pages = section_pages(&["Get started", "How-to", "Troubleshooting"]);
+    pages
+        .extend(["iotdb.md", "tdengine.md", "kaiwudb.md", "backup-reference.md"].map(String::from));
     let mut pairs: Vec<(String, String)> =
         pages.iter().map(|name| (format!("docs/{name}"), format!("docs/zh/{name}"))).collect();
     pairs.push(("README.md".to_owned(), "README.zh-CN.md".to_owned()));

@@ -124,3 +124,16 @@ fn member_waits_report_lost_node() {
     assert_eq!(why(&observed, &Until::Gone { object: key(Kind::Pod, "hot-1") }), stuck);
     assert_eq!(why(&observed, &Until::PodsGone { object: set() }), stuck);
 }
+
+#[test]
+fn a_crash_is_explained_by_the_last_lines_of_its_log() {
+    let tail = |exit_code: i64| {
+        let log = "one\ntwo\nthree\n\nfour\nfive\nOutOfMemoryError.\n";
+        let ended = json!({ "terminated": { "exitCode": exit_code, "message": log } });
+        let pod =
+            json!({ "status": { "containerStatuses": [{ "name": "main", "lastState": ended }] } });
+        tsinfra::apply::pods::log_tail(&tsinfra::observed::LiveObject::new(pod))
+    };
+    assert_eq!(tail(1), ". Its log ends with: two | three | four | five | OutOfMemoryError");
+    assert_eq!(tail(0), "");
+}

@@ -127,6 +127,10 @@ fn versions_are_matched_against_bounds() {
         ("<0.3", "0.2.9", true),
         ("<=0.2", "0.2.9", true),
         ("0.2", "0.2.9", true),
+        ("0.1", "0.2.0", true),
+        ("0.3", "0.2.0", false),
+        ("0.1", "1.0.0", false),
+        ("=0.1", "0.2.0", false),
         ("=0.2.1", "0.2.9", false),
     ] {
         assert_eq!(satisfies(bound, release), Ok(expected), "{bound} {release}");

@@ -153,9 +153,9 @@ impl DatabaseScope {
     pub fn login_fix(&self) -> String {
         match &self.credentials {
             Some(secret) => format!(
-                "If `password` in Secret `{secret}` has changed, put the database's current \
-                 password in the Secret's key `previous`. If the database's password has changed, \
-                 put it in `password`"
+                "If `password` in Secret `{secret}` was overwritten, put the old password in the \
+                 key `previous`, so that an apply sets the new one. If the password was changed in \
+                 the database, put it in `password`"
             ),
             None => {
                 "Create a Secret with the database's `user` and `password`, and name it in the \

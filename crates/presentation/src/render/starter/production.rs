@@ -38,18 +38,20 @@ pub(super) fn operations(stack: &str, drill_path: Option<&str>) -> String {
         drill_path.map(|path| format!("drill_path = \"{path}\"\n")).unwrap_or_default();
     format!(
         r#"
+# Set your bucket. Create the Secret with RESTIC_PASSWORD and the keys of the store.
 [backup.nightly]
 cluster = "db"
-repository = "s3:https://s3.example.com/backups/{stack}" # your store and bucket
-secret = "backup-login" # create it with RESTIC_PASSWORD and the store's keys
+repository = "s3:https://s3.example.com/backups/{stack}"
+secret = "backup-login"
 schedule = "30 2 * * *"
-drill = "0 4 * * sun" # verifies the newest backup by restoring it
+drill = "0 4 * * sun" # a trial restore
 {drill_path}keep = {{ daily = 7, weekly = 4, monthly = 12 }}
 max_age = "26h"
 before_risky_steps = true
 
+# Set your copy of the tsinfra image.
 [unattended]
-image = "registry.example.com/tsinfra:{RELEASE}" # your copy of the tsinfra image
+image = "registry.example.com/tsinfra:{RELEASE}"
 allow = ["backup", "drill", "restore-objects", "renew-certificates", "restart-stuck"]
 "#
     )

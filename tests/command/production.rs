@@ -1,0 +1,67 @@
+//! The stacks that `init --production` writes.
+
+use std::fs;
+
+use super::{folder, in_sandbox, stack};
+use crate::golden_file;
+
+/// Returns a sandbox with a production stack, its data and a first backup.
+pub(super) fn deployed(engine: &str, disks: &str) -> tempfile::TempDir {
+    let folder = folder();
+    let init = format!("init --engine {engine} --disks {disks} --production --name plant");
+    for line in [&init, "apply --auto-approve", "load", "backup --auto-approve"] {
+        in_sandbox(folder.path(), line, 0);
+    }
+    folder
+}
+
+#[test]
+fn shipped_production_stacks_are_those_of_init() {
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        let (folder, name) = (folder(), format!("{engine}-production"));
+        let init =
+            format!("init {name}.toml --engine {engine} --disks csi --production --name plant");
+        in_sandbox(folder.path(), &init, 0);
+        let text = fs::read_to_string(folder.path().join(format!("{name}.toml"))).unwrap();
+        golden_file::assert_matches(stack(&name), &text);
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+fn production_stacks_survive_the_loss_of_any_zone() {
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        let folder = deployed(engine, "csi");
+        let assert_safe = || {
+            for zone in ["zone-a", "zone-b", "zone-c"] {
+                in_sandbox(
+                    folder.path(),
+                    &format!("status --detailed-exitcode --without {zone}"),
+                    0,
+                );
+            }
+        };
+        assert_safe();
+        // Only IoTDB creates regions as time passes.
+        if engine == "iotdb" {
+            in_sandbox(folder.path(), "load --append --partitions 52", 0);
+            assert_safe();
+        }
+        in_sandbox(folder.path(), "drill --auto-approve", 0);
+    }
+}
+
+#[test]
+fn plan_warns_if_one_zone_holds_the_quorum() {
+    let folder = deployed("iotdb", "csi");
+    let warning = "Warning: downtime if zone-a fails";
+    assert!(!in_sandbox(folder.path(), "plan", 0).contains(warning));
+    let sandbox = tsinfra::sandbox::Sandbox::open(&folder.path().join(".tsinfra")).unwrap();
+    let zone = serde_json::json!({ "metadata": { "labels": { "topology.kubernetes.io/zone": "zone-a" } } });
+    let node = "Node/worker-2".parse().unwrap();
+    sandbox.modify_cluster(|cluster| cluster.edit_as("kubectl-label", &node, &zone)).unwrap();
+    drop(sandbox);
+    assert!(in_sandbox(folder.path(), "status --without zone-a", 0).contains("no quorum"));
+    let plan = super::out(&super::run(folder.path(), &["plan", "--sandbox"]));
+    assert!(plan.contains(warning), "{plan}");
+}
