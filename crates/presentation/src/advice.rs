@@ -11,6 +11,8 @@ pub mod replication;
 pub mod tolerance;
 pub mod unattended;
 
+use std::fmt::Write as _;
+
 use problems::HealthProblem;
 use tsinfra_execution::apply::pods;
 use tsinfra_model::backup::parse_time;
@@ -20,7 +22,8 @@ use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::drift::DriftKind;
 use tsinfra_model::plan::invocation::{Invocation, kubectl};
 use tsinfra_model::plan::remedy::MemberFix;
-use tsinfra_model::plan::step::Action;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Action, Step};
 use tsinfra_model::plan::{Connection, Plan, Refusal};
 use tsinfra_model::stack::Stack;
 use tsinfra_planning::planner::rules::databases::login;
@@ -49,11 +52,12 @@ impl Advice {
     }
 
     /// Rewrites advice to replace a member, so that it explains why the replacement is refused and
-    /// what to do first.
+    /// what to do first. `plan` is the plan for an apply.
     pub fn explain_refused_replacement(
         &mut self,
         member: &str,
         refusal: &Refusal,
+        plan: &Plan,
         invocation: &Invocation,
     ) {
         let description = self.why.trim_end_matches(IF_NO_RECOVERY);
@@ -61,7 +65,15 @@ impl Advice {
         let first =
             format!("{member} cannot be replaced now: {reason}. How to fix: {}.", refusal.help);
         self.why = invocation.expand_commands(&format!("{description} {first}"));
-        self.command = invocation.command("plan STACK");
+        let adds_members =
+            plan.refusals.is_empty() && plan.steps.values().any(|step| !step.is_passive());
+        self.command = invocation.command(&match refusal.rule {
+            Rule::Placement if adds_members => "apply STACK".to_owned(),
+            Rule::Placement if !refusal.consents.is_empty() => {
+                format!("replace STACK {member} --consent {}", refusal.consents.join(" --consent "))
+            }
+            _ => "plan STACK".to_owned(),
+        });
     }
 }
 
@@ -127,7 +139,7 @@ fn next_for_problem(
         let mut deleted = plan.drift.iter().filter(|drift| drift.kind == DriftKind::Deleted);
         if let Some(deleted) = deleted.find(|drift| plan.changes.contains_key(&drift.object)) {
             let why = format!("{} was deleted outside tsinfra.", deleted.object);
-            return advice(why, command_for_plan(plan));
+            return Some(apply_or_review(why, plan, invocation));
         }
     }
     let Some(problem) = problem else {
@@ -171,10 +183,25 @@ fn next_for_problem(
     if is_transient {
         return None;
     }
-    if plan.steps.values().any(|step| !step.is_passive()) {
-        return advice(format!("{why}."), command_for_plan(plan));
+    let diagnosis = diagnosis(survey, invocation, &problem);
+    if plan.steps.values().all(Step::is_passive) {
+        return Some(diagnosis);
     }
-    Some(diagnosis(survey, invocation, &problem))
+    let mut advice = apply_or_review(format!("{why}."), plan, invocation);
+    if diagnosis.command != advice.command && plan.changes.is_empty() {
+        let _ = write!(advice.why, " If an apply does not help, run `{}`.", diagnosis.command);
+    }
+    Some(advice)
+}
+
+/// Suggests an apply, or a plan if [`command_for_plan`] requires a review first.
+fn apply_or_review(mut why: String, plan: &Plan, invocation: &Invocation) -> Advice {
+    let (command, apply) =
+        (invocation.command(command_for_plan(plan)), invocation.command("apply STACK"));
+    if command != apply && plan.refusals.is_empty() {
+        let _ = write!(why, " Review the plan, and then run `{apply}`.");
+    }
+    Advice { why, command }
 }
 
 /// Reports a database outage while an apply holds the lock. An apply can wait a long time, but

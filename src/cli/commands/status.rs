@@ -100,7 +100,7 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
         // A missing volume is no obstacle: it can be added while the member is down.
         && let Some(refusal) = replacement.refusals.iter().find(|refusal| refusal.rule != Rule::Volumes)
     {
-        advice.explain_refused_replacement(&member, refusal, &source.invocation);
+        advice.explain_refused_replacement(&member, refusal, plan, &source.invocation);
     }
     let StackSurvey { stack, desired, observed, .. } = &survey;
     let runs = UnattendedStatus::find(&survey, world.now());
