@@ -71,7 +71,7 @@ const ERRORS: [(&str, &[&str], i32); 18] = [
     ("error-newer-plan", &["apply", "newer.json"], 1),
     ("error-selects-nothing", &["plan", "real.toml", "--sandbox", "--target=cluster.histroy"], 1),
     ("error-no-member", &["replace", "real.toml", "history-dat-1", "--sandbox"], 1),
-    ("error-no-address", &["plan", "real.toml", "--sandbox", "--exclude=history"], 1),
+    ("error-no-address", &["plan", "real.toml", "--sandbox", "--exclude=history.data"], 1),
     ("error-load-for-real", &["load", "real.toml"], 1),
     ("error-no-cluster", &["load", "real.toml", "--sandbox", "--cluster=histroy"], 1),
     ("error-connect-simulated", &["connect", "real.toml", "--sandbox"], 1),

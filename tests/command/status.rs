@@ -81,7 +81,7 @@ fn halted_apply_prints_resume_command() {
     let halted =
         run_expecting(folder, &["apply", "my stack.toml", "--sandbox", "--auto-approve"], 5);
     let text = unwrap_lines(&out(&halted));
-    assert!(text.contains("Run `tsinfra apply 'my stack.toml' --sandbox` again"), "{text}");
+    assert!(text.contains("then `tsinfra apply 'my stack.toml' --sandbox` again"), "{text}");
 }
 
 /// Three dnodes leave no target for the third replica of a lost dnode, so `status` does not suggest `replace`.

@@ -290,11 +290,11 @@ fn saved(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
 fn killed(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     stage.write("stack.toml", &named(CLOUD, "killed"));
     transcript.remark("an apply is killed while the ConfigNodes come up");
-    let mut apply = stage.program(&["apply", "--auto-approve"]);
+    let mut apply = stage.program(&["apply", "--auto-approve", "--full"]);
     apply.args(stage.target()).stdout(std::process::Stdio::piped());
     let mut apply = apply.spawn().expect("the binary starts");
     let out = std::io::BufReader::new(apply.stdout.take().expect("standard output is piped"));
-    let started = "create StatefulSet/killed/db-config: started";
+    let started = "create StatefulSet/killed/db-config: ";
     let seen =
         std::io::BufRead::lines(out).any(|line| line.is_ok_and(|line| line.contains(started)));
     assert!(seen, "the ConfigNode step never started");

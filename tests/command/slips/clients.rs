@@ -182,7 +182,7 @@ fn kaiwudb_telemetry_is_off_unless_the_stack_sets_it() {
     ));
     assert!(!project.run("apply --auto-approve", 0).contains(OFF));
     let output = project.edit(&plain).run("apply --auto-approve", 0);
-    assert!(output.contains(OFF) && output.contains("Restarts: none"), "{output}");
+    assert!(output.contains(OFF) && output.contains("no restarts"), "{output}");
     project.assert_healthy();
     Project::new(&plain).assert_prints("plan", 0, OFF);
 }

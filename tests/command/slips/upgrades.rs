@@ -138,7 +138,7 @@ fn status_names_the_failed_node_of_an_unfinished_upgrade() {
     let project = Project::applied(&text("tdengine", "3.3.7.5"));
     project.run("sandbox fail worker-2", 0);
     project.edit(&text("tdengine", "3.3.8.8")).run("apply --auto-approve --consent cluster.db", 5);
-    project.assert_prints("status", 0, "tsinfra sandbox recover worker-2");
+    project.assert_prints("status", 0, "tsinfra sandbox delete Node/worker-2");
 }
 
 #[test]

@@ -232,7 +232,8 @@ fn spread_is_added_only_if_the_volumes_allow_it() {
     let world = running(&["a1", "a2", "a3"], &iotdb("", 3));
     add_nodes(&world, &["b1", "c1"]);
     assert_refused(&world, &iotdb(ZONE, 3), Rule::Spread, "keep 3 in a, 0 in b, 0 in c");
-    assert_settled(&world, &iotdb("", 3));
+    let unspread = plan(&world, &iotdb("", 3));
+    assert!(unspread.is_empty() && unspread.notes[0].contains("downtime if a fails"));
     assert!(status_notes(&world, &iotdb("", 3)).contains("migrate to a new pool"));
     free_volumes(&world);
     let added = apply_all(&world, &iotdb(ZONE, 3));

@@ -96,7 +96,7 @@ fn unreachable_database_needs_attention() {
     make_database_unreachable(&world, &stack);
     let advice = next_advice(&world, &stack).unwrap();
     assert!(advice.why.contains("does not respond"), "{advice:?}");
-    assert_eq!(advice.command, "tsinfra apply a.toml --sandbox");
+    assert_eq!(advice.command, "tsinfra sandbox recover cluster.history");
 }
 
 #[test]

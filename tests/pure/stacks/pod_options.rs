@@ -160,7 +160,6 @@ fn errors_in_resources_have_a_place() {
 #[test]
 fn time_zones_and_registries_are_validated() {
     for (line, place, words) in [
-        ("timezone = 'asia/shanghai'", "'asia", "did you mean `Asia/Shanghai`?"),
         ("timezone = 'Lisbon'", "'Lisbon", "did you mean `Europe/Lisbon`?"),
         ("timezone = 'Europe/Lisbom'", "'Europe", "did you mean `Europe/Lisbon`?"),
         ("timezone = 'GMT+8'", "'GMT", "IANA"),

@@ -38,7 +38,7 @@ fn windows_follow_local_time() {
 fn invalid_windows_and_schedules_name_the_cause() {
     for (text, cause) in [
         ("02:00-06:00", "expected `[DAYS] FROM-TO ZONE`"),
-        ("sa 02:00-06:00 UTC", "unknown day `sa`"),
+        ("sa 02:00-06:00 UTC", "`sa` is not a day of the week"),
         ("02:00-25:00 UTC", "invalid time `25:00`"),
         ("02:00-06:00 CEST", "unknown time zone `CEST`"),
         ("02:00-02:00 UTC", "starts and ends at the same time"),
