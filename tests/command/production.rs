@@ -23,7 +23,10 @@ fn shipped_production_stacks_are_those_of_init() {
             format!("init {name}.toml --engine {engine} --disks csi --production --name plant");
         in_sandbox(folder.path(), &init, 0);
         let text = fs::read_to_string(folder.path().join(format!("{name}.toml"))).unwrap();
-        golden_file::assert_matches(stack(&name), &format!("#:schema ../schema/stack.json\n{text}"));
+        golden_file::assert_matches(
+            stack(&name),
+            &format!("#:schema ../schema/stack.json\n{text}"),
+        );
     }
 }
 

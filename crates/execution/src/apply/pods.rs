@@ -257,11 +257,15 @@ pub fn log_tail(pod: &LiveObject) -> String {
     let lines: Vec<&str> = lines.collect();
     match &lines[lines.len().saturating_sub(LOG_LINES_MAX)..] {
         [] => String::new(),
-        last => format!(". Its log ends with: {}", last.join(" | ").trim_end_matches('.')),
+        last => {
+            let lines = tsinfra_model::plan::redact::redact_words(&last.join(" | "));
+            format!(". Its log ends with: {}", lines.trim_end_matches('.'))
+        }
     }
 }
 
-fn unbound_claim(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<String> {
+/// Describes why a CSI driver has not provided one of a pod's volumes.
+pub fn unbound_claim(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<String> {
     for name in pod.as_pod().claim_names() {
         let claim =
             ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.to_owned(), ..key.clone() };

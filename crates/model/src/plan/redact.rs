@@ -10,6 +10,23 @@ use crate::k8s::object::ANNOTATION_STORED_STACK;
 
 pub const REDACTED: &str = "(sensitive value)";
 
+/// Redacts the options and URL logins in a command line or a log line. A secret's end is unknown,
+/// so the rest of its word is redacted too.
+pub fn redact_words(text: &str) -> String {
+    let redact_word = |word: &str| {
+        let mut options = word.match_indices('=').map(|(at, _)| (&word[..at], &word[at + 1..]));
+        let secret = options.find(|(name, value)| looks_secret(name, value));
+        let login = word.split_once("://").filter(|(_, rest)| rest.contains('@'));
+        match (login, secret) {
+            (Some((scheme, _)), None) => format!("{scheme}://{REDACTED}"),
+            (Some(_), Some(_)) => REDACTED.to_owned(),
+            (None, Some((name, _))) => format!("{name}={REDACTED}"),
+            (None, None) => word.to_owned(),
+        }
+    };
+    Vec::from_iter(text.split(' ').map(redact_word)).join(" ")
+}
+
 impl Plan {
     /// Replaces the values of environment variables that look like secrets, in all changes and
     /// drift. Also hides the stack that a CronJob stores, which may contain the same values.

@@ -8,7 +8,7 @@ use db_engine::secret::looks_secret;
 use serde_json::Value;
 use tsinfra_model::k8s::fields::restored::is_default;
 use tsinfra_model::k8s::views::{ContainerView, PodView};
-use tsinfra_model::plan::redact::REDACTED;
+use tsinfra_model::plan::redact::redact_words;
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::wording::truncate;
 
@@ -171,11 +171,6 @@ fn without_defaults(value: &Value) -> Value {
 /// Returns a variable's value without the options that look secret. `None` for a file or a URL,
 /// either of which can hold a password.
 fn shown_variable(name: &str, value: &str) -> Option<String> {
-    let word = |word: &str| match word.split_once('=') {
-        Some((option, value)) if looks_secret(option, value) => format!("{option}={REDACTED}"),
-        _ => word.to_owned(),
-    };
-    let words = Vec::from_iter(value.split(' ').map(word)).join(" ");
     (!looks_secret(name, value) && !value.contains(['\n', '@']))
-        .then(|| format!("\"{}\"", truncate(&words, VALUE_CHARS_MAX)))
+        .then(|| format!("\"{}\"", truncate(&redact_words(value), VALUE_CHARS_MAX)))
 }
