@@ -18,6 +18,10 @@ const POD_PATIENCE: Duration = Duration::from_secs(300);
 /// How long an image pull may fail. The kubelet tries four times in this period.
 const PULL_PATIENCE: Duration = Duration::from_secs(120);
 
+/// The timeout for one pod with the default `ready_within`, including its join. A longer timeout
+/// extends the limits above by the excess, for example for nodes that are provisioned slowly.
+const USUAL_POD_TIMEOUT: Duration = Duration::from_secs(1200);
+
 /// How long a login may fail after the apply has changed something. A member that has just started
 /// may not know the password yet.
 const LOGIN_PATIENCE: Duration = Duration::from_secs(60);
@@ -38,9 +42,15 @@ pub(super) struct DeadEnd {
 impl DeadEnd {
     /// Returns the first problem that keeps a waiting step from completing.
     pub(super) fn find(plan: &Plan, step: &Step, observed: &Observed) -> Option<Self> {
-        let mut pods = observed.of_kind(Kind::Pod).filter(|(key, _)| is_awaited(&step.until, key));
-        let of_pod = pods.find_map(|(key, pod)| Self::of_pod(key, pod, observed));
-        of_pod.or_else(|| Self::of_login(plan, step, observed))
+        let pods = observed.of_kind(Kind::Pod).filter(|(key, _)| is_awaited(&step.until, key));
+        let pods = Vec::from_iter(pods);
+        let Some(found) = pods.iter().find_map(|(key, pod)| Self::of_pod(key, pod, observed))
+        else {
+            return Self::of_login(plan, step, observed);
+        };
+        let timeout_per_pod = Duration::from_secs(step.timeout_seconds / pods.len() as u64);
+        let patience = found.patience + timeout_per_pod.saturating_sub(USUAL_POD_TIMEOUT);
+        Some(Self { patience, ..found })
     }
 
     fn of_pod(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<Self> {
@@ -64,7 +74,13 @@ impl DeadEnd {
             _ => None,
         })?;
         let follows_change = step.action != Action::Await || !step.after.is_empty();
-        let patience = if follows_change { LOGIN_PATIENCE } else { Duration::ZERO };
+        // While a member is down, the database may only be unable to check the password.
+        let is_degraded = observed.of_kind(Kind::Pod).any(|(_, pod)| !pod.is_ready());
+        let patience = match (is_degraded, follows_change) {
+            (true, _) => POD_PATIENCE,
+            (false, true) => LOGIN_PATIENCE,
+            (false, false) => Duration::ZERO,
+        };
         Some(Self { pod: None, patience, is_current: true, why })
     }
 
