@@ -67,13 +67,16 @@ impl Advice {
         self.why = invocation.expand_commands(&format!("{description} {first}"));
         let adds_members =
             plan.refusals.is_empty() && plan.steps.values().any(|step| !step.is_passive());
-        self.command = invocation.command(&match refusal.rule {
+        let template = match refusal.rule {
             Rule::Placement if adds_members => "apply STACK".to_owned(),
             Rule::Placement if !refusal.consents.is_empty() => {
+                self.why += " Warning: data loss of the member's unreplicated rows.";
+                self.why += IF_NO_RECOVERY;
                 format!("replace STACK {member} --consent {}", refusal.consents.join(" --consent "))
             }
             _ => "plan STACK".to_owned(),
-        });
+        };
+        self.command = invocation.command(&template);
     }
 }
 
@@ -166,13 +169,14 @@ fn next_for_problem(
     // No step waits for a missing member, so it will not recover, whatever its pod's status.
     let is_missing = member.as_ref().is_some_and(|pod| plan.missing.contains(&pod.name));
     let is_transient = *is_transient && !is_missing;
+    let spare = member.as_ref().and_then(|pod| nodes::spare_zone(survey, pod)).unwrap_or_default();
     if let Some(template) = command.filter(|_| !is_transient) {
-        return advice(format!("{why}.{IF_NO_RECOVERY}"), &template);
+        return advice(format!("{why}.{spare}{IF_NO_RECOVERY}"), &template);
     }
     if let Some(MemberFix::ResolveNote(note)) =
         remedy.map(|(_, remedy)| &remedy.fix).filter(|_| is_missing)
     {
-        return advice(format!("{why}. {}", invocation.expand_commands(note)), "plan STACK");
+        return advice(format!("{why}. {}{spare}", invocation.expand_commands(note)), "plan STACK");
     }
     if let Some(refusal) = plan.refusals.first() {
         let refused = format!("{}: {}", refusal.address, refusal.reason);
@@ -281,12 +285,17 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
         _ => kubectl(&target, namespace, &arguments),
     };
     match member.pod {
-        Some(pod) if pod.is_unschedulable() => Advice {
-            why: format!(
-                "{why}. Add a node that can run the pod, or uncordon one. Then check again:"
-            ),
-            command: invocation.command("status STACK"),
-        },
+        Some(pod)
+            if pod.is_unschedulable()
+                && pods::unbound_claim(&member.key, pod, &survey.observed).is_none() =>
+        {
+            Advice {
+                why: format!(
+                    "{why}. Add a node that can run the pod, or uncordon one. Then check again:"
+                ),
+                command: invocation.command("status STACK"),
+            }
+        }
         Some(pod) if pods::is_crashing(pod) || pod.is_crash_looping() => {
             let failed_node =
                 member.node.filter(|_| member.live_node().is_some_and(|node| !node.is_ready()));

@@ -1,9 +1,11 @@
-//! The advice for a member that lacks a Kubernetes node, but whose volumes can follow it.
+//! The advice for a member that lacks a Kubernetes node.
 
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling;
+use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Connection;
 use tsinfra_model::plan::invocation::{Invocation, kubectl, quoted};
+use tsinfra_model::stack::Spread;
 use tsinfra_planning::desired::storage::node_of_volume;
 use tsinfra_planning::survey::{StackSurvey, connection};
 
@@ -21,7 +23,7 @@ pub(super) fn next(
     let (pool, member) = model.member(pod)?;
     let volumes: Vec<_> =
         member.storage.iter().map(|storage| storage.volume).collect::<Option<_>>()?;
-    if volumes.iter().any(|volume| node_of_volume(&volume.value).is_some()) {
+    if volumes.into_iter().any(is_on_node_disk) {
         return None;
     }
     let has_node = |zone: &&str| {
@@ -63,4 +65,22 @@ pub(super) fn next(
         pod.name
     );
     Some(Advice { why, command: invocation.command("status STACK") })
+}
+
+/// Returns a sentence that names the zone in which a member's replacement needs its nodes. `None`
+/// unless the member has a local volume on a failed node, and its cluster is spread across zones.
+pub(super) fn spare_zone(survey: &StackSurvey, pod: &ObjectKey) -> Option<String> {
+    let model = survey.model();
+    let (pool, member) = model.member(pod)?;
+    let mut volumes = member.storage.iter().filter_map(|storage| storage.volume);
+    let name = volumes.find_map(|volume| node_of_volume(&volume.value))?;
+    let node = survey.observed.node(name).flatten();
+    let zone = node.and_then(|node| node.label(LABEL_ZONE)).unwrap_or("the failed node's zone");
+    (pool.cluster.spread == Some(Spread::Zone) && node.is_none_or(|node| !node.is_ready()))
+        .then(|| format!(" To keep the zones balanced, put the spare nodes in {zone}."))
+}
+
+/// True if a volume's data cannot follow its pod to another node.
+fn is_on_node_disk(volume: &LiveObject) -> bool {
+    node_of_volume(&volume.value).is_some() || volume.as_volume().host_path().is_some()
 }
