@@ -42,7 +42,7 @@ pub(super) struct StackIdentity {
 impl StackChoice {
     pub(super) fn read(&self, env: &CommandEnv) -> Result<StackIdentity, CommandError> {
         match &self.name {
-            Some(_) if self.names_file() && std::env::var_os("TSINFRA_STACK").is_none() => Err(
+            Some(_) if self.names_file() && !self.is_file_from_environment() => Err(
                 CommandError::new("cannot use --name with a stack file", "remove one of the two"),
             ),
             Some(name) => StackIdentity::new(name, name, env),
@@ -65,7 +65,12 @@ impl StackChoice {
         let list = ListRequest { kind: Kind::StatefulSet, namespace, labels: Labels::new() };
         let world = StackIdentity::new("", "", env)?.open(AccessMode::ReadOnly, &env.screen)?;
         let scope = ReadScope { lists: vec![list], ..ReadScope::default() };
-        let observed = planning::runtime()?.block_on(world.observe(&scope)).unwrap_or_default();
+        let observed = planning::runtime()?.block_on(world.observe(&scope)).map_err(|error| {
+            let message = format!(
+                "{DEFAULT_STACK} does not exist, and the search for a stack failed: {error}"
+            );
+            CommandError::new(message, "pass a stack file, or `--name NAME -n NAMESPACE`")
+        })?;
         let sets = observed.of_kind(Kind::StatefulSet);
         let found =
             sets.filter_map(|(key, set)| set.label(LABEL_STACK).zip(key.namespace.as_deref()));
@@ -119,6 +124,10 @@ impl StackChoice {
 
     fn names_file(&self) -> bool {
         self.file.stack != Path::new(DEFAULT_STACK)
+    }
+
+    fn is_file_from_environment(&self) -> bool {
+        std::env::var_os("TSINFRA_STACK").is_some_and(|path| self.file.stack == Path::new(&path))
     }
 
     fn has_file(&self) -> bool {

@@ -125,7 +125,7 @@ fn parse_location(text: &str) -> Result<String, TextError> {
     let store = SCHEMES.iter().find_map(|scheme| Some((*scheme, text.strip_prefix(scheme)?)));
     let reason = match store.map(|(scheme, rest)| (scheme, rest, rest.strip_prefix("//"))) {
         None | Some((_, "", _)) => "it names no supported store",
-        Some(("s3:", rest, _)) if rest.starts_with("//") || rest.starts_with("s3:") => {
+        Some(("s3:", rest, _)) if rest.starts_with("//") || rest.starts_with("s3://") => {
             "the store's host must follow `s3:`, as in `s3:s3.amazonaws.com/BUCKET`"
         }
         Some(("s3:", rest, _)) if !has_bucket(rest) => {
