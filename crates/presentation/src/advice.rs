@@ -61,6 +61,13 @@ impl Advice {
         invocation: &Invocation,
     ) {
         let description = self.why.trim_end_matches(IF_NO_RECOVERY);
+        if refusal.rule == Rule::Volumes {
+            self.why = format!(
+                "{description} If the member will not recover, first add volumes to {}, and then run:",
+                refusal.address
+            );
+            return;
+        }
         let reason = refusal.reason.strip_prefix(&format!("{member}: ")).unwrap_or(&refusal.reason);
         let first =
             format!("{member} cannot be replaced now: {reason}. How to fix: {}.", refusal.help);

@@ -97,8 +97,8 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
     if let (Some(advice), Some(plan)) = (next.as_mut(), &plan)
         && let Some(member) = advice.replaced_member(plan, &source.invocation)
         && let Ok(replacement) = runtime.block_on(plan_replacement(&member))
-        // A missing volume is no obstacle: it can be added while the member is down.
-        && let Some(refusal) = replacement.refusals.iter().find(|refusal| refusal.rule != Rule::Volumes)
+        // A missing volume is the smallest obstacle: it can be added while the member is down.
+        && let Some(refusal) = replacement.refusals.iter().min_by_key(|refusal| refusal.rule == Rule::Volumes)
     {
         advice.explain_refused_replacement(&member, refusal, plan, &source.invocation);
     }

@@ -67,7 +67,8 @@ pub(crate) fn format_impact(plan: &Plan, impact: &RegionImpact, is_full: bool) -
             write_indented(&mut text, &line);
         }
     }
-    if let Some(forecast) = &impact.forecast {
+    // A replacement rebuilds replicas on the new members, which the forecast does not cover.
+    if let Some(forecast) = impact.forecast.as_ref().filter(|_| plan.replaces.is_none()) {
         write_forecast(&mut text, forecast, *joining);
     }
     if let Some(moving) = &impact.moving {

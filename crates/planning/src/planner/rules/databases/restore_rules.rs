@@ -297,6 +297,12 @@ fn describe(
     for (_, flaw) in flaws.into_iter().filter(|(flag, _)| backup.has(*flag)) {
         note(format!("Warning: backup {id} risks data loss, because {flaw}."));
     }
+    if backup.has(BackupFlag::BeforeRiskyStep) {
+        note(format!(
+            "Backup {id} was taken automatically before a risky step. If that step was a restore, \
+             the backup has the rows that it replaced. To choose a different backup, use `at` or --at."
+        ));
+    }
     if !skipped.is_empty() {
         let ids = summarize_names(&Vec::from_iter(skipped.iter().map(String::as_str)));
         note(format!(

@@ -35,6 +35,10 @@ pub fn warn(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
         }
     }
     let total = topology.voters.len();
+    // An apply is about to add the missing voters.
+    if total < cluster.declared.voters as usize {
+        return found;
+    }
     if let Some((zone, held)) = zones.into_iter().find(|(_, held)| 2 * held >= total) {
         let text = format!(
             "Warning: downtime if {zone} fails. The zone holds {held} of {} of {}, so the others \
