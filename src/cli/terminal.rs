@@ -170,11 +170,7 @@ impl<'a> Terminal<'a> {
             PlanDetail::Full => PlanDetail::Full,
             _ if !plan.refusals.is_empty() => PlanDetail::Grouped,
             PlanDetail::Outline if plan.restores().next().is_some() => PlanDetail::Outline,
-            PlanDetail::Outline
-                if plan.purpose != PlanPurpose::Apply || plan.is_backup_command() =>
-            {
-                return None;
-            }
+            PlanDetail::Outline => return None,
             _ if is_approved && plan.impact().irreversible.is_none() => PlanDetail::WithoutSteps,
             _ => PlanDetail::Grouped,
         })
@@ -192,7 +188,7 @@ impl<'a> Terminal<'a> {
             if self.options.json {
                 screen.json_line(&render::json::backup_result(result))
             } else {
-                screen.print(&render::backups::result(result, screen.paint))
+                screen.print(&render::backups::result(result, &plan.notes, screen.paint))
             }
         }
         if self.options.json {

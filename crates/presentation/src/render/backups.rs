@@ -38,7 +38,8 @@ fn list(title: &str, items: &[String]) -> String {
     format!("{title}\n{}", lines.collect::<String>())
 }
 
-pub fn result(result: &BackupResult, paint: Paint) -> String {
+/// Formats a result, without the omissions that the plan's `notes` have listed.
+pub fn result(result: &BackupResult, notes: &[String], paint: Paint) -> String {
     let (head, text, more) = match result {
         BackupResult::Created {
             backup,
@@ -56,6 +57,8 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 bytes(backup.bytes),
                 bytes(*added_bytes)
             );
+            let is_new = |omission: &&String| !notes.iter().any(|note| note.contains(*omission));
+            let omitted = Vec::from_iter(omitted.iter().filter(is_new).cloned());
             let changed = format!(
                 "Clients changed the series of {} during the backup. A restore does not compare \
                  those values.",
@@ -72,7 +75,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                          were down:",
                         &Vec::from_iter(down_members.iter().cloned()),
                     )
-                    + &list("Warning: the backup does not contain:", omitted)
+                    + &list("Warning: the backup does not contain:", &omitted)
                     + &changed,
             )
         }

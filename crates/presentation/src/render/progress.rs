@@ -15,7 +15,7 @@ use super::sections::impact::format_estimate;
 use super::text::wrap_progress;
 
 /// How long a step waits before the log gives the reason. Shorter waits are routine.
-const QUIET_PERIOD: Duration = Duration::from_secs(15);
+const QUIET_PERIOD: Duration = Duration::from_secs(30);
 
 /// The shortest time between two reasons of a step that differ only in their numbers.
 const COUNTER_INTERVAL: Duration = Duration::from_secs(60);
@@ -77,11 +77,14 @@ impl ApplyProgress {
             }
             StepEventKind::Failed { .. } => self.running.remove(&event.step).is_some(),
             StepEventKind::Done { .. } => {
+                let has_logged_wait = !running.logged_reason.is_empty();
                 self.running.remove(&event.step);
                 self.done += 1;
                 self.finished_work =
                     self.finished_work.saturating_add(step.map_or(0, typical_seconds));
-                self.detail < PlanDetail::Outline || step.is_some_and(is_milestone)
+                self.detail < PlanDetail::Outline
+                    || has_logged_wait
+                    || step.is_some_and(is_milestone)
             }
         };
         let (done, total) = (self.done, self.total.to_string());

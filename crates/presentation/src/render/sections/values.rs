@@ -44,6 +44,10 @@ pub fn lines(field: &FieldChange, indent: &str, paint: Paint) -> Vec<String> {
             vec![format!("{indent}{sign} {path}"), format!("{indent}  {further}:{by}")]
         }
     };
+    if let Some(change) = list_change(field) {
+        lines.extend(wrap(&change, &deeper, &deeper).lines().map(str::to_owned));
+        return lines;
+    }
     let fits = |text: &str| deeper.len() + text.chars().count() + " ->".len() <= WIDTH;
     match (before, after) {
         (Some(before), Some(after)) if [&before, &after].iter().all(|text| fits(text)) => {
@@ -53,6 +57,16 @@ pub fn lines(field: &FieldChange, indent: &str, paint: Paint) -> Vec<String> {
         _ => lines.extend(wrap(&value, &deeper, &deeper).lines().map(str::to_owned)),
     }
     lines
+}
+
+/// Describes a list that only gains or loses items at its end.
+fn list_change(field: &FieldChange) -> Option<String> {
+    let (before, after) = (field.before.as_ref()?.as_array()?, field.after.as_ref()?.as_array()?);
+    let (verb, items) = match after.strip_prefix(before.as_slice()) {
+        Some(added) => ("append", added),
+        None => ("remove", before.strip_prefix(after.as_slice())?),
+    };
+    Some(format!("{verb} {}", format_value(&Value::from(items))))
 }
 
 /// Splits a path that is longer than `max_width` at the last separator that fits.
