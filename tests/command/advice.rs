@@ -6,15 +6,18 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
+use tsinfra::k8s::object::LABEL_ZONE;
 use tsinfra::render::text::unwrap_lines;
-use tsinfra::sandbox::Sandbox;
+use tsinfra::sandbox::{Prerequisites, Sandbox};
 
 use super::production::deployed;
 use super::{err, folder, in_sandbox, out, run};
 
 const ROUNDS_MAX: usize = 12;
 
-const FAILURES: [&[&str]; 9] = [
+const FAILURES: [&[&str]; 11] = [
+    &["fail repository"],
+    &["fail repository-data"],
     &["fail worker-2"],
     &["fail worker-2", "delete Node/worker-2"],
     &["fail zone-c"],
@@ -67,14 +70,33 @@ impl Engineer<'_> {
             volumes.push(volume);
         }
         self.save(&stack);
+        // The failed node is worker-2 in zone-b, unless all of zone-c has failed.
+        let zone = match &self.transcript {
+            text if text.contains("put the spare nodes in zone-c") => "zone-c",
+            text if text.contains("put the spare nodes in") => "zone-b",
+            _ => return,
+        };
+        let labels = [(LABEL_ZONE.to_owned(), zone.to_owned())].into();
+        let nodes = [(format!("worker-{}", self.nodes), labels)].into();
+        let sandbox = Sandbox::open(&self.folder.join(".tsinfra")).expect("a sandbox");
+        sandbox.add_prerequisites(&Prerequisites { nodes, ..Prerequisites::default() });
     }
 
-    /// Performs the first act that a message names. Returns false if it names none.
+    /// Performs the first act that a message names. Returns false if the message's command is due.
     fn act(&mut self, text: &str) -> bool {
         let word_after = |start: &str| text.split_once(start)?.1.split([' ', ',', '`']).next();
         if let Some(zone) = word_after("Add a node in ") {
             self.run(&format!("tsinfra sandbox recover {zone}"));
             self.run("tsinfra sandbox uncordon worker-2");
+        } else if text.contains("Check that the store is reachable") {
+            self.run("tsinfra sandbox recover repository");
+            return false;
+        } else if text.contains("Run `restic check --read-data`") {
+            self.run("tsinfra sandbox recover repository-data");
+            return false;
+        } else if text.contains("first add volumes") {
+            self.add_node();
+            return false;
         } else if text.contains("or uncordon one") {
             self.run("tsinfra sandbox uncordon worker-2");
         } else if text.contains("increase `nodes` by 1") {
@@ -137,7 +159,7 @@ impl Engineer<'_> {
                 }
             }
             // Clearing a failure that does not exist only lets time pass.
-            in_sandbox(self.folder, "sandbox recover repository", 0);
+            in_sandbox(self.folder, "sandbox recover worker-1", 0);
         }
         panic!("the advice leads in a circle:\n{}", self.transcript);
     }
@@ -153,6 +175,11 @@ fn assert_advice_heals(engine: &str, disks: &str) {
         }
         for step in *failure {
             in_sandbox(folder.path(), &format!("sandbox {step}"), 0);
+        }
+        if failure[0].contains("repository") {
+            // Only a backup or a drill uses the repository.
+            let drill = run(folder.path(), &["drill", "--sandbox", "--auto-approve"]);
+            assert!(!drill.status.success());
         }
         let transcript = format!("{engine} on {disks} volumes: {failure:?}\n");
         let mut engineer = Engineer { folder: folder.path(), nodes: 3, transcript };

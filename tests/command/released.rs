@@ -220,8 +220,16 @@ fn inventory_tracks_deleted_data() {
 }
 
 /// One saved plan of each format, all for the same scale-in.
-const PLANS: [&str; 7] =
-    ["leave", "leave-1.10", "leave-1.11", "leave-1.13", "leave-1.14", "leave-1.15", "leave-1.17"];
+const PLANS: [&str; 8] = [
+    "leave",
+    "leave-1.10",
+    "leave-1.11",
+    "leave-1.13",
+    "leave-1.14",
+    "leave-1.15",
+    "leave-1.17",
+    "leave-1.20",
+];
 
 /// Replaces every title, reason, summary and note of a saved plan. Returns how many there were.
 fn replace_messages(value: &mut Value, is_message: bool) -> usize {

@@ -128,12 +128,15 @@ fn member_waits_report_lost_node() {
 #[test]
 fn a_crash_is_explained_by_the_last_lines_of_its_log() {
     let tail = |exit_code: i64| {
-        let log = "one\ntwo\nthree\n\nfour\nfive\nOutOfMemoryError.\n";
+        let log = "one\ntwo\nthree\n\n-Dagent=port=1,password=x,y\nhttps://me:x@host\nOutOfMemoryError.\n";
         let ended = json!({ "terminated": { "exitCode": exit_code, "message": log } });
         let pod =
             json!({ "status": { "containerStatuses": [{ "name": "main", "lastState": ended }] } });
         tsinfra::apply::pods::log_tail(&tsinfra::observed::LiveObject::new(pod))
     };
-    assert_eq!(tail(1), ". Its log ends with: two | three | four | five | OutOfMemoryError");
+    assert_eq!(
+        tail(1),
+        ". Its log ends with: two | three | -Dagent=port=1,password=(sensitive value) | https://(sensitive value) | OutOfMemoryError"
+    );
     assert_eq!(tail(0), "");
 }
