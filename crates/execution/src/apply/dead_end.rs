@@ -9,7 +9,7 @@ use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::{Action, Step, Until};
 use tsinfra_model::wording::seconds;
 
-use super::pods;
+use super::pods::{self, UnboundClaim};
 
 /// How long a pod may crash or stay unschedulable. The kubelet's back-off grows to 5 minutes, and a
 /// cluster autoscaler needs a few minutes to add a node.
@@ -54,8 +54,10 @@ impl DeadEnd {
     }
 
     fn of_pod(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<Self> {
+        let claim = pods::unbound_claim(key, pod, observed);
+        let is_provisioning = matches!(claim, Some(UnboundClaim::Provisioning { .. }));
         let (patience, is_current) = match pod {
-            _ if pod.is_terminating() => return None,
+            _ if pod.is_terminating() || is_provisioning => return None,
             _ if pod.as_pod().lacks_image() => (PULL_PATIENCE, true),
             _ if pod.is_unschedulable() || pods::is_crashing(pod) => (POD_PATIENCE, true),
             _ if pod.is_crash_looping() => (POD_PATIENCE, false),

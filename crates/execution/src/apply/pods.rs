@@ -264,8 +264,20 @@ pub fn log_tail(pod: &LiveObject) -> String {
     }
 }
 
-/// Describes why a CSI driver has not provided one of a pod's volumes.
-pub fn unbound_claim(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<String> {
+/// A PVC that keeps its pod from starting.
+#[derive(Debug, thiserror::Error)]
+pub enum UnboundClaim {
+    #[error("PVC {name} is not bound: {message}")]
+    Failed { name: String, message: String },
+    #[error("PVC {name} is not bound: {driver} has not provisioned the volume yet")]
+    Provisioning { name: String, driver: String },
+}
+
+pub fn unbound_claim(
+    key: &ObjectKey,
+    pod: &LiveObject,
+    observed: &Observed,
+) -> Option<UnboundClaim> {
     for name in pod.as_pod().claim_names() {
         let claim =
             ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.to_owned(), ..key.clone() };
@@ -277,11 +289,12 @@ pub fn unbound_claim(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> 
         let event = observed
             .warnings(&claim)
             .find(|event| failure_reasons.contains(&event.reason.as_str()));
+        let name = name.to_owned();
         return match (event, live.annotation(PROVISIONER)) {
-            (Some(event), _) => Some(format!("PVC {name} is not bound: {}", event.message)),
-            (None, Some(driver)) => Some(format!(
-                "PVC {name} is not bound: {driver} has not provisioned the volume yet"
-            )),
+            (Some(event), _) => Some(UnboundClaim::Failed { name, message: event.message.clone() }),
+            (None, Some(driver)) => {
+                Some(UnboundClaim::Provisioning { name, driver: driver.to_owned() })
+            }
             // Until a CSI driver is involved, the scheduler's message is more useful than "not
             // bound".
             (None, None) => None,
