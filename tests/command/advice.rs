@@ -29,7 +29,7 @@ const FAILURES: [&[&str]; 11] = [
     &["delete PersistentVolumeClaim/plant/data-db-data-1", "delete Pod/plant/db-data-1"],
 ];
 
-/// An engineer who does what tsinfra prints, and nothing else.
+/// Simulates an engineer who follows only the printed advice.
 struct Engineer<'a> {
     folder: &'a Path,
     /// The number of the last node in the sandbox.
@@ -131,12 +131,13 @@ impl Engineer<'_> {
             let Some((why, command)) =
                 status["next"]["why"].as_str().zip(status["next"]["command"].as_str())
             else {
-                // At most a PVC's annotations are left to write.
+                // At most a PVC's annotations, and spare volumes that no member needs, are left.
                 let plan = in_sandbox(self.folder, "plan", 0);
-                assert!(
-                    plan.contains("No changes") || plan.contains("Steps: 1 (0 waits)"),
-                    "{plan}"
-                );
+                let spare = plan.matches("  + PersistentVolume/").count();
+                let counts = format!("Plan: {spare} to add, 0 to change, 0 to destroy");
+                let is_minor =
+                    plan.contains("Steps: 1 (0 waits)") || spare > 0 && plan.contains(&counts);
+                assert!(plan.contains("No changes") || is_minor, "{plan}");
                 return;
             };
             self.transcript += &format!("Next: {why}\n");

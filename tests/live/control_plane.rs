@@ -127,7 +127,7 @@ fn rejected_helper_is_reported_and_resumes() {
         );
     };
     admit("restricted");
-    let mut apply = stage.program(&["apply", "plan.json"]);
+    let mut apply = stage.program(&["apply", "plan.json", "--full"]);
     apply.stdout(std::process::Stdio::piped());
     let mut apply = apply.spawn().expect("the binary starts");
     let out = std::io::BufReader::new(apply.stdout.take().expect("standard output is piped"));

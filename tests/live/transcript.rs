@@ -76,15 +76,27 @@ fn without_target(text: &str, target: &str) -> String {
     shown
 }
 
-/// Removes the output that differs between targets: the target name, progress, times and hashes.
+/// Returns the title in the log line of a finished step. A data move's title depends on the IDs
+/// that the database has assigned, so it is left out.
+fn finished_step(line: &str) -> Option<&str> {
+    let (title, _) = line.split_once("] ")?.1.split_once(": done after ")?;
+    Some(title).filter(|title| !title.starts_with("move "))
+}
+
+/// Removes the output that differs between targets: the target name, times, hashes, and the order
+/// in which the steps have finished.
 fn masked(text: &str) -> String {
-    let mut shown = String::new();
+    let (mut shown, mut finished) = (String::new(), Vec::new());
     let mut progressing = false;
     for line in without_target_name(text).lines() {
         let ends = ["Partially applied:", "Not applied:"];
         if line.contains(" complete! ") || ends.iter().any(|end| line.starts_with(end)) {
             progressing = false;
+            finished.sort();
+            shown.extend(finished.drain(..));
         }
+        finished
+            .extend(finished_step(line).map(|title| format!("done: {}\n", without_hash(title))));
         if !progressing {
             let line = without_time(&without_hash(line));
             let _ = writeln!(shown, "{line}");

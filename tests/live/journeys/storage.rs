@@ -36,7 +36,7 @@ pub(super) fn exchanging(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     stage.tsinfra(&["apply", "--auto-approve"]);
     stage.write("stack.toml", &other);
     let shrunk = "scale StatefulSet/another/db-more down to 0 members (stops db-more-0): done";
-    run_and_interrupt(stage, &["apply", "--auto-approve"], |line| line.starts_with(shrunk));
+    run_and_interrupt(stage, &["apply", "--auto-approve"], |line| line.contains(shrunk));
     stage.write("stack.toml", &(other + pool));
     let mut back = stage.tsinfra(&["apply", "--auto-approve"]);
     if back.code == Some(4) {
