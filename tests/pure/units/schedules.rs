@@ -48,7 +48,8 @@ fn invalid_windows_and_schedules_name_the_cause() {
             "{text}"
         );
     }
-    for (text, cause) in [("@daily", "5 fields"), ("0 0 30 2 *", "no date"), ("60 * * * *", "59")] {
+    for (text, cause) in [("0 0 * *", "5 fields"), ("0 0 30 2 *", "no date"), ("60 * * * *", "59")]
+    {
         assert!(text.parse::<CronSchedule>().unwrap_err().to_string().contains(cause), "{text}");
     }
 }

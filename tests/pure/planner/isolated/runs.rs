@@ -338,6 +338,14 @@ fn wait_ends_at_timeout() {
     let fails_read = |_: &ReadScope| {
         reads.set(reads.get() + 1);
         assert!(reads.get() < 5000, "the wait never ends");
+        // A volume that its driver has accepted may still arrive, so the wait does not end early.
+        let driver = serde_json::json!({ "volume.kubernetes.io/storage-provisioner": "slow" });
+        let patch = serde_json::json!({ "metadata": { "annotations": driver } });
+        for member in 0..3 {
+            let claim = format!("PersistentVolumeClaim/tsdb/data-history-config-{member}");
+            let claim = claim.parse().unwrap();
+            world.modify_cluster(|cluster| cluster.edit_as("driver", &claim, &patch).is_ok());
+        }
         false
     };
     let outcome =
