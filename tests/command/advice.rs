@@ -6,9 +6,8 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
-use tsinfra::k8s::object::LABEL_ZONE;
 use tsinfra::render::text::unwrap_lines;
-use tsinfra::sandbox::{Prerequisites, Sandbox};
+use tsinfra::sandbox::Sandbox;
 
 use super::production::deployed;
 use super::{err, folder, in_sandbox, out, run};
@@ -70,16 +69,11 @@ impl Engineer<'_> {
             volumes.push(volume);
         }
         self.save(&stack);
-        // The failed node is worker-2 in zone-b, unless all of zone-c has failed.
-        let zone = match &self.transcript {
-            text if text.contains("put the spare nodes in zone-c") => "zone-c",
-            text if text.contains("put the spare nodes in") => "zone-b",
-            _ => return,
-        };
-        let labels = [(LABEL_ZONE.to_owned(), zone.to_owned())].into();
-        let nodes = [(format!("worker-{}", self.nodes), labels)].into();
-        let sandbox = Sandbox::open(&self.folder.join(".tsinfra")).expect("a sandbox");
-        sandbox.add_prerequisites(&Prerequisites { nodes, ..Prerequisites::default() });
+        // The sandbox puts the node in the zone that the advice has named.
+        assert!(
+            self.transcript.contains("put the spare nodes in")
+                || !self.transcript.contains("NotReady")
+        );
     }
 
     /// Performs the first act that a message names. Returns false if the message's command is due.

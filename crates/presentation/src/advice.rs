@@ -62,9 +62,14 @@ impl Advice {
     ) {
         let description = self.why.trim_end_matches(IF_NO_RECOVERY);
         if refusal.rule == Rule::Volumes {
+            // Without a tier, the refusal is about volumes on nodes that cannot run the pod.
+            let place = match refusal.address.to_string() {
+                tier if tier.starts_with("storage.") => format!("to {tier}"),
+                _ => "on a node that can run it".to_owned(),
+            };
             self.why = format!(
-                "{description} If the member will not recover, first add volumes to {}, and then run:",
-                refusal.address
+                "{description} If the member will not recover, first add volumes {place}, and then \
+                 run:"
             );
             return;
         }

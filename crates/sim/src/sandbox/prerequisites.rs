@@ -164,9 +164,13 @@ fn nodes_needed(pool: &Pool) -> usize {
 
 /// Adds the missing prerequisites. Never removes anything or changes a label's value.
 pub(super) fn add_missing(cluster: &mut SimCluster, prerequisites: &Prerequisites) {
+    let spare_zone = prerequisites.nodes.keys().find_map(|name| zone_if_failed(cluster, name));
     for (name, labels) in &prerequisites.nodes {
         if !cluster.deleted_nodes.contains_key(name) {
-            add_node(cluster, name, labels);
+            // A node that is added during a failure is a spare for the failed node.
+            let zone = spare_zone.clone().filter(|_| cluster.node(name).is_none());
+            let zone = zone.map(|zone| (LABEL_ZONE.to_owned(), zone));
+            add_node(cluster, name, &zone.into_iter().chain(labels.clone()).collect());
         }
     }
     for (labels, at_least) in &prerequisites.node_groups {
@@ -190,6 +194,15 @@ pub(super) fn add_missing(cluster: &mut SimCluster, prerequisites: &Prerequisite
     }
     for claim in &prerequisites.repository_claims {
         add_shared_claim(cluster, claim);
+    }
+}
+
+fn zone_if_failed(cluster: &SimCluster, node: &str) -> Option<String> {
+    match cluster.deleted_nodes.get(node) {
+        Some(labels) => labels.get(LABEL_ZONE).cloned(),
+        None => {
+            zone_of(cluster, node).filter(|_| cluster.faults.is_unreachable(node, cluster.clock_ms))
+        }
     }
 }
 
