@@ -111,15 +111,14 @@ pool.data = {{ role = "mixed", nodes = 3, storage = {{ tier = "disk", size = "5G
         )
     }
 
-    /// Runs a command. With `kill_at`, kills it just before it prints that text in a progress line.
+    /// Runs a command. With `kill_at`, kills it just before the step with that title.
     pub(super) fn run(&self, line: &str, kill_at: Option<&str>) -> Ended {
         let bytes_max = kill_at.and_then(|words| {
-            let (_, whole) = self.duplicate("").execute(line, None);
-            let mut end = 0;
-            whole.split_inclusive('\n').find_map(|printed| {
-                end += printed.len();
-                printed.starts_with(words).then(|| end - 2)
-            })
+            let (code, whole) = self.duplicate("").execute(line, None);
+            // A step's start has no log line, so the command dies in the preceding line.
+            let logged = whole.find(&format!("] {words}"));
+            assert!(logged.is_some() || code != Some(0), "no step `{words}` in:\n{whole}");
+            Some(whole[..logged?].rfind('\n')? - 1)
         });
         let (code, text) = self.execute(line, bytes_max);
         Ended { code, text: Vec::from_iter(text.split_whitespace()).join(" ") }
