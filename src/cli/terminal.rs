@@ -21,6 +21,7 @@ use super::output::screen::Screen;
 use super::worlds::AccessMode;
 use super::{holder, planning};
 use crate::apply::ApplyOutcome;
+use crate::plan::effect::StepEffect;
 use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
@@ -164,14 +165,15 @@ impl<'a> Terminal<'a> {
     /// Returns how much of a plan to print. `None` for a drill's clean-up and its use of the
     /// repository.
     fn plan_detail(self, plan: &Plan) -> Option<PlanDetail> {
-        // Refusals, `--allow` and an irreversible step refer to the numbers of the steps.
+        // Refusals and `--allow` refer to the numbers of the steps, and the list marks data loss.
+        let deletes_data = plan.steps.values().any(|step| step.has_effect(StepEffect::DeletesData));
         let is_approved = self.options.auto_approve && self.limits.policy.is_none();
         Some(match self.detail {
             PlanDetail::Full => PlanDetail::Full,
             _ if !plan.refusals.is_empty() => PlanDetail::Grouped,
             PlanDetail::Outline if plan.restores().next().is_some() => PlanDetail::Outline,
             PlanDetail::Outline => return None,
-            _ if is_approved && plan.impact().irreversible.is_none() => PlanDetail::WithoutSteps,
+            _ if is_approved && !deletes_data => PlanDetail::WithoutSteps,
             _ => PlanDetail::Grouped,
         })
     }

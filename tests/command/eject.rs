@@ -100,8 +100,7 @@ fn eject_keeps_every_object_and_adopt_reverses_it() {
 fn output_matches_golden_file() {
     let folder = applied("tdengine");
     let text = tsinfra(folder.path(), "eject --auto-approve", 0);
-    let lines =
-        text.lines().filter(|it| !it.starts_with("stop managing ") && !it.starts_with("    "));
+    let lines = text.lines().filter(|it| !it.starts_with("    "));
     let file = fs::read_to_string(folder.path().join("meters.yaml")).expect("the default file");
     let start = file.lines().take_while(|it| !it.contains("PodDisruptionBudget"));
     check("eject", &lines.chain(start).flat_map(|it| [it, "\n"]).collect::<String>());

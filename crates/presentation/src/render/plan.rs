@@ -84,8 +84,16 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     if !plan.is_backup_command() && !is_outline {
         text.push_str(&summary(plan, style.paint));
         text.push_str(&impact::text(plan, style.paint));
+        text.extend(irreversible_step(plan).filter(|_| style.detail == PlanDetail::WithoutSteps));
     }
     text
+}
+
+/// Names the step to which the impact refers by its number.
+fn irreversible_step(plan: &Plan) -> Option<String> {
+    let first = plan.impact().irreversible?;
+    let title = escape_untrusted(&plan.steps.get(&first.step)?.title);
+    Some(paragraph(&format!("Step {}: {title}", first.number), "    ", "      "))
 }
 
 pub fn no_changes(plan: &Plan, paint: Paint) -> String {
