@@ -28,7 +28,7 @@ const FAILURES: [&[&str]; 11] = [
     &["delete PersistentVolumeClaim/plant/data-db-data-1", "delete Pod/plant/db-data-1"],
 ];
 
-/// Simulates an engineer who follows only the printed advice.
+/// Runs only the commands that the output suggests.
 struct Engineer<'a> {
     folder: &'a Path,
     /// The number of the last node in the sandbox.

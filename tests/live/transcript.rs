@@ -77,7 +77,7 @@ fn without_target(text: &str, target: &str) -> String {
 }
 
 /// Returns the title in the log line of a finished step. A data move's title depends on the IDs
-/// that the database has assigned, so it is left out.
+/// that the database has assigned, so moves are excluded.
 fn finished_step(line: &str) -> Option<&str> {
     let (title, _) = line.split_once("] ")?.1.split_once(": done after ")?;
     Some(title).filter(|title| !title.starts_with("move "))
