@@ -135,3 +135,15 @@ fn takeover_converges_after_a_deleted_stateful_set_and_a_new_config_node() {
     let scaled = (first("relabel/Pod/tsdb/confignode-0"), Fault::Autoscaled);
     assert_survives(&operations(), "iotdb-2022-chart: take over", &[deleted, scaled]);
 }
+
+/// The moves need a repair first, and the repair needs a member whose StatefulSet is missing.
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+fn repair_is_possible_after_a_scaled_down_stateful_set_was_deleted() {
+    let operations = operations();
+    let scaled = (first("update StatefulSet/tsdb/datanode"), Fault::Scaled);
+    let lost = (Request { nth: 13, ..LOCK_TAKEN }, Fault::NodeLost);
+    let orphaned = (Request { nth: 29, ..LOCK_TAKEN }, Fault::SetOrphaned);
+    let name = "iotdb-2022-chart: scale out with migration";
+    assert_survives(&operations, name, &[scaled, lost, orphaned]);
+}

@@ -404,14 +404,18 @@ impl Selection {
     }
 
     /// Returns whether a refusal stays in a partial plan. A refusal is dropped only if the plan
-    /// omits the whole cluster, pool or object that it concerns. A refusal that concerns no cluster
-    /// stays as long as any step remains.
+    /// omits the whole cluster, pool or object that it concerns, or the moves that it concerns. A
+    /// refusal that concerns no cluster stays as long as any step remains.
     fn keeps_refusal(
         &self,
         entry: &Refusal,
         steps: &BTreeMap<StepId, Step>,
         owners: &ObjectOwners,
     ) -> bool {
+        let mut catch_ups = steps.values().filter_map(Step::catch_up_before);
+        if entry.rule == Rule::UncleanStop && !catch_ups.any(|groups| groups.moves_replicas()) {
+            return false;
+        }
         let Some(subject) = refusal_subject(entry, owners) else { return !steps.is_empty() };
         let touches = |step: &Step| {
             let objects = objects_of_step(step, owners);

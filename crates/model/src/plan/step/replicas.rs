@@ -98,6 +98,11 @@ impl Step {
 }
 
 impl GroupSelection<'_> {
+    /// True if the step copies a new replica, and then deletes an old one.
+    pub fn moves_replicas(&self) -> bool {
+        matches!(self.selector, GroupSelector::Move(_) | GroupSelector::Removal(_))
+    }
+
     /// Returns the IDs of the selected groups that replicate asynchronously.
     pub fn groups(&self, topology: &Topology) -> Vec<i64> {
         let all = topology.data_groups.iter();
@@ -126,7 +131,7 @@ impl GroupSelection<'_> {
             self.selector == GroupSelector::Removal(address)
                 && member.is_none_or(|member| member.state == MemberState::Unknown)
         };
-        if !matches!(self.selector, GroupSelector::Move(_) | GroupSelector::Removal(_)) {
+        if !self.moves_replicas() {
             return BTreeSet::new();
         }
         let groups =

@@ -16,9 +16,10 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::{describe_unrepaired, lag, unrepaired};
-use crate::planner::facts::membership::members::pool_bytes;
+use crate::planner::facts::membership::members::{has_stopped_members, pool_bytes};
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
+use crate::planner::rules::membership::replacements::restore_pool_help;
 
 /// Warns about or refuses steps that could lose rows, in every cluster that replicates
 /// asynchronously.
@@ -137,10 +138,11 @@ fn check_unclean_stops(
         describe(&used)
     );
 
-    let repair = if topology.all_running() {
-        "run `tsinfra repair STACK` first"
-    } else {
-        "recover all members and run `tsinfra repair STACK`"
+    let repair = match cluster.pools.iter().find(|pool| has_stopped_members(pool)) {
+        // Only an apply starts these members, and a repair needs them.
+        Some(pool) => format!("{}, then run `tsinfra repair STACK`", restore_pool_help(pool)),
+        None if topology.all_running() => "run `tsinfra repair STACK` first".to_owned(),
+        None => "recover all members and run `tsinfra repair STACK`".to_owned(),
     };
     let help = format!("{repair}, or accept the data loss with --consent {consent}");
     let refusal = RefusalDraft::new(format!("possible data loss: {problem}"), help);
