@@ -169,6 +169,20 @@ fn restore_is_refused_before_its_first_step() {
 }
 
 #[test]
+fn repeated_overwrite_does_not_restore_the_rows_that_it_replaced() {
+    let site = Site::backed_up(STACK, "before_risky_steps = true");
+    let restore =
+        "restore db --database load1 --consent cluster.db.database.load1.overwrite --auto-approve";
+    let uses_first = format!("The restore uses backup {}", site.id(0));
+    site.expect(restore, 0, &uses_first);
+    assert_eq!(site.backups()[1]["flags"], json!(["before-risky-step", "before-restore"]));
+    site.expect(restore, 4, &format!("The last backup before it is {}", site.id(0)));
+    site.expect(&format!("{restore} --at {}", site.id(0)), 0, &uses_first);
+    site.run("backup --auto-approve", 0);
+    site.expect(restore, 0, &format!("The restore uses backup {}", site.id(3)));
+}
+
+#[test]
 fn plan_names_the_backup_of_a_new_cluster_and_its_missing_protection() {
     let site = Site::backed_up(
         &STACK.replace("[cluster.db]", "[cluster.db]\ntls = { generate = true }"),

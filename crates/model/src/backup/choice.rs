@@ -29,6 +29,12 @@ pub enum BackupChoiceError {
         newest.id, newest.values, earlier.id, earlier.values
     )]
     EarlierIsLarger { newest: Box<BackupSummary>, earlier: Box<BackupSummary> },
+    /// The newest backup would undo that restore, and the earlier one lacks the newest rows.
+    #[error(
+        "the newest backup, {newest}, has the rows that a restore has replaced. The last backup \
+         before it is {earlier}"
+    )]
+    UndoesRestore { newest: String, earlier: String },
 }
 
 impl BackupChoiceError {
@@ -40,7 +46,8 @@ impl BackupChoiceError {
             }
             Self::SeveralClusters { .. }
             | Self::OtherClusters { .. }
-            | Self::EarlierIsLarger { .. } => "choose a backup by its ID, with `at` or --at",
+            | Self::EarlierIsLarger { .. }
+            | Self::UndoesRestore { .. } => "choose a backup by its ID, with `at` or --at",
         }
     }
 }
@@ -72,18 +79,32 @@ pub fn choose(
         drop_unless_all(&mut candidates, |backup| backup.has(BackupFlag::Damaged));
     }
     let newest = *candidates.last().ok_or_else(|| no_backup(source))?;
-    if let Some(earlier) = larger_predecessor(&candidates, newest)
-        && purpose == RestorePurpose::Restore
-        && source.before.is_none()
-    {
-        let [newest, earlier] = [newest, earlier].map(|backup| Box::new(backup.clone()));
-        return Err(BackupChoiceError::EarlierIsLarger { newest, earlier });
+    if purpose == RestorePurpose::Restore && source.before.is_none() {
+        check_default(&candidates, newest)?;
     }
     let skipped = all.iter().rev().take_while(|backup| backup.id != newest.id);
     Ok(ChosenBackup {
         backup: newest.clone(),
         skipped: skipped.map(|backup| backup.id.clone()).collect(),
     })
+}
+
+/// Fails if an earlier backup is as likely to be meant as the newest one.
+fn check_default(
+    candidates: &[&BackupSummary],
+    newest: &BackupSummary,
+) -> Result<(), BackupChoiceError> {
+    if let Some(earlier) = larger_predecessor(candidates, newest) {
+        let [newest, earlier] = [newest, earlier].map(|backup| Box::new(backup.clone()));
+        return Err(BackupChoiceError::EarlierIsLarger { newest, earlier });
+    }
+    match candidates.iter().rfind(|backup| !backup.has(BackupFlag::BeforeRestore)) {
+        Some(earlier) if earlier.id != newest.id => {
+            let [newest, earlier] = [newest, earlier].map(|backup| backup.id.clone());
+            Err(BackupChoiceError::UndoesRestore { newest, earlier })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the newest backup that still has the rows from the time `from`, given their TTL in

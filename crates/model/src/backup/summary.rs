@@ -115,6 +115,8 @@ pub enum BackupFlag {
     /// The backup's time was in the future when a person reviewed it.
     Misdated,
     BeforeRiskyStep,
+    /// The backup has rows that a restore then overwrote or dropped.
+    BeforeRestore,
     /// A flag of a later release.
     #[serde(other)]
     Unknown,
@@ -131,6 +133,7 @@ impl BackupFlag {
             Self::Reviewed => "reviewed",
             Self::Misdated => "misdated",
             Self::BeforeRiskyStep => "before-risky-step",
+            Self::BeforeRestore => "before-restore",
             Self::Unknown => "unknown",
         }
     }

@@ -17,6 +17,7 @@ use tsinfra_model::backup::retention;
 use tsinfra_model::backup::slices::SliceNumbers;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSeries, BackupSummary};
 use tsinfra_model::backup::task::BackupResult;
+use tsinfra_model::inventory::history::CommandKind;
 
 use super::task_run::{PendingBackup, TaskRun, failed, out_of_order};
 use super::{databases, repository, slices};
@@ -71,6 +72,7 @@ pub(super) async fn survey(
     }
     let (version, mut flags) = (topology.version.clone(), BTreeSet::new());
     flags.extend(is_safety_backup.then_some(BackupFlag::BeforeRiskyStep));
+    flags.extend((plan.command_kind == CommandKind::Restore).then_some(BackupFlag::BeforeRestore));
     flags.extend((!definitions.omitted_rows.is_empty()).then_some(BackupFlag::Incomplete));
     let manifest = BackupManifest {
         format: MANIFEST_FORMAT,

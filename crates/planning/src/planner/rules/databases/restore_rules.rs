@@ -209,8 +209,10 @@ fn pin_backup(
                     source.repository.title()
                 ),
             );
-            // The plan can take a backup before it overwrites a database.
+            // The plan can take a backup before it overwrites a database. A lookup precedes that
+            // backup, and a time would switch off the checks of its choice.
             if part.is_some()
+                && input.lookups.is_none()
                 && matches!(target, RestoreTarget::Existing | RestoreTarget::Restarted)
             {
                 let earlier = input.observed.time - 1;
@@ -297,11 +299,8 @@ fn describe(
     for (_, flaw) in flaws.into_iter().filter(|(flag, _)| backup.has(*flag)) {
         note(format!("Warning: backup {id} risks data loss, because {flaw}."));
     }
-    if backup.has(BackupFlag::BeforeRiskyStep) {
-        note(format!(
-            "Backup {id} was taken automatically before a risky step. If that step was a restore, \
-             the backup has the rows that it replaced. To choose a different backup, use `at` or --at."
-        ));
+    if backup.has(BackupFlag::BeforeRestore) {
+        note(format!("Backup {id} has the rows that an earlier restore has replaced."));
     }
     if !skipped.is_empty() {
         let ids = summarize_names(&Vec::from_iter(skipped.iter().map(String::as_str)));
