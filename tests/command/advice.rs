@@ -180,9 +180,7 @@ fn assert_advice_heals(engine: &str, disks: &str) {
         let mut engineer = Engineer { folder: folder.path(), nodes: 3, transcript };
         std::panic::catch_unwind(move || engineer.follow_advice()).is_ok()
     };
-    // The simulated KaiwuDB does not rebuild the replicas of a node that an empty one has replaced.
-    let simulated = FAILURES.len() - usize::from((engine, disks) == ("kaiwudb", "csi"));
-    let unhealed = Vec::from_iter(FAILURES[..simulated].iter().filter(|failure| !heals(failure)));
+    let unhealed = Vec::from_iter(FAILURES.iter().filter(|failure| !heals(failure)));
     assert!(unhealed.is_empty(), "{unhealed:?}");
 }
 

@@ -95,7 +95,8 @@ pub(super) fn members(
         let earlier = members.insert(address.clone(), node.member());
         if let Some(earlier) = earlier.filter(|earlier| earlier.regions > 0) {
             problems.push(format!(
-                "node {}, which previously ran in {}, still has {} replicas assigned",
+                "node {}, which previously ran in {}, still has {} replicas. Wait for the \
+                 database to rebuild them, which starts after `server.time_until_store_dead`",
                 earlier.id,
                 host(&address),
                 earlier.regions

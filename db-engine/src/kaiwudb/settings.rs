@@ -189,7 +189,7 @@ const UNITS: [(&str, u128); 7] = [
 ];
 
 /// Parses a Go duration, such as `1h30m` or `0.5s`.
-fn nanoseconds(text: &str) -> Option<u128> {
+pub(super) fn nanoseconds(text: &str) -> Option<u128> {
     let (mut rest, mut sum) = (text, 0);
     while !rest.is_empty() {
         let number = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::{KaiwudbSim, SimulatedNode};
 use crate::cluster::KaiwudbVariant;
+use crate::kaiwudb::settings::nanoseconds;
 use crate::statement::ResultTable;
 use crate::topology::GroupSizes;
 
@@ -177,6 +178,17 @@ impl KaiwudbSim {
         node.accepts_replicas() && !self.is_compute_only(node)
     }
 
+    /// True if an empty node has taken a node's address, and the database has stopped waiting for
+    /// the old store. The real database also gives up on any other node that stays down.
+    fn is_dead(&self, node: &SimulatedNode) -> bool {
+        let is_overdue = || {
+            let limit = self.setting("server.time_until_store_dead");
+            let down_ms = u128::from(self.moved_ms.saturating_sub(node.changed_ms));
+            limit.as_deref().and_then(nanoseconds).is_some_and(|limit| down_ms * 1_000_000 >= limit)
+        };
+        !node.is_up && self.running_node(&node.address).is_some() && is_overdue()
+    }
+
     /// The emptiest node that can take a replica from `source`, or a new replica.
     fn target_for(&self, source: Option<&SimulatedNode>) -> Option<i64> {
         let (room, own) = (self.zone_room(), source.map(|node| self.zone_of(node)));
@@ -194,7 +206,8 @@ impl KaiwudbSim {
             Some(RangeMove { source: Some(*id), target: self.target_for(Some(node))? })
         };
         let is_draining = |node: &SimulatedNode| {
-            (node.is_decommissioning || self.is_compute_only(node)) && node.replicas > 0
+            node.replicas > 0
+                && (node.is_decommissioning || self.is_compute_only(node) || self.is_dead(node))
         };
         if let Some((id, node)) = self.nodes.iter().find(|(_, node)| is_draining(node)) {
             // Observed: if fewer nodes would remain than a range has replicas, the decommission
@@ -202,7 +215,11 @@ impl KaiwudbSim {
             let remaining = self.nodes.values().filter(|node| self.is_target(node)).count() as u64;
             return from(id, node).filter(|_| remaining >= self.replicas);
         }
-        if !self.nodes.values().all(|node| node.is_up || node.is_decommissioned()) {
+        if !self
+            .nodes
+            .values()
+            .all(|node| node.is_up || node.is_decommissioned() || self.is_dead(node))
+        {
             return None;
         }
         let mut fullest: Vec<(&i64, &SimulatedNode)> = self.nodes.iter().collect();
