@@ -66,6 +66,15 @@ fn follow_the_way_back(engine: &str, old: &str, new: &str) {
 }
 
 #[test]
+fn plan_warns_before_an_upgrade_with_a_crashing_member() {
+    let project = Project::applied(&text("iotdb", "2.0.10"));
+    let warning = "can stop halfway, and cannot be undone. These members are not ready: db-data-2.";
+    assert!(!project.edit(&text("iotdb", "2.0.12")).run("plan", 0).contains("can stop halfway"));
+    project.run("sandbox fail db-data-2", 0);
+    project.assert_prints("plan", 0, warning);
+}
+
+#[test]
 fn iotdb_returns_through_its_backup() {
     follow_the_way_back("iotdb", "2.0.10", "2.0.12");
 }

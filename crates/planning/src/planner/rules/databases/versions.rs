@@ -5,8 +5,9 @@ use db_engine::drivers::driver;
 use db_engine::engine::{DowngradeSupport, UpgradeError};
 use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::plan::upgrade::restore_instructions;
+use tsinfra_model::plan::upgrade::{UpgradeProgress, restore_instructions};
 use tsinfra_model::stack::Cluster;
+use tsinfra_model::wording::summarize_names;
 
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
@@ -128,9 +129,32 @@ pub fn check_version_changes(input: &PlanInput<'_>, model: &ClusterModel<'_>) ->
     let cluster = model.declared;
     warn_tag_mismatch(input, &mut found, cluster);
     found.merge(check_downgrade(input, model));
+    found.merge(warn_unready_members(input, model));
     let reported = model.topology.map(|topology| topology.version.as_str());
     if let Some(from) = reported.or_else(|| deployed_version(input, model)) {
         found.merge(check_upgrade(input, cluster, from));
+    }
+    found
+}
+
+/// Warns before an irreversible upgrade starts in a cluster that has unready members. The upgrade
+/// is not refused, because the new release may be what fixes them.
+fn warn_unready_members(input: &PlanInput<'_>, model: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let unready = model.members().filter(|member| member.pod.is_some() && !member.is_serving());
+    let names = Vec::from_iter(unready.map(|member| member.key.name.as_str()));
+    let is_irreversible = |upgrade: UpgradeProgress| {
+        !upgrade.has_begun() && upgrade.downgrade == DowngradeSupport::Unsupported
+    };
+    if !names.is_empty() && versions::planned_upgrade(input, model).is_some_and(is_irreversible) {
+        let text = format!(
+            "Warning: the upgrade of {} can stop halfway, and cannot be undone. These members are \
+             not ready: {}. Unless the new release fixes them, run `tsinfra status STACK` and \
+             recover them first.",
+            model.address,
+            summarize_names(&names)
+        );
+        found.note_for(model.sets(), text);
     }
     found
 }
