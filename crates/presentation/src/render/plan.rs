@@ -50,9 +50,8 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     let mut text = drift::section(plan, style.paint);
     if plan.purpose == PlanPurpose::Refresh {
         text.push_str(&state_updates(plan, style.paint));
-        text.push_str(&blocked(plan, style.paint));
         text.push_str(&notes(plan, style.paint));
-        return text;
+        return text + &blocked(plan, style.paint);
     }
     let (is_full, is_outline) =
         (style.detail == PlanDetail::Full, style.detail == PlanDetail::Outline);
@@ -76,7 +75,6 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     for impact in &plan.impacts {
         text.push_str(&region_impact::format_impact(plan, impact, is_full));
     }
-    text.push_str(&blocked(plan, style.paint));
     text.push_str(&notes(plan, style.paint));
     text.push_str(&partial(plan));
     // A backup or a restore changes no objects, and its duration depends on data whose size is
@@ -86,7 +84,8 @@ pub fn plan(plan: &Plan, style: Style) -> String {
         text.push_str(&impact::text(plan, style.paint));
         text.extend(irreversible_step(plan).filter(|_| style.detail == PlanDetail::WithoutSteps));
     }
-    text
+    // The refusals come last, where a terminal still shows them after a long plan.
+    text + &blocked(plan, style.paint)
 }
 
 /// Names the step to which the impact refers by its number.
