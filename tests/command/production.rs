@@ -68,3 +68,17 @@ fn plan_warns_if_one_zone_holds_the_quorum() {
     let plan = super::out(&super::run(folder.path(), &["plan", "--sandbox"]));
     assert!(plan.contains(warning), "{plan}");
 }
+
+#[test]
+fn plan_names_the_volume_that_leaves_the_stored_stack() {
+    let folder = deployed("kaiwudb", "local");
+    let spare = r#"{ node = "worker-1", path = "/data/kaiwudb/spare", capacity = "100Gi" },"#;
+    let list = format!("volumes = [{spare}");
+    super::edit_stack(folder.path(), "volumes = [", &list);
+    in_sandbox(folder.path(), "apply --auto-approve", 0);
+    super::edit_stack(folder.path(), &list, "volumes = [");
+    let plan = in_sandbox(folder.path(), "plan", 0);
+    let (_, removed) = plan.split_once("remove [").expect(&plan);
+    let (removed, _) = removed.split_once(']').expect(&plan);
+    assert!(removed.contains("/spare") && !removed.contains("worker-2"), "{plan}");
+}

@@ -59,14 +59,16 @@ pub fn lines(field: &FieldChange, indent: &str, paint: Paint) -> Vec<String> {
     lines
 }
 
-/// Describes a list that only gains or loses items at its end.
+/// Describes a list that gains items at its end, or loses items anywhere.
 fn list_change(field: &FieldChange) -> Option<String> {
     let (before, after) = (field.before.as_ref()?.as_array()?, field.after.as_ref()?.as_array()?);
-    let (verb, items) = match after.strip_prefix(before.as_slice()) {
-        Some(added) => ("append", added),
-        None => ("remove", before.strip_prefix(after.as_slice())?),
-    };
-    Some(format!("{verb} {}", format_value(&Value::from(items))))
+    if let Some(added) = after.strip_prefix(before.as_slice()) {
+        return Some(format!("append {}", format_value(&Value::from(added))));
+    }
+    let mut kept = after.iter().peekable();
+    let removed = before.iter().filter(|item| kept.next_if_eq(item).is_none());
+    let removed: Value = removed.cloned().collect();
+    kept.next().is_none().then(|| format!("remove {}", format_value(&removed)))
 }
 
 /// Splits a path that is longer than `max_width` at the last separator that fits.
