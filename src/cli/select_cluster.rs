@@ -13,11 +13,8 @@ pub(super) fn cluster<'a>(
 ) -> Result<&'a Cluster, CommandError> {
     let name = |cluster: &Cluster| stack.cluster_address(&cluster.name).name().to_owned();
     let mut clusters = stack.clusters.values();
-    // Also accept the `cluster.NAME` form that messages use.
-    let wanted = requested.map(|requested| match requested.parse() {
-        Ok(ResourceAddress::Cluster(name)) => name,
-        _ => requested.to_owned(),
-    });
+    let wanted =
+        requested.map(|text| ResourceAddress::from_cluster_argument(text).name().to_owned());
     let found = match &wanted {
         Some(wanted) => clusters.find(|cluster| name(cluster) == *wanted),
         None => clusters.next().filter(|_| stack.clusters.len() == 1),

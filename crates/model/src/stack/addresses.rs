@@ -28,6 +28,12 @@ impl ResourceAddress {
         Self::Cluster(name.to_owned())
     }
 
+    /// Reads a cluster as users name it in an argument: `cluster.NAME`, or only `NAME`.
+    pub fn from_cluster_argument(text: &str) -> Self {
+        let address = text.parse().ok().filter(|address| matches!(address, Self::Cluster(_)));
+        address.unwrap_or_else(|| Self::cluster(text))
+    }
+
     pub fn pool(cluster: &str, pool: &str) -> Self {
         Self::Pool(cluster.to_owned(), pool.to_owned())
     }

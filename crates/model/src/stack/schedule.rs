@@ -16,9 +16,6 @@ use crate::wording::escape_untrusted;
 
 const DAY_MINUTES: u16 = 24 * 60;
 
-const DAY_NAMES: [&str; 7] =
-    ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
-
 /// The abbreviations that a Kubernetes CronJob accepts.
 const CRON_MACROS: [(&str, &str); 7] = [
     ("@hourly", "0 * * * *"),
@@ -168,7 +165,8 @@ pub struct MaintenanceWindow {
 }
 
 impl MaintenanceWindow {
-    pub const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
+    pub const DAYS: [&str; 7] =
+        ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
     /// Parses the form of `--window`: `[DAYS] HH:MM-HH:MM ZONE`.
     pub fn parse(text: &str) -> Result<Self, WindowError> {
@@ -195,9 +193,9 @@ impl MaintenanceWindow {
         let day = |typed: &str| {
             let prefix = typed.trim().to_ascii_lowercase();
             let is_named = |name: &&str| prefix.len() >= 3 && name.starts_with(&prefix);
-            DAY_NAMES.iter().position(is_named).ok_or_else(|| UnknownDay(typed.to_owned()))
+            Self::DAYS.iter().position(is_named).ok_or_else(|| UnknownDay(typed.to_owned()))
         };
-        let (mut days, week) = (BTreeSet::new(), DAY_NAMES.len());
+        let (mut days, week) = (BTreeSet::new(), Self::DAYS.len());
         for range in text.split(',') {
             let (first, last) = range.split_once(['-', '–']).unwrap_or((range, range));
             let (first, last) = (day(first)?, day(last)?);
@@ -275,7 +273,7 @@ impl FromStr for MaintenanceWindow {
 impl fmt::Display for MaintenanceWindow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.days.len() < Self::DAYS.len() {
-            let days = self.days.iter().filter_map(|day| Self::DAYS.get(*day).copied());
+            let days = self.days.iter().filter_map(|day| Self::DAYS.get(*day)?.get(..3));
             write!(f, "{} ", Vec::from_iter(days).join(","))?;
         }
         let [from, to] =

@@ -144,12 +144,11 @@ fn clusters(stack: &Stack, address: Option<&str>) -> Result<BTreeSet<String>, Un
     let all = || stack.clusters.keys().map(|name| stack.cluster_address(name).name().to_owned());
     let Some(text) = address else { return Ok(all().collect()) };
     let is_selected = |name: &String| match text.parse() {
-        Ok(Address::ObjectOwner(ResourceAddress::Cluster(wanted))) => wanted == *name,
         Ok(module @ Address::Module(_)) => {
             let part = ObjectOwner { cluster: Some(name.clone()), ..ObjectOwner::default() };
             module.matches(&stack.stateful_set(name, ""), &part)
         }
-        _ => text == name,
+        _ => ResourceAddress::from_cluster_argument(text).name() == name,
     };
     let selected: BTreeSet<String> = all().filter(is_selected).collect();
     if !selected.is_empty() {

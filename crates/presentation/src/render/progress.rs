@@ -75,7 +75,10 @@ impl ApplyProgress {
                 (!is_routine || self.detail == PlanDetail::Full)
                     && running.note_reason(why.join("; "), event.at)
             }
-            StepEventKind::Failed { .. } => self.running.remove(&event.step).is_some(),
+            StepEventKind::Failed { .. } => {
+                self.running.remove(&event.step);
+                true
+            }
             StepEventKind::Done { .. } => {
                 let has_logged_wait = !running.logged_reason.is_empty();
                 self.running.remove(&event.step);
