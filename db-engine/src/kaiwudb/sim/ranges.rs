@@ -36,11 +36,12 @@ impl KaiwudbSim {
     /// Performs the moves that are due by `now_ms`.
     pub(super) fn move_replicas(&mut self, now_ms: u64) {
         while self.moved_ms + MOVE_MS <= now_ms {
-            if !self.move_one() {
-                self.moved_ms = now_ms;
-                return;
+            if self.move_one() {
+                self.moved_ms += MOVE_MS;
+                continue;
             }
-            self.moved_ms += MOVE_MS;
+            let deaths = self.nodes.values().filter_map(|node| self.death_ms(node));
+            self.moved_ms = deaths.filter(|at| *at > self.moved_ms).fold(now_ms, u64::min);
         }
     }
 
@@ -178,15 +179,16 @@ impl KaiwudbSim {
         node.accepts_replicas() && !self.is_compute_only(node)
     }
 
-    /// True if an empty node has taken a node's address, and the database has stopped waiting for
-    /// the old store. The real database also gives up on any other node that stays down.
+    /// The time at which the database gives up on a node whose address an empty node has taken. The
+    /// real database also gives up on any other node that stays down.
+    fn death_ms(&self, node: &SimulatedNode) -> Option<u64> {
+        self.running_node(&node.address).filter(|_| !node.is_up)?;
+        let limit = nanoseconds(&self.setting("server.time_until_store_dead")?)?;
+        node.changed_ms.checked_add(u64::try_from(limit / 1_000_000).ok()?)
+    }
+
     fn is_dead(&self, node: &SimulatedNode) -> bool {
-        let is_overdue = || {
-            let limit = self.setting("server.time_until_store_dead");
-            let down_ms = u128::from(self.moved_ms.saturating_sub(node.changed_ms));
-            limit.as_deref().and_then(nanoseconds).is_some_and(|limit| down_ms * 1_000_000 >= limit)
-        };
-        !node.is_up && self.running_node(&node.address).is_some() && is_overdue()
+        self.death_ms(node).is_some_and(|at| at <= self.moved_ms)
     }
 
     /// The emptiest node that can take a replica from `source`, or a new replica.

@@ -41,7 +41,12 @@ pub(in crate::advice) fn next(
         );
         let down = deployment.down();
         let plan = plan.filter(|plan| !plan.steps.is_empty() || !plan.refusals.is_empty());
-        Some(if !down.is_empty() {
+        // If every member runs, the replicas that are down belong to a member's predecessor.
+        let topology = survey.observed.topology(name).filter(|topology| topology.all_running());
+        let unsynced = topology.and_then(|topology| topology.out_of_sync.first());
+        Some(if let Some(unsynced) = unsynced.filter(|_| !down.is_empty()) {
+            advice(format!("{problem} Cause: {unsynced}. Then check again."), "status STACK")
+        } else if !down.is_empty() {
             let why = format!(
                 "{problem} Wait for {} to recover, then check again.",
                 summarize_names(&down)

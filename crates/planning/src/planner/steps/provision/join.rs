@@ -136,11 +136,15 @@ pub fn wait_for_missing_members(
                     more => format!(" (and {more} more)"),
                 };
                 let cluster_address = &cluster.address;
+                let fix = if cluster.engine.info().rebalances_automatically {
+                    ""
+                } else {
+                    " If this persists, the member has lost its data (for example, because its \
+                     volume was replaced), and the database will not restore it automatically. To \
+                     rebuild the member, delete its PVC and its pod, then run `tsinfra replace`."
+                };
                 plan.findings.note(format!(
-                    "Some replicas in {cluster_address} are out of sync: {first}{more}. If this \
-                     persists, the member has lost its data (for example, because its volume was \
-                     replaced), and the database will not restore it automatically. To rebuild \
-                     the member, delete its PVC and its pod, then run `tsinfra replace`."
+                    "Some replicas in {cluster_address} are out of sync: {first}{more}.{fix}"
                 ));
             }
         }
