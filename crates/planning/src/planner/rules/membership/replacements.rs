@@ -46,7 +46,8 @@ pub fn refusal(
             "its volume is not tied to a node, so it survives a node failure",
             format!(
                 "if its node is Ready, run `tsinfra status STACK` to see what the pod is waiting \
-                 for. Otherwise, {FIX_RESCHEDULE}"
+                 for. Otherwise, {FIX_RESCHEDULE}. If the volume is permanently lost, delete the \
+                 member's PVCs and its pod, and then replace the member"
             ),
         ),
         ReplacementError::SetTerminating => about_set("is being deleted"),
