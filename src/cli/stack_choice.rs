@@ -141,7 +141,11 @@ impl StackIdentity {
         let (mut namespace, mut target) = (namespace.to_owned(), Target::default());
         source::override_target(&mut namespace, &mut target, &env.target)?;
         let connection_args = source::connection_args(&env.target);
-        let invocation = Invocation { connection_args, ..Invocation::default() };
+        let mut name_args = vec!["--name".to_owned(), name.to_owned()];
+        if env.target.namespace.is_none() && namespace != name {
+            name_args.extend(["--namespace".to_owned(), namespace.clone()]);
+        }
+        let invocation = Invocation { name_args, connection_args, ..Invocation::default() };
         Ok(Self { name: name.to_owned(), namespace, target, invocation })
     }
 

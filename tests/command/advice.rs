@@ -203,6 +203,39 @@ advice_tests! {
     advice_heals_kaiwudb_on_local: "kaiwudb", "local";
 }
 
+/// Follows the manual's procedure. worker-3 serves as the node in the new zone.
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+fn members_of_a_lost_zone_are_rebuilt_in_a_new_zone() {
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        let folder = deployed(engine, "csi");
+        let sandbox = Sandbox::open(&folder.path().join(".tsinfra")).expect("a sandbox");
+        let labels = serde_json::json!({ "topology.kubernetes.io/zone": "zone-d" });
+        let patch = serde_json::json!({ "metadata": { "labels": labels } });
+        let node = "Node/worker-3".parse().expect("a node");
+        sandbox.modify_cluster(|it| it.edit_as("kubectl-label", &node, &patch)).expect("edited");
+        drop(sandbox);
+        let config = (engine == "iotdb").then_some("db-config-2");
+        for member in config.into_iter().chain(["db-data-2"]) {
+            for object in ["PersistentVolumeClaim/plant/data-", "Pod/plant/"] {
+                in_sandbox(folder.path(), &format!("sandbox delete {object}{member}"), 0);
+            }
+        }
+        Engineer { folder: folder.path(), nodes: 3, transcript: engine.to_owned() }.follow_advice();
+        in_sandbox(folder.path(), "status --detailed-exitcode --without zone-a", 0);
+    }
+}
+
+#[test]
+fn dead_local_node_shows_what_each_member_needs() {
+    let folder = deployed("iotdb", "local");
+    in_sandbox(folder.path(), "sandbox fail worker-2", 0);
+    let status = unwrap_lines(&in_sandbox(folder.path(), "status", 0));
+    for words in ["first add volumes to storage.meta", "increase `nodes` by 1"] {
+        assert!(status.contains(words), "{status}");
+    }
+}
+
 #[test]
 fn hopeless_waits_end_early_with_their_cause() {
     let folder = deployed("tdengine", "csi");

@@ -37,6 +37,10 @@ fn status_and_history_need_no_stack_file() {
     assert!(in_sandbox(folder.path(), "status --name other", 1).contains("`[unattended]`"));
     // A command that changes something never guesses its stack.
     assert!(in_sandbox(folder.path(), "pause --auto-approve", 1).contains("does not exist"));
+    in_sandbox(folder.path(), "pause --name plant --auto-approve", 0);
+    assert!(in_sandbox(folder.path(), "status", 0).contains("tsinfra resume --name plant"));
+    in_sandbox(folder.path(), "sandbox delete Service/plant/db", 0);
+    assert!(in_sandbox(folder.path(), "status", 0).contains("Replace STACK with its path"));
 }
 
 #[test]

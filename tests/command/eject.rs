@@ -90,6 +90,7 @@ fn eject_keeps_every_object_and_adopt_reverses_it() {
             "{shipped}"
         );
 
+        assert!(tsinfra(folder, "status", 0).contains("\n  tsinfra adopt "), "{shipped}");
         tsinfra(folder, "adopt --auto-approve", 0);
         tsinfra(folder, "apply --auto-approve", 0);
         assert_eq!(uids(&sandbox(folder).snapshot()), uids(&before), "{shipped}");

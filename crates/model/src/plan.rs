@@ -322,7 +322,7 @@ impl Plan {
         Cow::Owned(Invocation {
             file,
             connection_args: sandbox.into_iter().collect(),
-            extra_args: Vec::new(),
+            ..Invocation::default()
         })
     }
 

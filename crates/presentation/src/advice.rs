@@ -16,7 +16,7 @@ use std::fmt::Write as _;
 use problems::HealthProblem;
 use tsinfra_execution::apply::pods;
 use tsinfra_model::backup::parse_time;
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::drift::DriftKind;
@@ -26,6 +26,7 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step};
 use tsinfra_model::plan::{Connection, Plan, Refusal};
 use tsinfra_model::stack::Stack;
+use tsinfra_planning::planner::facts::objects::ownership;
 use tsinfra_planning::planner::rules::databases::login;
 use tsinfra_planning::survey::{StackSurvey, connection};
 
@@ -112,12 +113,30 @@ pub fn next(
         };
     }
     let for_problem = next_for_problem(survey, plan, invocation, now);
+    if for_problem.is_none() && is_ejected(survey) {
+        let why = "The stack has no state and manages none of these members, as after `tsinfra \
+                   eject`. It takes no backups. To manage the members again, run:";
+        return Some(Advice { why: why.to_owned(), command: invocation.command("adopt STACK") });
+    }
     let for_problem = upgrade::next(survey, plan, invocation, for_problem);
     let shortage = || Some(disks::shortages(survey, invocation).into_iter().next()?.advice);
     let for_problem = for_problem
         .or_else(shortage)
         .or_else(|| tolerance::promise::next(survey, plan, invocation));
     for_problem.or_else(|| backups::next(survey, invocation))
+}
+
+/// True if tsinfra has created the stack's StatefulSets, and has released all of them.
+fn is_ejected(StackSurvey { stack, desired, observed, .. }: &StackSurvey) -> bool {
+    let pools = desired.clusters.values().flat_map(|cluster| &cluster.pools);
+    let mut sets = pools.map(|pool| &pool.stateful_set).peekable();
+    let is_released = |set: &ObjectKey| {
+        observed.objects.get(set).is_some_and(|live| {
+            live.as_set().template().metadata().label(LABEL_STACK) == Some(&stack.name)
+                && !ownership::is_managed(stack, observed, set, live)
+        })
+    };
+    observed.inventory.is_none() && sets.peek().is_some() && sets.all(is_released)
 }
 
 /// Returns the next command for the most serious problem with a member or a database, while no

@@ -93,6 +93,7 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
         let operation = survey::requested::replace(&world, stack, member).await?;
         survey::plan(&world, &PlanRequest { operation, ..request.clone() }).await
     };
+    let mut other_fixes = Vec::new();
     // Do not suggest a command that would be refused.
     if let (Some(advice), Some(plan)) = (next.as_mut(), &plan)
         && let Some(member) = advice.replaced_member(plan, &source.invocation)
@@ -101,6 +102,9 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
         && let Some(refusal) = replacement.refusals.iter().min_by_key(|refusal| refusal.rule == Rule::Volumes)
     {
         advice.explain_refused_replacement(&member, refusal, plan, &source.invocation);
+        // The user is about to prepare a replacement, so show what the other members need too.
+        let others = plan.remedies.iter().filter(|(name, _)| **name != member);
+        other_fixes.extend(others.filter_map(|(_, remedy)| remedy.fix.note().map(str::to_owned)));
     }
     let StackSurvey { stack, desired, observed, .. } = &survey;
     let runs = UnattendedStatus::find(&survey, world.now());
@@ -117,8 +121,11 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
         .map(|warning| warning.text)
         .chain(shortages.map(|shortage| shortage.message()))
         .chain(advice::backups::unfinished_restores(stack, observed))
+        .chain(advice::backups::degraded(&survey))
+        .chain(other_fixes)
         .map(|text| source.invocation.expand_commands(&text))
         .chain(runs_error.clone())
+        .chain(next.as_ref().and_then(|next| source.invocation.placeholder_note(&next.command)))
         .collect();
     let outage = AssumedOutage::resolve(observed, &options.without)
         .map_err(|unknown| CommandError::new(unknown.to_string(), unknown.help))?;

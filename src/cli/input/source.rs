@@ -147,7 +147,7 @@ fn parse_stack(
     let invocation = Invocation {
         file: name,
         connection_args: target_args(target, &stack),
-        extra_args: Vec::new(),
+        ..Invocation::default()
     };
     let digest = digest(bytes, &context);
     let mut add = |path: &Path, bytes: &[u8]| {

@@ -541,8 +541,12 @@ fn every_engine_is_backed_up_while_a_member_is_down() {
         site.modify(|cluster| cluster.advance(Duration::from_secs(120)));
         let text = unwrap_lines(&site.run("backup --auto-approve", 0));
         assert!(text.contains("the backup is degraded"), "{text}");
+        let suggests_backup = || site.run("status", 0).contains("may lack rows");
+        assert!(!suggests_backup());
         site.run("sandbox recover", 0);
+        assert!(suggests_backup());
         site.run("backup --auto-approve", 0);
+        assert!(!suggests_backup());
         let [degraded, whole] = &site.backups()[..] else { panic!("two backups") };
         assert_eq!(
             (&degraded["flags"], &degraded["values"]),

@@ -30,7 +30,7 @@ pub(super) fn next_advice(world: &Sandbox, stack: &Stack) -> Option<Advice> {
     let survey = block_on(survey::observe(world, stack, more)).unwrap();
     let place = vec!["--sandbox".to_owned()];
     let called =
-        Invocation { file: "a.toml".to_owned(), connection_args: place, extra_args: Vec::new() };
+        Invocation { file: "a.toml".to_owned(), connection_args: place, ..Invocation::default() };
     advice::next(&survey, Some(&plan(world, stack)), &called, &world.timestamp())
 }
 
@@ -133,7 +133,7 @@ fn stuck_pod_needs_attention() {
     let called = Invocation {
         file: "a.toml".to_owned(),
         connection_args: Vec::new(),
-        extra_args: Vec::new(),
+        ..Invocation::default()
     };
     let why = |(started, unready): (&str, &str), restarts: u32| {
         let mut survey = block_on(survey::observe(&world, &stack, |_| ())).unwrap();

@@ -5,7 +5,7 @@ use tsinfra::plan::invocation::{Invocation, kubectl};
 
 fn invocation(file: &str, place: &[&str]) -> Invocation {
     let place = place.iter().map(|word| (*word).to_owned()).collect();
-    Invocation { file: file.to_owned(), connection_args: place, extra_args: Vec::new() }
+    Invocation { file: file.to_owned(), connection_args: place, ..Invocation::default() }
 }
 
 #[test]

@@ -9,6 +9,9 @@ use super::Connection;
 /// only the CLI has the path.
 const STACK_PLACEHOLDER: &str = "STACK";
 
+/// The commands that accept `--name` instead of a stack file.
+const COMMANDS_WITHOUT_FILE: [&str; 4] = ["status", "history", "pause", "resume"];
+
 const COMMAND_PREFIX: &str = "`tsinfra ";
 
 /// The arguments of a command line that follow-up commands must repeat.
@@ -16,6 +19,9 @@ const COMMAND_PREFIX: &str = "`tsinfra ";
 pub struct Invocation {
     /// The path of the stack file as typed, or empty if unknown.
     pub file: String,
+    /// The options that identify the stack if the command has no stack file.
+    #[serde(skip)]
+    pub name_args: Vec<String>,
     /// The options that selected the Kubernetes cluster, such as `--sandbox`.
     #[serde(rename = "place", default)]
     pub connection_args: Vec<String>,
@@ -32,7 +38,12 @@ impl Invocation {
 
     /// Expands a template such as `replace STACK db-data-2` into a full command.
     pub fn command(&self, words: &str) -> String {
-        let file = self.stack();
+        let accepts_name = COMMANDS_WITHOUT_FILE.iter().any(|command| words.starts_with(command));
+        let file = if accepts_name && !self.name_args.is_empty() {
+            Vec::from_iter(self.name_args.iter().map(|word| quoted(word))).join(" ")
+        } else {
+            self.stack()
+        };
         let words = words
             .split(' ')
             .map(|word| if word == STACK_PLACEHOLDER { file.as_str() } else { word });
@@ -46,6 +57,17 @@ impl Invocation {
     pub fn rerun_command(&self, words: &str) -> String {
         let extra_args = self.extra_args.iter().map(|word| format!(" {}", quoted(word)));
         self.command(&(words.to_owned() + &extra_args.collect::<String>()))
+    }
+
+    /// Explains the placeholder, if it is left in an expanded command.
+    pub fn placeholder_note(&self, command: &str) -> Option<String> {
+        let is_left =
+            self.file.is_empty() && command.split(' ').any(|word| word == STACK_PLACEHOLDER);
+        is_left.then(|| {
+            format!(
+                "The next command needs the stack file. Replace {STACK_PLACEHOLDER} with its path."
+            )
+        })
     }
 
     /// Returns whether the command line had `--target` or `--exclude`.

@@ -19,6 +19,14 @@ pub enum MemberFix {
 }
 
 impl MemberFix {
+    /// Returns the description of the problem that must be resolved first, if there is one.
+    pub fn note(&self) -> Option<&str> {
+        match self {
+            Self::ResolveNote(note) => Some(note),
+            Self::Replace | Self::Consent(_) => None,
+        }
+    }
+
     /// Returns the command template (with `STACK`) for the member with this pod name, or `None` if
     /// no single command is enough.
     pub fn command(&self, member: &str) -> Option<String> {

@@ -146,6 +146,22 @@ fn abandoned_drill(survey: &StackSurvey, backup: &BackupSpec) -> Option<Advice> 
     })
 }
 
+/// Suggests a new backup if the newest one is degraded, and its cluster has recovered.
+pub fn degraded(survey: &StackSurvey) -> Vec<String> {
+    let describe = |backup: &BackupSpec| {
+        let known = KnownBackups::read(&survey.stack, &survey.observed, backup);
+        known.newest().filter(|newest| newest.has(BackupFlag::Degraded))?;
+        survey.observed.topology(&backup.cluster).filter(|topology| topology.all_running())?;
+        Some(format!(
+            "The newest backup in {} may lack rows, because a member was down. To take a complete \
+             one, run `tsinfra backup STACK {}`.",
+            backup.address(),
+            backup.name
+        ))
+    };
+    survey.stack.backups.values().filter_map(describe).collect()
+}
+
 /// Warns about each database that an interrupted `tsinfra restore` has filled only in part.
 pub fn unfinished_restores(stack: &Stack, observed: &Observed) -> Vec<String> {
     let mut warnings = Vec::new();

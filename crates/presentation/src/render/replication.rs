@@ -37,7 +37,8 @@ fn lag(lag: &Lag) -> Vec<String> {
         Some((_, link)) => parts.insert(0, link.clone()),
     }
     let stalled = lag.stalled.first().map(|link| format!("Replication is stalled: {link}"));
-    [format!("Replication lag: {}", parts.join("; "))].into_iter().chain(stalled).collect()
+    let scope = if lag.omits_member { " between the running members" } else { "" };
+    [format!("Replication lag{scope}: {}", parts.join("; "))].into_iter().chain(stalled).collect()
 }
 
 /// Returns a cluster's `replication` JSON field. `max_lag` is null unless the lag of every

@@ -217,7 +217,7 @@ fn an_election_without_a_restart_needs_attention() {
         let called = Invocation {
             file: "a.toml".to_owned(),
             connection_args: Vec::new(),
-            extra_args: Vec::new(),
+            ..Invocation::default()
         };
         tsinfra::advice::next(&survey, None, &called, &at("10:10:00")).is_some()
     };

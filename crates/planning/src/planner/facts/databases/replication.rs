@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::engine::host;
+use db_engine::engine::{MemberState, TopologyMember, host};
 use db_engine::replication::{LinkState, links};
 use tsinfra_model::inventory::UncleanStop;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK};
@@ -26,6 +26,8 @@ pub struct Lag {
     /// The pods whose replication lag is unknown because they expose no metrics that tsinfra can
     /// reach.
     pub unmetered: BTreeSet<String>,
+    /// True if a member with replicas is down. Its links are not measured.
+    pub omits_member: bool,
 }
 
 /// Returns the lag of a cluster, or `None` if nothing in it replicates asynchronously.
@@ -34,7 +36,9 @@ pub fn lag(observed: &Observed, database: &DatabaseScope) -> Option<Lag> {
     let groups = || topology.data_groups.keys().copied();
     let reports = observed.replication_reports(database, &holders(database, topology, groups()));
     let links = links(topology, groups(), &reports, None);
-    let mut lag = Lag::default();
+    let is_down =
+        |member: &TopologyMember| member.state == MemberState::Unknown && member.regions > 0;
+    let mut lag = Lag { omits_member: topology.members.values().any(is_down), ..Lag::default() };
     for link in &links {
         match link.state {
             LinkState::Measured(stream) => {
