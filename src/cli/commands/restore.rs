@@ -39,7 +39,8 @@ pub(crate) struct RestoreOptions {
     /// The database's name in the backup
     #[arg(long, value_name = "NAME", value_parser = database_name)]
     pub(crate) database: String,
-    /// The name under which to restore the database [default: its own]
+    /// The name under which to restore the database. IoTDB cannot rename a tree-model database
+    /// [default: its own]
     #[arg(long = "as", value_name = "NAME", value_parser = database_name)]
     pub(crate) target: Option<String>,
     /// Restore only the rows from this time on. A time without an offset is in UTC

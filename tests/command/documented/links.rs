@@ -1,7 +1,7 @@
 //! Links between pages work both on a Git host and in the mdBook site.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
@@ -19,15 +19,19 @@ pub(super) fn without_blocks(page: &str) -> String {
     page.split("\n```").step_by(2).collect()
 }
 
+fn pages() -> impl Iterator<Item = PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let directories =
+        [".", "docs", "docs/zh"].map(|it| fs::read_dir(root.join(it)).expect("a directory"));
+    let files = directories.into_iter().flatten().map(|it| it.expect("an entry").path());
+    files.filter(|it| it.extension().is_some_and(|it| it == "md"))
+}
+
 #[test]
 fn all_links_resolve() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let pages =
-        [".", "docs", "docs/zh"].map(|it| fs::read_dir(root.join(it)).expect("a directory"));
-    let pages = pages.into_iter().flatten().map(|it| it.expect("an entry").path());
     let link = Regex::new(r"\]\(([^)\s]+)\)").expect("an expression");
     let (mut broken, mut count) = (Vec::new(), 0);
-    for page in pages.filter(|it| it.extension().is_some_and(|it| it == "md")) {
+    for page in pages() {
         let text = without_blocks(&fs::read_to_string(&page).expect("a page"));
         for link in link.captures_iter(&text).map(|found| found[1].to_owned()) {
             let (path, fragment) = link.split_once('#').unwrap_or((&link, ""));
@@ -64,4 +68,19 @@ fn every_page_is_in_summary() {
             assert!(is_listed || !name.ends_with(".md") || name == "SUMMARY.md", "{folder}{name}");
         }
     }
+}
+
+#[test]
+fn every_named_command_exists() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let help = crate::out(&crate::run(root, &["--help"]));
+    let command = Regex::new(r"`tsinfra ([a-z]+)").expect("an expression");
+    let mut unknown = Vec::new();
+    for page in pages() {
+        let text = fs::read_to_string(&page).expect("a page");
+        let names = command.captures_iter(&text).map(|found| found[1].to_owned());
+        let names = names.filter(|name| !help.contains(&format!("\n  {name} ")));
+        unknown.extend(names.map(|name| format!("{}: {name}", page.display())));
+    }
+    assert_eq!(unknown, Vec::<String>::new());
 }
