@@ -95,6 +95,9 @@ fn masked(text: &str) -> String {
             finished.sort();
             shown.extend(finished.drain(..));
         }
+        if line.starts_with("Blocked by ") && std::mem::take(&mut progressing) {
+            shown.push('\n');
+        }
         finished
             .extend(finished_step(line).map(|title| format!("done: {}\n", without_hash(title))));
         if !progressing {
