@@ -190,7 +190,7 @@ impl<'a> Terminal<'a> {
             if self.options.json {
                 screen.json_line(&render::json::backup_result(result))
             } else {
-                screen.print(&render::backups::result(result, &plan.notes, screen.paint))
+                screen.print(&render::backups::result(result, screen.paint))
             }
         }
         if self.options.json {
@@ -296,7 +296,9 @@ impl EventPrinter<'_> {
             ReconcileEvent::FollowUpSkipped(plan) => {
                 screen.note(&format!("More changes remain. Run `{}` to continue.", plan.command()));
             }
-            ReconcileEvent::FollowUp if !json => screen.print(render::outcome::FOLLOW_UP_MESSAGE),
+            ReconcileEvent::FollowUp if !json && self.terminal.detail < PlanDetail::Outline => {
+                screen.print(render::outcome::FOLLOW_UP_MESSAGE)
+            }
             ReconcileEvent::Converged(_) | ReconcileEvent::FollowUp => {}
         }
     }

@@ -174,9 +174,10 @@ fn repeated_overwrite_does_not_restore_the_rows_that_it_replaced() {
     let restore =
         "restore db --database load1 --consent cluster.db.database.load1.overwrite --auto-approve";
     let uses_first = format!("The restore uses backup {}", site.id(0));
-    site.expect(restore, 0, &uses_first);
+    let first = unwrap_lines(&site.run(restore, 0));
+    assert!(first.contains(&uses_first) && first.contains("first takes a backup"), "{first}");
     assert_eq!(site.backups()[1]["flags"], json!(["before-risky-step", "before-restore"]));
-    site.expect(restore, 4, &format!("The last backup before it is {}", site.id(0)));
+    site.expect(restore, 4, &format!("To repeat the restore, choose backup {}", site.id(0)));
     site.expect(&format!("{restore} --at {}", site.id(0)), 0, &uses_first);
     site.run("backup --auto-approve", 0);
     site.expect(restore, 0, &format!("The restore uses backup {}", site.id(3)));
@@ -540,7 +541,7 @@ fn every_engine_is_backed_up_while_a_member_is_down() {
         site.run(&format!("sandbox fail {member}"), 0);
         site.modify(|cluster| cluster.advance(Duration::from_secs(120)));
         let text = unwrap_lines(&site.run("backup --auto-approve", 0));
-        assert!(text.contains("the backup is degraded"), "{text}");
+        assert!(text.contains("the new backup is degraded"), "{text}");
         let suggests_backup = || site.run("status", 0).contains("may lack rows");
         assert!(!suggests_backup());
         site.run("sandbox recover", 0);

@@ -31,8 +31,8 @@ pub enum BackupChoiceError {
     EarlierIsLarger { newest: Box<BackupSummary>, earlier: Box<BackupSummary> },
     /// The newest backup would undo that restore, and the earlier one lacks the newest rows.
     #[error(
-        "the newest backup, {newest}, has the rows that a restore has replaced. The last backup \
-         before it is {earlier}"
+        "the newest backup, {newest}, was taken automatically before a restore, and so would undo \
+         that restore. To repeat the restore, choose backup {earlier}"
     )]
     UndoesRestore { newest: String, earlier: String },
 }

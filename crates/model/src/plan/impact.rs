@@ -188,7 +188,7 @@ pub fn why_irreversible(step: &Step) -> Option<&'static str> {
         _ if step.has_effect(StepEffect::DeletesData) => Some("it deletes data"),
         _ if step.upgrades => Some(CONVERTS_DATA),
         _ if step.removes_failed_member() => {
-            Some("the failed member cannot rejoin, and its unreplicated rows are lost")
+            Some("the failed member cannot rejoin, and any unreplicated rows are lost")
         }
         (Action::Expand { .. }, _) => Some("a volume cannot shrink"),
         (_, Until::Database { fact: DatabaseCondition::GroupSplit { .. }, .. }) => {

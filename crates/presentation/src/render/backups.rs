@@ -1,6 +1,8 @@
 //! Formats the list of backups, and the results of backups, restores and drills.
 
 use comfy_table::{Table, presets};
+use db_engine::cluster::EngineKind;
+use db_engine::drivers::driver;
 use serde_json::{Value, json};
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSummary};
@@ -38,8 +40,13 @@ fn list(title: &str, items: &[String]) -> String {
     format!("{title}\n{}", lines.collect::<String>())
 }
 
-/// Formats a result, without the omissions that the plan's `notes` have listed.
-pub fn result(result: &BackupResult, notes: &[String], paint: Paint) -> String {
+/// True if every backup of an engine has this omission. The plan of `tsinfra backup` lists those.
+fn is_general(omission: &str) -> bool {
+    let mut engines = EngineKind::ALL.into_iter().filter_map(|kind| driver(kind).info().backups);
+    engines.any(|engine| engine.omissions().contains(&omission))
+}
+
+pub fn result(result: &BackupResult, paint: Paint) -> String {
     let (head, text, more) = match result {
         BackupResult::Created {
             backup,
@@ -57,8 +64,8 @@ pub fn result(result: &BackupResult, notes: &[String], paint: Paint) -> String {
                 bytes(backup.bytes),
                 bytes(*added_bytes)
             );
-            let is_new = |omission: &&String| !notes.iter().any(|note| note.contains(*omission));
-            let omitted = Vec::from_iter(omitted.iter().filter(is_new).cloned());
+            let omitted =
+                Vec::from_iter(omitted.iter().filter(|omission| !is_general(omission)).cloned());
             let changed = format!(
                 "Clients changed the series of {} during the backup. A restore does not compare \
                  those values.",

@@ -282,7 +282,7 @@ fn line(level: &str, kind: &str, message: &str, more: Value) -> Value {
 
 /// The event for the result of a backup, a restore or a drill.
 pub fn backup_result(result: &BackupResult) -> Value {
-    let message = backups::result(result, &[], Paint::default());
+    let message = backups::result(result, Paint::default());
     line("info", "backup", &unwrap_lines(&message), backups::result_json(result))
 }
 

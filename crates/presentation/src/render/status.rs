@@ -191,9 +191,16 @@ fn lock(stack: &Stack, observed: &Observed) -> Option<StackLock> {
 /// Formats the `status` lines about a database's quorum members, query nodes, leaders per node and
 /// operations in progress.
 fn topology_lines(topology: &Topology, terms: &EngineTerms) -> String {
-    let voters = topology.voters.iter();
-    let voters: Vec<String> =
-        voters.map(|(address, voter)| format!("{} is {}", host(address), voter.status)).collect();
+    let mut statuses: Vec<&String> = Vec::new();
+    for voter in topology.voters.values() {
+        statuses.extend(Some(&voter.status).filter(|status| !statuses.contains(status)));
+    }
+    let describe = |status: &String| {
+        let voters = topology.voters.iter().filter(|(_, voter)| voter.status == *status);
+        let names = Vec::from_iter(voters.map(|(address, _)| host(address)));
+        format!("{} {} {status}", names.join(", "), if names.len() == 1 { "is" } else { "are" })
+    };
+    let voters: Vec<String> = statuses.into_iter().map(describe).collect();
     let compute: Vec<&str> = topology.compute_members.iter().map(|address| host(address)).collect();
     let all = [
         (terms.voter, voters.join("; ")),

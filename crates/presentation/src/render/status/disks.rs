@@ -21,6 +21,8 @@ pub(super) fn cell(disks: &[Disk]) -> String {
         let bound = if disk.is_from_regions { ">" } else { "" };
         let left = match disk.days_left(disk.usage.total_bytes()) {
             Some(days) if days <= DAYS_MAX => format!(" {days}d left"),
+            // A lower bound does not show that the volume will last.
+            _ if disk.is_from_regions => String::new(),
             _ if disk.growth.is_some() && disk.usage.used_bytes > 0 => " >1y left".to_owned(),
             _ => String::new(),
         };

@@ -23,16 +23,15 @@ pub fn text(status: &UnattendedStatus, invocation: &Invocation) -> String {
         ),
         None => "Last run: none yet".to_owned(),
     });
-    lines.extend(status.next_run.map(|at| format!("Next run: {}", format_time(at))));
-    lines.extend(
-        status
-            .scheduled
-            .iter()
-            .map(|(work, name, at)| format!("Next {work} of backup.{name}: {}", format_time(*at))),
-    );
+    for works in status.scheduled.chunk_by(|(_, name, _), (_, other, _)| name == other) {
+        let [(_, name, _), ..] = works else { continue };
+        let times = works.iter().map(|(work, _, at)| format!("next {work} {}", format_time(*at)));
+        lines.push(format!("backup.{name}: {}", Vec::from_iter(times).join(", ")));
+    }
     lines.extend(status.attention().map(|cause| invocation.expand_commands(&cause.message)));
     let lines: String = lines.iter().map(|line| wrap(line, "  ", "    ") + "\n").collect();
-    format!("\nUnattended runs (every {}):\n{lines}", seconds(status.every_seconds))
+    let next = status.next_run.map(|at| format!(", next {}", format_time(at))).unwrap_or_default();
+    format!("\nUnattended runs (every {}{next}):\n{lines}", seconds(status.every_seconds))
 }
 
 pub fn json(status: &UnattendedStatus, invocation: &Invocation) -> Value {

@@ -126,11 +126,14 @@ pub fn check_safety_backup(
     deletes: bool,
 ) -> Checked<StorageMembers> {
     let (mut found, address) = (Findings::default(), backup.address());
+    let is_skipped = !backup.before_risky_steps || found.use_consent(input, &address);
+    let known = KnownBackups::read(input.stack, input.observed, backup);
+    let takes_first = !is_skipped && known.newest().is_none() && known.problem.is_none();
     // A release without backups has its own warning, and the suggested commands would be refused.
-    if release_limits::check_running(cluster).is_ok() {
-        found.note_for(at_risk, describe_age(input, backup));
+    if release_limits::check_running(cluster).is_ok() && !takes_first {
+        found.note_for(at_risk, describe_age(input, backup, &known));
     }
-    if !backup.before_risky_steps || found.use_consent(input, &address) {
+    if is_skipped {
         return Checked { value: None, findings: found };
     }
     if !deletes && is_upgrade_blocking_backup(input, cluster) {
@@ -173,8 +176,7 @@ fn is_upgrade_blocking_backup(input: &PlanInput<'_>, cluster: &ClusterModel<'_>)
         && topology.is_some_and(|topology| topology.unknown.contains_key(&TopologyPart::Databases))
 }
 
-fn describe_age(input: &PlanInput<'_>, backup: &BackupSpec) -> String {
-    let known = KnownBackups::read(input.stack, input.observed, backup);
+fn describe_age(input: &PlanInput<'_>, backup: &BackupSpec, known: &KnownBackups) -> String {
     let age = |backup: &BackupSummary| approximate_duration(known.age_seconds(backup));
     let (cluster, address) = (input.stack.cluster_address(&backup.cluster), backup.address());
     let drill = format!("To verify it, run `tsinfra drill STACK {}`.", backup.name);

@@ -4,6 +4,7 @@
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::certificates::served::ServedCertificate;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::certificates::{self, mount};
@@ -22,8 +23,11 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     if let Some(secret) = mount::mounted_key(input.stack, cluster.declared) {
         found.merge(check_secret(input, cluster, &secret, &served));
     }
-    for note in client_notes(input, cluster, &served) {
-        found.note_for(cluster.sets(), note);
+    // The copy of a drill has no clients.
+    if !matches!(input.operation, Operation::Drill { .. }) {
+        for note in client_notes(input, cluster, &served) {
+            found.note_for(cluster.sets(), note);
+        }
     }
     found
 }

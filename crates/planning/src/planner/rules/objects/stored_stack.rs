@@ -93,6 +93,7 @@ fn join(path: &str, name: &str) -> String {
         "backups" | "clusters" if path.is_empty() => name.trim_end_matches('s').to_owned(),
         _ if path.is_empty() => name.to_owned(),
         "pools" | "databases" if depth == 2 => format!("{path}.{}", name.trim_end_matches('s')),
+        "Local" if path.ends_with(".kind") => format!("{}volumes", path.trim_end_matches("kind")),
         "location" if path.ends_with(".repository") => path.to_owned(),
         _ => format!("{path}.{name}"),
     }

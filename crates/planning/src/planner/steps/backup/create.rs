@@ -39,13 +39,19 @@ pub fn steps(
         format!("read the definitions and fingerprints of {address}"),
         "a restore is compared with them",
     );
+    if !is_requested {
+        let name = backup.address();
+        let note =
+            format!("This plan first takes a backup, because {name} sets `before_risky_steps`.");
+        plan.findings.note_for(cluster.sets(), note);
+    }
     // A member that is down may have sent its last rows to only some of its peers.
     let may_differ = !down.is_empty() && cluster.engine.info().replication.is_some();
     if !down.is_empty() {
         let names = summarize_names(&Vec::from_iter(down.iter().map(String::as_str)));
         plan.findings.note(format!(
-            "Warning: the backup is degraded. It copies no replica of {names}, and so lacks any \
-             rows that were not replicated before the failure."
+            "Warning: the new backup is degraded. It copies no replica of {names}, and so lacks \
+             any rows that were not replicated before the failure."
         ));
     }
     let cut = BackupTask::Cut { every_replica: may_differ || !suspect.is_empty(), down };
@@ -82,8 +88,10 @@ pub fn steps(
             summarize_names(&names)
         ));
     }
-    let omissions = engine.map(|engine| engine.omissions()).unwrap_or_default();
-    plan.findings.note(format!("Backups of {address} do not contain: {}.", omissions.join("; ")));
+    if is_requested {
+        let omissions = engine.map(|engine| engine.omissions()).unwrap_or_default().join("; ");
+        plan.findings.note(format!("Backups of {address} do not contain: {omissions}."));
+    }
     chain.close(plan, Some(&backup.name))
 }
 

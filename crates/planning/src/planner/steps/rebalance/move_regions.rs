@@ -130,8 +130,7 @@ pub fn runnable_moves(
     if let ColocationCause::Unscheduled(pods) = &cause {
         let note = format!(
             "Replicas will move in a second plan, after Kubernetes has scheduled {pods}. tsinfra \
-             needs each pod's node and zone to keep replicas apart. `tsinfra apply STACK` \
-             continues with the second plan."
+             needs each pod's node and zone to keep replicas apart."
         );
         plan.findings.defer_for(storing().map(|pool| &pool.stateful_set), note);
         return None;

@@ -126,9 +126,10 @@ impl<'a> MemberReplacement<'a> {
             "The other members rebuild and keep the lost replicas, so the empty member receives \
              only new data"
         };
-        plan.findings
-            .note(format!("{} will rejoin as an empty member. {outcome}.", failed.pod.name));
-        if failed.pool.role != Role::Control && engine.replication.is_some() {
+        let has_replicas = failed.pool.role != Role::Control;
+        let outcome = if has_replicas { format!(" {outcome}.") } else { String::new() };
+        plan.findings.note(format!("{} will rejoin as an empty member.{outcome}", failed.pod.name));
+        if has_replicas && engine.replication.is_some() {
             plan.findings.note(format!(
                 "Warning: possible data loss. Rows that {} acknowledged but had not yet \
                  replicated are lost, and tsinfra cannot count them. The member's volume is kept. \
