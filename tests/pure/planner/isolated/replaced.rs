@@ -251,7 +251,13 @@ fn recoverable_member_is_not_replaced() {
     rest(&world, 60);
     let plan = plan_with(&world, &stack(text), PlanPurpose::Apply, &LOST, |_| ());
     assert_eq!(rules(&plan), [("replace", "cluster.history.pool.data")]);
-    assert!(plan.refusals[0].help.contains("out-of-service"), "{:?}", plan.refusals);
+    let help = &plan.refusals[0].help;
+    let (precautions, _) = help.split_once("delete the member's PVCs").expect(help);
+    for words in
+        ["out-of-service", "Warning: deleting a PVC causes data loss", "quorum", "`tsinfra backup"]
+    {
+        assert!(precautions.contains(words), "{words}: {help}");
+    }
 }
 
 /// A replacement that is still starting is not mistaken for the lost member. Once it has run, its PVC has a member ID and it can

@@ -46,8 +46,10 @@ pub fn refusal(
             "its volume is not tied to a node, so it survives a node failure",
             format!(
                 "if its node is Ready, run `tsinfra status STACK` to see what the pod is waiting \
-                 for. Otherwise, {FIX_RESCHEDULE}. If the volume is permanently lost, delete the \
-                 member's PVCs and its pod, and then replace the member"
+                 for. Otherwise, {FIX_RESCHEDULE}. Warning: deleting a PVC causes data loss of the \
+                 rows that no other member has. Only if the volume is permanently lost, check that \
+                 `tsinfra status STACK` reports no lost quorum, and run `tsinfra backup STACK`. \
+                 Then delete the member's PVCs and its pod, and replace the member"
             ),
         ),
         ReplacementError::SetTerminating => about_set("is being deleted"),
