@@ -12,6 +12,7 @@ mod backup_slices;
 mod manifests;
 mod retention;
 mod records;
+mod redundancy;
 mod sample;
 mod schedules;
 mod spread;

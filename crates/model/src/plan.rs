@@ -15,6 +15,7 @@ pub mod impact;
 pub mod operation;
 pub mod policy;
 pub mod redact;
+mod redundancy;
 pub mod region_impact;
 pub mod remedy;
 pub mod rule;

@@ -7,10 +7,9 @@ use std::fmt::Write as _;
 
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::inventory::history::CommandKind;
-use tsinfra_model::k8s::object::{ANNOTATION_STACK_DIGEST, Kind, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::DatabaseScope;
 use tsinfra_model::plan::drift::StateUpdateKind;
-use tsinfra_model::plan::policy::STORED_KEY;
 use tsinfra_model::plan::{
     Change, ChangeOperation, Connection, FieldChange, FieldConflict, Plan, PlanPurpose,
 };
@@ -279,29 +278,6 @@ pub(super) fn shows_reason(plan: &Plan, key: &ObjectKey, change: &Change) -> boo
     }
 }
 
-/// True if an update only passes a change of the stack on to unattended runs. The object's summary
-/// is then the same as before.
-fn is_routine_update(key: &ObjectKey, change: &Change) -> bool {
-    let is_routine = |field: &FieldChange| match key.kind {
-        Kind::CronJob => {
-            field.path.starts_with(STORED_KEY) || field.path.contains(ANNOTATION_STACK_DIGEST)
-        }
-        _ => key.kind == Kind::Role && field.path.ends_with(".resourceNames"),
-    };
-    change.operation == ChangeOperation::Update && change.fields.iter().all(is_routine)
-}
-
-/// True for the key of a list item, such as `env[name=TZ].name`, if the path of a different field
-/// already shows that key.
-fn is_item_key(field: &FieldChange, change: &Change) -> bool {
-    let Some((item, name)) = field.path.rsplit_once("].") else { return false };
-    let key = item.rsplit_once('[').and_then(|(_, selector)| selector.split_once('='));
-    let is_sibling = |other: &FieldChange| {
-        other.path != field.path && other.path.starts_with(&format!("{item}]."))
-    };
-    key.is_some_and(|(key, _)| key == name) && change.fields.iter().any(is_sibling)
-}
-
 fn object(plan: &Plan, key: &ObjectKey, change: &Change, style: Style) -> String {
     let with_reason = shows_reason(plan, key, change);
     // The address may come from the state, which is untrusted.
@@ -309,7 +285,7 @@ fn object(plan: &Plan, key: &ObjectKey, change: &Change, style: Style) -> String
     let sign = sign(change.operation, style.paint);
     let is_full = style.detail == PlanDetail::Full;
     let mut about = vec![escape_untrusted(&change.summary)];
-    about.retain(|_| is_full || !is_routine_update(key, change));
+    about.retain(|_| is_full || !change.is_routine_update(key.kind));
     let is_short = matches!(
         change.operation,
         ChangeOperation::Delete | ChangeOperation::Recycle | ChangeOperation::Keep
@@ -333,13 +309,7 @@ fn object(plan: &Plan, key: &ObjectKey, change: &Change, style: Style) -> String
         text.push_str("      after adoption, the next apply would change:\n");
     }
     let shows_fields = [ChangeOperation::Update, ChangeOperation::Replace, ChangeOperation::Adopt];
-    // The plan lists the changed keys of the stack, which say more than its digest.
-    let lists_keys = change.fields.iter().any(|field| field.path.starts_with(STORED_KEY));
-    let is_shown = |field: &&FieldChange| {
-        is_full
-            || !(lists_keys && field.path.contains(ANNOTATION_STACK_DIGEST)
-                || is_item_key(field, change))
-    };
+    let is_shown = |field: &&FieldChange| is_full || !change.is_redundant(field);
     if shows_fields.contains(&change.operation) || is_full {
         for field in change.fields.iter().filter(is_shown) {
             for line in values::lines(field, "      ", style.paint) {

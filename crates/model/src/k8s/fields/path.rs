@@ -50,6 +50,15 @@ pub fn variable_of(path: &str) -> Option<&str> {
     path.rsplit_once(".env[name=")?.1.strip_suffix("].value").map(|name| name.trim_matches('"'))
 }
 
+/// Returns the path of the list item whose first key is at `path`. For `.env[name=TZ].name`, the
+/// result is `.env[name=TZ]`.
+pub fn item_of_key(path: &str) -> Option<&str> {
+    let (item, field) = path.rsplit_once('.')?;
+    let (_, selector) = item.strip_suffix(']')?.rsplit_once('[')?;
+    let (key, _) = selector.split_once('=')?;
+    (key == field).then_some(item)
+}
+
 /// Returns the merge strategy of a list or map, given its field name and whether it is nested in a
 /// container.
 pub(super) fn shape(name: &str, in_containers: impl FnOnce() -> bool) -> MergeStrategy {
