@@ -7,6 +7,7 @@ use std::net::TcpListener;
 use serde_json::{Value, json};
 use tsinfra::inventory::control::Control;
 use tsinfra::inventory::record::ClusterRecord as _;
+use tsinfra::sandbox::Sandbox;
 
 use super::golden::check;
 use super::{err, folder, out, program, stack};
@@ -293,4 +294,21 @@ fn waiting_change_shows_in_status_and_is_announced_once() {
 
     site.run("apply --auto-approve", 0);
     site.run("status --detailed-exitcode", 0);
+}
+
+/// The schedule already has the new interval, so only the stored stack changes.
+#[test]
+fn plan_summarizes_the_runs_after_a_manual_change_of_their_schedule() {
+    let site = Site::new("\n[unattended]\nimage = \"tsinfra:VERSION\"\nallow = []\n");
+    let sandbox = Sandbox::open(&site.folder.path().join(".tsinfra")).expect("a sandbox");
+    let cron_job = "CronJob/quickstart/tsinfra-quickstart".parse().expect("an address");
+    let patch = json!({ "spec": { "schedule": "*/30 * * * *" } });
+    sandbox
+        .modify_cluster(|cluster| cluster.edit_as("kubectl-edit", &cron_job, &patch))
+        .expect("edited");
+    drop(sandbox);
+    site.edit("allow = []", "allow = []\nevery = \"30m\"");
+    let plan = site.run("plan", 0);
+    assert!(!plan.contains("~ .spec.schedule"), "{plan}");
+    assert!(plan.contains("runs every 30m; allows only reports"), "{plan}");
 }

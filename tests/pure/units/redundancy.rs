@@ -59,3 +59,11 @@ fn cron_job_update_is_routine_if_only_a_cluster_changes() {
     let creation = Change { operation: ChangeOperation::Create, ..update(&[NODES]) };
     assert!(!creation.is_routine_update(Kind::CronJob));
 }
+
+#[test]
+fn cron_job_update_is_not_routine_if_the_runs_may_change() {
+    for key in ["unattended.allow", "unattended.every_seconds", "further changed keys"] {
+        let change = update(&[&digest(), NODES, &format!("stack: {key}")]);
+        assert!(!change.is_routine_update(Kind::CronJob), "{key}");
+    }
+}

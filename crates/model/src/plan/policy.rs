@@ -132,6 +132,9 @@ fn backup_kind(step: &Step) -> Option<Repair> {
 /// The start of the path of a [`FieldChange`] that stands for a key of the CronJob's stored stack.
 pub const STORED_KEY: &str = "stack: ";
 
+/// The key under which a plan counts the changed keys of the stored stack that it does not list.
+pub const UNLISTED_KEYS: &str = "further changed keys";
+
 impl FieldChange {
     /// True for a key of the stored stack that decides where backups go, or which ones are deleted.
     pub fn needs_review(&self) -> bool {

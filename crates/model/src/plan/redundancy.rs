@@ -1,6 +1,6 @@
 //! Finds the parts of a change that add no information, which a plan shows only with `--full`.
 
-use super::policy::STORED_KEY;
+use super::policy::{STORED_KEY, UNLISTED_KEYS};
 use super::{Change, ChangeOperation, FieldChange};
 use crate::k8s::fields::path::{covers, item_of_key};
 use crate::k8s::object::{ANNOTATION_STACK_DIGEST, Kind};
@@ -10,7 +10,11 @@ impl Change {
     /// summary is then the same as before.
     pub fn is_routine_update(&self, kind: Kind) -> bool {
         let is_routine = |field: &FieldChange| match kind {
-            Kind::CronJob => field.stored_key().is_some() || field.is_stack_digest(),
+            Kind::CronJob => match field.stored_key() {
+                Some(UNLISTED_KEYS) => false,
+                Some(key) => !key.starts_with("unattended."),
+                None => field.is_stack_digest(),
+            },
             Kind::Role => field.path.ends_with(".resourceNames"),
             _ => false,
         };

@@ -7,7 +7,7 @@ use db_engine::secret::looks_secret;
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::ANNOTATION_STORED_STACK;
 use tsinfra_model::plan::FieldChange;
-use tsinfra_model::plan::policy::STORED_KEY;
+use tsinfra_model::plan::policy::{STORED_KEY, UNLISTED_KEYS};
 use tsinfra_model::plan::redact::REDACTED;
 
 use crate::desired::unattended::{cron_job_key, stored_text};
@@ -39,7 +39,7 @@ pub fn explain(input: &PlanInput<'_>, changes: &mut Changes) {
         let after = Some(json!(others.len() - KEYS_MAX));
         others.truncate(KEYS_MAX);
         others.push(FieldChange {
-            path: format!("{STORED_KEY}further changed keys"),
+            path: format!("{STORED_KEY}{UNLISTED_KEYS}"),
             before: None,
             after,
             drifted_by: None,
