@@ -129,19 +129,23 @@ fn interrupted_destroy_needs_consent() {
     assert_eq!(listed(&world).len(), 1);
 }
 
-/// After the ConfigNodes' upgrade, the old DataNodes cannot list the databases, so no backup is possible.
-#[test]
-fn interrupted_upgrade_resumes_without_a_second_backup() {
-    let text = with_backup(CSI, "before_risky_steps = true");
-    let (world, upgraded) = (running(&stack(&text)), stack(&text.replace("2.0.5", "2.0.12")));
+fn stop_after_config_nodes(world: &Sandbox, upgrade: &Plan) {
     let mut restarted = 0;
-    run_until(&world, &plan(&world, &upgraded), |event| {
+    run_until(world, upgrade, |event| {
         let is_restart = event.step.0.starts_with("delete/Pod/tsdb/history-config");
         restarted += usize::from(
             is_restart && matches!(event.kind, tsinfra::apply::event::StepEventKind::Done { .. }),
         );
         restarted == 3
     });
+}
+
+/// After the ConfigNodes' upgrade, the old DataNodes cannot list the databases, so no backup is possible.
+#[test]
+fn interrupted_upgrade_resumes_without_a_second_backup() {
+    let text = with_backup(CSI, "before_risky_steps = true");
+    let (world, upgraded) = (running(&stack(&text)), stack(&text.replace("2.0.5", "2.0.12")));
+    stop_after_config_nodes(&world, &plan(&world, &upgraded));
     let resumed = plan(&world, &upgraded);
     assert!(
         resumed.notes.iter().any(|note| note.contains("takes no new backup")),
@@ -151,4 +155,19 @@ fn interrupted_upgrade_resumes_without_a_second_backup() {
     complete(&world, &resumed);
     assert_eq!(listed(&world).len(), 1);
     assert!(plan(&world, &upgraded).is_empty());
+}
+
+#[test]
+fn resumed_upgrade_warns_that_no_backup_exists() {
+    let text = with_backup(CSI, "before_risky_steps = true");
+    let world = running(&stack(&text));
+    let upgraded = stack(&text.replace("2.0.5", "2.0.12"));
+    let warning = "Warning: backup.nightly has no backup of cluster.history";
+    assert!(!has_note(&plan(&world, &upgraded), warning), "this plan takes the first backup");
+    let consents = ["backup.nightly".to_owned()];
+    stop_after_config_nodes(&world, &plan_for(&world, &upgraded, PlanPurpose::Apply, &consents));
+    let resumed = plan(&world, &upgraded);
+    assert_eq!(resumed.backup_actions().count(), 0);
+    assert!(has_note(&resumed, "takes no new backup"), "{:#?}", resumed.notes);
+    assert!(has_note(&resumed, warning), "{:#?}", resumed.notes);
 }

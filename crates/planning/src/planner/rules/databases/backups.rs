@@ -128,7 +128,9 @@ pub fn check_safety_backup(
     let (mut found, address) = (Findings::default(), backup.address());
     let is_skipped = !backup.before_risky_steps || found.use_consent(input, &address);
     let known = KnownBackups::read(input.stack, input.observed, backup);
-    let takes_first = !is_skipped && known.newest().is_none() && known.problem.is_none();
+    let is_blocked = !deletes && is_upgrade_blocking_backup(input, cluster);
+    let takes_backup = !is_skipped && !is_blocked;
+    let takes_first = takes_backup && known.newest().is_none() && known.problem.is_none();
     // A release without backups has its own warning, and the suggested commands would be refused.
     if release_limits::check_running(cluster).is_ok() && !takes_first {
         found.note_for(at_risk, describe_age(input, backup, &known));
@@ -136,7 +138,7 @@ pub fn check_safety_backup(
     if is_skipped {
         return Checked { value: None, findings: found };
     }
-    if !deletes && is_upgrade_blocking_backup(input, cluster) {
+    if is_blocked {
         let note = "This plan takes no new backup, because it resumes an upgrade, and the members \
                     that still run the old version cannot list the databases.";
         found.note_for(at_risk, note.to_owned());
