@@ -333,3 +333,27 @@ fn backup_that_lacks_rows_is_incomplete() {
     site.expect("plan", 0, "No changes.");
     site.run(&format!("{destroy} --consent backup.nightly"), 0);
 }
+
+#[test]
+fn overwrite_does_not_default_to_a_shrunk_backup() {
+    let site = Site::new("quickstart", "demo", S3);
+    site.run("backup --auto-approve", 0);
+    // The first backup gets ten times its values, as if clients had deleted 90% since.
+    let sandbox = Sandbox::open(&site.0.path().join(".tsinfra")).expect("the sandbox");
+    sandbox.modify_cluster(|cluster| {
+        let repository = cluster.backups.repositories.values_mut().next().expect("a repository");
+        let tags = repository.snapshots.values_mut().flat_map(|snapshot| &mut snapshot.tags);
+        for tag in tags.filter(|tag| tag.starts_with("values=")) {
+            tag.push('0');
+        }
+    });
+    drop(sandbox);
+    site.run("backup --auto-approve", 0);
+    let backups = site.backups();
+    assert_eq!(backups[1]["flags"], serde_json::json!(["shrunk"]));
+    let first = backups[0]["id"].as_str().expect("an ID");
+    let restore = "restore demo --database load1 --auto-approve \
+                   --consent cluster.demo.database.load1.overwrite";
+    site.expect(restore, 4, &format!("has 125798400 values, but backup {first} has 1257984000"));
+    site.expect(&format!("{restore} --at {first}"), 0, &format!("The restore uses backup {first}"));
+}
