@@ -65,6 +65,10 @@ impl Workloads for Iotdb {
         workload
     }
 
+    fn has_release_default(&self, name: &str) -> bool {
+        [settings::RPC_ADDRESS, workload::ROW_LIMIT].contains(&name)
+    }
+
     fn is_revised_variable(&self, name: &str) -> bool {
         [
             replication::REPORTERS,

@@ -31,6 +31,11 @@ pub trait Workloads {
         false
     }
 
+    /// True if tsinfra's default for this environment variable depends on the database's version.
+    fn has_release_default(&self, _name: &str) -> bool {
+        false
+    }
+
     fn min_memory_bytes(&self, role: Role) -> u64;
 
     /// A warning if a member of this role can start with this memory limit but can run out of

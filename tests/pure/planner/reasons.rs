@@ -41,3 +41,23 @@ fn change_reason_names_pool_option() {
         assert!(because.contains(expected), "{expected}: {because}");
     }
 }
+
+#[test]
+fn upgrade_attributes_only_declared_settings_to_the_stack() {
+    let before = include_str!("cases/raise-nodes/before.toml");
+    let world = sandbox();
+    apply_all(&world, &stack(before));
+    let set: ObjectKey = "StatefulSet/tsdb/history-data".parse().unwrap();
+    let reason = |text: &str| plan(&world, &stack(text)).changes[&set].reason.clone();
+    let defaults = "tsinfra's defaults depend on the version";
+    let image = "the stack sets a different image for pool `data`";
+    let upgraded = before.replace("2.0.5", "2.0.12");
+    assert_eq!(reason(&upgraded), format!("{defaults}; {image}"));
+
+    let table = "[cluster.history.pool.data.settings]\nrest_query_default_row_size_limit = 2000000";
+    let settings = "the stack sets different settings for pool `data`";
+    assert_eq!(
+        reason(&format!("{upgraded}\n{table}\n")),
+        format!("{defaults}; {settings}; {image}")
+    );
+}

@@ -1,6 +1,7 @@
 //! Derives the reason that a plan prints for an update from the changed fields.
 
 use db_engine::cluster::VolumeContent;
+use db_engine::drivers::driver;
 use serde_json::Value;
 use tsinfra_model::k8s::kinds::KindPhase;
 use tsinfra_model::k8s::object::{
@@ -95,9 +96,13 @@ pub fn update_reason(
     };
     let is_covered =
         |field: &FieldChange| covered.iter().any(|fragment| field.path.contains(fragment));
+    let changes_image = fields.iter().any(|field| field.path.ends_with(".image"));
     for field in fields.iter().filter(|field| field.drifted_by.is_some() || !is_covered(field)) {
         let reason = match &field.drifted_by {
             Some(manager) => Some(format!("`{manager}` changed a field that the stack manages")),
+            None if changes_image && is_release_default(stack, live, field) => {
+                Some("tsinfra's defaults depend on the version".to_owned())
+            }
             None => field_reason(stack, key, live, field),
         };
         reasons.extend(reason.filter(|reason| !reasons.contains(reason)));
@@ -160,6 +165,23 @@ fn field_reason(
         }
         _ => None,
     }
+}
+
+/// True if a field belongs to a setting that the stack omits, and whose default depends on the
+/// database's version.
+fn is_release_default(stack: &Stack, set: &LiveObject, field: &FieldChange) -> bool {
+    let Some((_, selector)) = field.path.split_once(VARIABLE) else { return false };
+    let Some((variable, _)) = selector.split_once(']') else { return false };
+    let Some(cluster) = set.label(LABEL_CLUSTER).and_then(|name| stack.clusters.get(name)) else {
+        return false;
+    };
+    let Some(pool) = set.label(LABEL_POOL).and_then(|name| cluster.pools.get(name)) else {
+        return false;
+    };
+    let engine = driver(cluster.engine);
+    let mut settings = cluster.settings.keys().chain(pool.settings.keys());
+    engine.has_release_default(variable)
+        && !settings.any(|setting| engine.setting_variable(setting) == variable)
 }
 
 /// True if a PVC template gets a size that its pool does not set.
