@@ -237,6 +237,16 @@ fn dead_local_node_shows_what_each_member_needs() {
 }
 
 #[test]
+fn replacement_counts_the_failed_member_with_its_replicas() {
+    let folder = deployed("iotdb", "local");
+    in_sandbox(folder.path(), "sandbox fail worker-2", 0);
+    let mut engineer = Engineer { folder: folder.path(), nodes: 3, transcript: String::new() };
+    engineer.act("increase `nodes` by 1");
+    let plan = engineer.run("tsinfra replace stack.toml db-data-1 --sandbox");
+    assert!(plan.contains("3 members hold 60 replicas"), "{plan}");
+}
+
+#[test]
 fn hopeless_waits_end_early_with_their_cause() {
     let folder = deployed("tdengine", "csi");
     let apply = || unwrap_lines(&in_sandbox(folder.path(), "apply --auto-approve", 5));

@@ -200,15 +200,15 @@ pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> Re
     let holders: BTreeSet<usize> =
         layout.all_holders().iter().map(|index| *index as usize).collect();
     let topology = context.cluster.topology;
-    // Count leaving members, which still hold replicas, but not empty compute members.
+    // Count every member that holds a replica, and the running storage members that are empty.
     let is_compute_member = |index: usize| {
         topology.is_some_and(|topology| {
             topology.compute_members.contains(&context.replica_map.members[index])
         })
     };
     let stores = |(index, member): &(usize, &LayoutMember)| {
-        member.move_role != MoveRole::Frozen
-            && (holders.contains(index) || !is_compute_member(*index))
+        let can_store = member.move_role != MoveRole::Frozen && !is_compute_member(*index);
+        holders.contains(index) || can_store
     };
     let storage_members = layout.members().iter().enumerate().filter(stores);
     RegionImpact {
