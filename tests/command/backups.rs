@@ -59,6 +59,11 @@ impl Site {
         fs::write(path, text.replacen(from, to, 1)).expect("written");
     }
 
+    pub(super) fn wait(&self, minutes: u64) {
+        let sandbox = Sandbox::open(&self.0.path().join(".tsinfra")).expect("the sandbox");
+        sandbox.modify_cluster(|cluster| cluster.advance(Duration::from_secs(60 * minutes)));
+    }
+
     pub(super) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.0.path().join(name)).expect("a file")
     }

@@ -94,3 +94,25 @@ fn running_cluster_gets_a_password_without_a_restart() {
     site.expect("apply --auto-approve", 0, "ALTER USER root");
     site.run("plan --detailed-exitcode", 0);
 }
+
+#[test]
+fn replicas_of_a_dead_node_are_rebuilt_after_30_minutes() {
+    let site = Site::applied(&STACK.replace("nodes = 3", "nodes = 4"));
+    site.wait(5);
+    let before = replicas(&site);
+    let ranges = before[1];
+    site.run("sandbox fail db-data-3", 0);
+    site.wait(15);
+    assert_eq!(replicas(&site), before);
+    site.wait(20);
+    assert_eq!(replicas(&site), [ranges, ranges, ranges, 0]);
+}
+
+#[test]
+fn dead_node_keeps_its_replicas_without_a_spare_node() {
+    let site = Site::applied(STACK);
+    let ranges = replicas(&site)[0];
+    site.run("sandbox fail db-data-2", 0);
+    site.wait(35);
+    assert_eq!(replicas(&site), [ranges; 3]);
+}

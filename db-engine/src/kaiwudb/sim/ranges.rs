@@ -179,10 +179,12 @@ impl KaiwudbSim {
         node.accepts_replicas() && !self.is_compute_only(node)
     }
 
-    /// The time at which the database gives up on a node whose address an empty node has taken. The
-    /// real database also gives up on any other node that stays down.
+    /// The time at which the database starts to rebuild the replicas of a node that stays down. A
+    /// rebuild requires a quorum, and a decommission does not wait for this time.
     fn death_ms(&self, node: &SimulatedNode) -> Option<u64> {
-        self.running_node(&node.address).filter(|_| !node.is_up)?;
+        if node.is_up || node.is_decommissioning || !self.has_quorum() {
+            return None;
+        }
         let limit = nanoseconds(&self.setting("server.time_until_store_dead")?)?;
         node.changed_ms.checked_add(u64::try_from(limit / 1_000_000).ok()?)
     }
@@ -211,7 +213,9 @@ impl KaiwudbSim {
             node.replicas > 0
                 && (node.is_decommissioning || self.is_compute_only(node) || self.is_dead(node))
         };
-        if let Some((id, node)) = self.nodes.iter().find(|(_, node)| is_draining(node)) {
+        // A dead node comes last, so that it blocks no decommission if its zone has no other node.
+        let draining = self.nodes.iter().filter(|(_, node)| is_draining(node));
+        if let Some((id, node)) = draining.min_by_key(|(_, node)| self.is_dead(node)) {
             // Observed: if fewer nodes would remain than a range has replicas, the decommission
             // stalls silently.
             let remaining = self.nodes.values().filter(|node| self.is_target(node)).count() as u64;
