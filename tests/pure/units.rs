@@ -7,6 +7,7 @@ mod observed;
 mod render;
 mod backup_batches;
 mod backup_choice;
+mod backup_databases;
 mod backup_jobs;
 mod backup_slices;
 mod manifests;

@@ -14,6 +14,7 @@ pub mod slices;
 pub mod batches;
 pub mod choice;
 pub mod contents;
+pub mod database_names;
 pub mod worker;
 pub mod restic;
 pub mod job;

@@ -165,10 +165,12 @@ pub(crate) fn list(options: &ListOptions, env: &CommandEnv) -> Result<Exit, Comm
         &[],
     );
     let lists = RefCell::new(BTreeMap::new());
+    let database_names = RefCell::new(BTreeMap::new());
     let on_event = |event: ReconcileEvent<'_>| {
         causes.borrow_mut().extend(event.problems());
         for result in event.backup_results() {
-            if let BackupResult::Listed { name, backups } = result {
+            if let BackupResult::Listed { name, backups, databases } = result {
+                database_names.borrow_mut().extend(databases.clone());
                 lists.borrow_mut().insert(name.clone(), backups.clone());
             }
         }
@@ -207,7 +209,9 @@ pub(crate) fn list(options: &ListOptions, env: &CommandEnv) -> Result<Exit, Comm
         let backups: Map<String, Value> = selected.map(entry).collect();
         env.screen.json_pretty(&json!({ "format_version": FORMAT_VERSION, "backups": backups }));
     } else {
-        let tables = selected.map(|backup| render::backups::table(&stack, backup, &known(backup)));
+        let databases = database_names.borrow();
+        let tables = selected
+            .map(|backup| render::backups::table(&stack, backup, &known(backup), &databases));
         env.screen.print(&tables.collect::<Vec<_>>().join("\n"));
     }
     Ok(Exit::Success)

@@ -181,7 +181,8 @@ impl Handover<'_> {
             }
             (BackupTask::List { name }, _) => {
                 let backups = listing::backups_of(run, catalog, name);
-                return Ok(Some(BackupResult::Listed { name: name.clone(), backups }));
+                let databases = catalog.database_names();
+                return Ok(Some(BackupResult::Listed { name: name.clone(), backups, databases }));
             }
             (BackupTask::Describe { source, purpose, part }, _) => {
                 let lookup =

@@ -1,12 +1,13 @@
 //! The actions of backup and restore steps. The steps of one cluster run in sequence, and each
 //! passes its results to the next.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::contents::BackupLookup;
+use super::database_names::DatabaseNames;
 use super::summary::BackupSummary;
 use crate::observed::DatabaseScope;
 use crate::stack::{
@@ -166,6 +167,9 @@ pub enum BackupResult {
     Listed {
         name: String,
         backups: Vec<BackupSummary>,
+        /// The databases of each backup, by its ID.
+        #[serde(skip)]
+        databases: BTreeMap<String, DatabaseNames>,
     },
     Described {
         lookup: BackupLookup,

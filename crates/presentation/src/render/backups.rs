@@ -1,10 +1,13 @@
 //! Formats the list of backups, and the results of backups, restores and drills.
 
+use std::collections::BTreeMap;
+
 use comfy_table::{Table, presets};
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
 use tsinfra_model::backup::cache::KnownBackups;
+use tsinfra_model::backup::database_names::DatabaseNames;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSummary};
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::{format_time, scratch};
@@ -162,7 +165,12 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
 }
 
 /// Formats the output of `tsinfra backups` for one `[backup.NAME]`.
-pub fn table(stack: &Stack, backup: &BackupSpec, known: &KnownBackups) -> String {
+pub fn table(
+    stack: &Stack,
+    backup: &BackupSpec,
+    known: &KnownBackups,
+    databases: &BTreeMap<String, DatabaseNames>,
+) -> String {
     let title = format!(
         "{} of {}, in {}",
         backup.address(),
@@ -207,7 +215,23 @@ pub fn table(stack: &Stack, backup: &BackupSpec, known: &KnownBackups) -> String
     let rows: String = table.lines().map(|line| format!("{}\n", line.trim_end())).collect();
     let others = "\n`keep` deletes no backup of an earlier cluster or of another site.\n";
     let others = if known.all.len() > known.own().count() { others } else { "" };
-    format!("{}\n{rows}{others}{problem}", escaped(&format!("{title}:"), ""))
+    let newest = known.newest().or(known.all.last());
+    let names = newest.map(|newest| database_line(&newest.id, databases)).unwrap_or_default();
+    format!("{}\n{rows}{names}{others}{problem}", escaped(&format!("{title}:"), ""))
+}
+
+/// Names the databases of a backup. The result is empty for a backup of an earlier release.
+fn database_line(id: &str, databases: &BTreeMap<String, DatabaseNames>) -> String {
+    let Some(DatabaseNames { listed, total }) = databases.get(id) else { return String::new() };
+    let names = if listed.is_empty() {
+        String::new()
+    } else if listed.len() < *total {
+        format!(", including {}", listed.join(", "))
+    } else {
+        format!(": {}", listed.join(", "))
+    };
+    let line = format!("Backup {id} has {}{names}.", count(*total, "database"));
+    format!("\n{}", escaped(&line, ""))
 }
 
 pub fn summary_json(backup: &BackupSummary) -> Value {

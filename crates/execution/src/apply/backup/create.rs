@@ -13,10 +13,10 @@ use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
 use tsinfra_model::backup::manifest::{
     BackupManifest, MANIFEST_FORMAT, MemberFiles, RangeFingerprint,
 };
-use tsinfra_model::backup::retention;
 use tsinfra_model::backup::slices::SliceNumbers;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSeries, BackupSummary};
 use tsinfra_model::backup::task::BackupResult;
+use tsinfra_model::backup::{database_names, retention};
 use tsinfra_model::inventory::history::CommandKind;
 
 use super::task_run::{PendingBackup, TaskRun, failed, out_of_order};
@@ -213,6 +213,9 @@ pub(super) async fn commit(
     manifest.backup.flags.extend(anomalies);
     manifest.backup.seconds = u64::try_from(run.context.world.now() - manifest.backup.time).ok();
     let mut tags = manifest.backup.tags(SnapshotKind::Manifest);
+    let databases = &manifest.definitions.databases;
+    let names: Vec<&str> = databases.iter().map(|database| database.name.as_str()).collect();
+    tags.extend(database_names::tags(&names));
     tags.extend(SliceNumbers::new(&slices).tag());
     catalog.snapshots.push(repository::write(run, tags, manifest.encode().map_err(failed)?).await?);
     Ok(BackupResult::Created {
