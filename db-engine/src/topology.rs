@@ -337,6 +337,18 @@ pub struct TopologyMember {
     pub since: Option<String>,
 }
 
+impl TopologyMember {
+    /// True if the database cannot reach the member, and still lists replicas on it.
+    pub fn is_down_with_replicas(&self) -> bool {
+        self.state == MemberState::Unknown && self.regions > 0
+    }
+}
+
+/// True if `some` of `all` voters or replicas form a quorum.
+pub fn is_majority(some: usize, all: usize) -> bool {
+    2 * some > all
+}
+
 /// A data region group and the members that hold a complete replica of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DataGroup {

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::engine::EngineTerms;
+use db_engine::topology::is_majority;
 use tsinfra_model::wording::{count, format_thousands, summarize_names};
 
 use super::deployment::{Deployment, PeerLag, PlacedGroup};
@@ -148,10 +149,6 @@ impl<'a> Deployment<'a> {
             impact.lagging.push(group);
         }
     }
-}
-
-fn is_majority(some: usize, all: usize) -> bool {
-    2 * some > all
 }
 
 impl LossImpact<'_> {

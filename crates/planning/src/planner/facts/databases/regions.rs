@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
-use db_engine::engine::{MemberState, TopologyMember, host};
+use db_engine::engine::{TopologyMember, host};
 use db_engine::placement::evacuate::{self, EvacuationError};
 use db_engine::placement::fill::{self, PlacementGoal};
 use db_engine::placement::layout::{Layout, LayoutMember, MoveRole};
@@ -49,15 +49,13 @@ pub fn clusters_needing_replica_map(
     desired: &Desired,
     observed: &Observed,
 ) -> BTreeSet<String> {
-    let has_failed =
-        |member: &TopologyMember| member.state == MemberState::Unknown && member.regions > 0;
     let needs_replica_map = |(name, cluster): &(&String, &DesiredCluster)| {
         let Some(reported) = observed.topology(name) else { return false };
         has_storage_changes(stack, operation, desired, observed, cluster)
             || separation::required_domain(stack, name).is_some()
                 && separation::movable_replicas(observed, cluster).is_some()
             || driver(cluster.database.engine).info().can_move_groups
-                && reported.members.values().any(has_failed)
+                && reported.members.values().any(TopologyMember::is_down_with_replicas)
     };
     desired.clusters.iter().filter(needs_replica_map).map(|(name, _)| name.clone()).collect()
 }

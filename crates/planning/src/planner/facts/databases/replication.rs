@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::engine::{MemberState, TopologyMember, host};
+use db_engine::engine::{TopologyMember, host};
 use db_engine::replication::{LinkState, links};
 use tsinfra_model::inventory::UncleanStop;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK};
@@ -36,9 +36,8 @@ pub fn lag(observed: &Observed, database: &DatabaseScope) -> Option<Lag> {
     let groups = || topology.data_groups.keys().copied();
     let reports = observed.replication_reports(database, &holders(database, topology, groups()));
     let links = links(topology, groups(), &reports, None);
-    let is_down =
-        |member: &TopologyMember| member.state == MemberState::Unknown && member.regions > 0;
-    let mut lag = Lag { omits_member: topology.members.values().any(is_down), ..Lag::default() };
+    let omits_member = topology.members.values().any(TopologyMember::is_down_with_replicas);
+    let mut lag = Lag { omits_member, ..Lag::default() };
     for link in &links {
         match link.state {
             LinkState::Measured(stream) => {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use db_engine::topology::is_majority;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::wording::count;
@@ -39,7 +40,9 @@ pub fn warn(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     if total < cluster.declared.voters as usize {
         return found;
     }
-    if let Some((zone, held)) = zones.into_iter().find(|(_, held)| 2 * held >= total) {
+    if let Some((zone, held)) =
+        zones.into_iter().find(|(_, held)| !is_majority(total - held, total))
+    {
         let text = format!(
             "Warning: downtime if {zone} fails. The zone holds {held} of {} of {}, so the others \
              have no quorum. Run three or more in three zones, with `spread = \"zone\"`.",
