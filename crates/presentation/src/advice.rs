@@ -183,7 +183,9 @@ fn next_for_problem(
             .or_else(|| advice(why.to_owned(), command_for_plan(moves?)));
     };
     let HealthProblem { member, why, is_transient, is_explained_by_plan } = &problem;
-    if let Some(advice) = member.as_ref().and_then(|pod| nodes::next(survey, pod, why, invocation))
+    let model = survey.model();
+    if let Some(advice) =
+        member.as_ref().and_then(|pod| nodes::next(survey, &model, pod, why, invocation))
     {
         return Some(advice);
     }
@@ -200,13 +202,12 @@ fn next_for_problem(
     // No step waits for a missing member, so it will not recover, whatever its pod's status.
     let is_missing = member.as_ref().is_some_and(|pod| plan.missing.contains(&pod.name));
     let is_transient = *is_transient && !is_missing;
-    let spare = member.as_ref().and_then(|pod| nodes::spare_zone(survey, pod)).unwrap_or_default();
+    let spare =
+        member.as_ref().and_then(|pod| nodes::spare_zone(survey, &model, pod)).unwrap_or_default();
     if let Some(template) = command.filter(|_| !is_transient) {
         return advice(format!("{why}.{spare}{IF_NO_RECOVERY}"), &template);
     }
-    if let Some(MemberFix::ResolveNote(note)) =
-        remedy.map(|(_, remedy)| &remedy.fix).filter(|_| is_missing)
-    {
+    if is_missing && let Some(note) = remedy.and_then(|(_, remedy)| remedy.fix.note()) {
         return advice(format!("{why}. {}{spare}", invocation.expand_commands(note)), "plan STACK");
     }
     if let Some(refusal) = plan.refusals.first() {

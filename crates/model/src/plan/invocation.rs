@@ -61,8 +61,7 @@ impl Invocation {
 
     /// Explains the placeholder, if it is left in an expanded command.
     pub fn placeholder_note(&self, command: &str) -> Option<String> {
-        let is_left =
-            self.file.is_empty() && command.split(' ').any(|word| word == STACK_PLACEHOLDER);
+        let is_left = self.file.is_empty() && has_placeholder(command);
         is_left.then(|| {
             format!(
                 "The next command needs the stack file. Replace {STACK_PLACEHOLDER} with its path."
@@ -83,14 +82,20 @@ impl Invocation {
         let mut rest = text;
         while let Some((before, from)) = rest.split_once(COMMAND_PREFIX) {
             let Some((words, after)) = from.split_once('`') else { break };
-            let has_placeholder = words.split(' ').any(|word| word == STACK_PLACEHOLDER);
-            let command =
-                if has_placeholder { self.command(words) } else { format!("tsinfra {words}") };
+            let command = if has_placeholder(words) {
+                self.command(words)
+            } else {
+                format!("tsinfra {words}")
+            };
             expanded.push_str(&format!("{before}`{command}`"));
             rest = after;
         }
         expanded + rest
     }
+}
+
+fn has_placeholder(command: &str) -> bool {
+    command.split(' ').any(|word| word == STACK_PLACEHOLDER)
 }
 
 /// Builds a kubectl command for the stack's Kubernetes cluster and namespace.

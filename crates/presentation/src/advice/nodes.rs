@@ -7,6 +7,7 @@ use tsinfra_model::plan::Connection;
 use tsinfra_model::plan::invocation::{Invocation, kubectl, quoted};
 use tsinfra_model::stack::Spread;
 use tsinfra_planning::desired::storage::node_of_volume;
+use tsinfra_planning::model::Model;
 use tsinfra_planning::survey::{StackSurvey, connection};
 
 use super::Advice;
@@ -15,11 +16,12 @@ use super::Advice;
 /// describes the member's state.
 pub(super) fn next(
     survey: &StackSurvey,
+    model: &Model<'_>,
     pod: &ObjectKey,
     problem: &str,
     invocation: &Invocation,
 ) -> Option<Advice> {
-    let (model, target) = (survey.model(), connection(&survey.stack));
+    let target = connection(&survey.stack);
     let (pool, member) = model.member(pod)?;
     let volumes: Vec<_> =
         member.storage.iter().map(|storage| storage.volume).collect::<Option<_>>()?;
@@ -69,8 +71,11 @@ pub(super) fn next(
 
 /// Returns a sentence that names the zone in which a member's replacement needs its nodes. `None`
 /// unless the member has a local volume on a failed node, and its cluster is spread across zones.
-pub(super) fn spare_zone(survey: &StackSurvey, pod: &ObjectKey) -> Option<String> {
-    let model = survey.model();
+pub(super) fn spare_zone(
+    survey: &StackSurvey,
+    model: &Model<'_>,
+    pod: &ObjectKey,
+) -> Option<String> {
     let (pool, member) = model.member(pod)?;
     let mut volumes = member.storage.iter().filter_map(|storage| storage.volume);
     let name = volumes.find_map(|volume| node_of_volume(&volume.value))?;
