@@ -9,7 +9,7 @@ use serde_json::Value;
 use tsinfra::render::text::unwrap_lines;
 use tsinfra::sandbox::Sandbox;
 
-use super::production::deployed;
+use super::production::{deployed, set_zone};
 use super::{err, folder, in_sandbox, out, run};
 
 const ROUNDS_MAX: usize = 12;
@@ -209,12 +209,7 @@ advice_tests! {
 fn members_of_a_lost_zone_are_rebuilt_in_a_new_zone() {
     for engine in ["iotdb", "tdengine", "kaiwudb"] {
         let folder = deployed(engine, "csi");
-        let sandbox = Sandbox::open(&folder.path().join(".tsinfra")).expect("a sandbox");
-        let labels = serde_json::json!({ "topology.kubernetes.io/zone": "zone-d" });
-        let patch = serde_json::json!({ "metadata": { "labels": labels } });
-        let node = "Node/worker-3".parse().expect("a node");
-        sandbox.modify_cluster(|it| it.edit_as("kubectl-label", &node, &patch)).expect("edited");
-        drop(sandbox);
+        set_zone(folder.path(), "worker-3", "zone-d");
         let config = (engine == "iotdb").then_some("db-config-2");
         for member in config.into_iter().chain(["db-data-2"]) {
             for object in ["PersistentVolumeClaim/plant/data-", "Pod/plant/"] {

@@ -1,6 +1,10 @@
 //! The stacks that `init --production` writes.
 
 use std::fs;
+use std::path::Path;
+
+use tsinfra::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
+use tsinfra::sandbox::Sandbox;
 
 use super::{folder, in_sandbox, stack};
 use crate::golden_file;
@@ -13,6 +17,15 @@ pub(super) fn deployed(engine: &str, disks: &str) -> tempfile::TempDir {
         in_sandbox(folder.path(), line, 0);
     }
     folder
+}
+
+pub(super) fn set_zone(folder: &Path, node: &str, zone: &str) {
+    let sandbox = Sandbox::open(&folder.join(".tsinfra")).expect("a sandbox");
+    let node = ObjectKey::cluster_scoped(Kind::Node, node);
+    let patch = serde_json::json!({ "metadata": { "labels": { LABEL_ZONE: zone } } });
+    sandbox
+        .modify_cluster(|cluster| cluster.edit_as("kubectl-label", &node, &patch))
+        .expect("edited");
 }
 
 #[test]
@@ -59,11 +72,7 @@ fn plan_warns_if_one_zone_holds_the_quorum() {
     let folder = deployed("iotdb", "csi");
     let warning = "Warning: downtime if zone-a fails";
     assert!(!in_sandbox(folder.path(), "plan", 0).contains(warning));
-    let sandbox = tsinfra::sandbox::Sandbox::open(&folder.path().join(".tsinfra")).unwrap();
-    let zone = serde_json::json!({ "metadata": { "labels": { "topology.kubernetes.io/zone": "zone-a" } } });
-    let node = "Node/worker-2".parse().unwrap();
-    sandbox.modify_cluster(|cluster| cluster.edit_as("kubectl-label", &node, &zone)).unwrap();
-    drop(sandbox);
+    set_zone(folder.path(), "worker-2", "zone-a");
     assert!(in_sandbox(folder.path(), "status --without zone-a", 0).contains("no quorum"));
     let plan = super::out(&super::run(folder.path(), &["plan", "--sandbox"]));
     assert!(plan.contains(warning), "{plan}");
