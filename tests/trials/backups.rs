@@ -69,8 +69,12 @@ fn run(
     fault: Option<(usize, Fault)>,
 ) -> Run {
     let holder = if fault.is_some() { "anna" } else { "carla" };
-    let world =
-        FaultyWorld::new(scene, holder, command == Command::Drill, fault.into_iter().collect());
+    let world = FaultyWorld::new(
+        scene,
+        holder,
+        command == Command::Drill,
+        BTreeMap::from_iter(fault).into(),
+    );
     let has_verified = Cell::new(false);
     let on_event = |event: ReconcileEvent<'_>| match event {
         ReconcileEvent::Applying(plan) => world.start_part(plan),
@@ -110,7 +114,7 @@ fn run(
             _ => reconciler.run(&request).await.ok().map(|it| it.1),
         }
     }));
-    Run { end: end.flatten(), effects: world.effects(), has_verified: has_verified.get() }
+    Run { end: end.flatten(), effects: world.requests().len(), has_verified: has_verified.get() }
 }
 
 /// A running cluster with data and one backup.

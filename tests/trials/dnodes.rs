@@ -13,7 +13,7 @@ use crate::simulated::{all, block_on};
 fn scaled_away_dnode_does_not_block_restarts() {
     for name in ["tdengine: restart", "tdengine: nothing to do"] {
         let operation = all().iter().find(|operation| operation.name == name).unwrap();
-        for effect in 0..operation.baseline.effects.max(1) {
+        for effect in 0..operation.baseline.requests.len().max(1) {
             for restarts in [Fault::PodDeleted, Fault::MemberCrashes, Fault::NodeLost] {
                 let faults = BTreeMap::from([(effect, Fault::Scaled), (effect + 1, restarts)]);
                 let report = block_on(operation.run_with_faults(faults.clone()));

@@ -24,7 +24,7 @@ fn operation(name: String, base: &SimCluster, stack: &Stack, task: Operation) ->
     let operation =
         block_on(TrialOperation::new(name, base.clone(), stack.clone(), task, Vec::new()));
     assert_eq!(operation.baseline.violations, Vec::<String>::new(), "{}", operation.name);
-    assert!(operation.baseline.effects > 0, "{}", operation.name);
+    assert!(operation.baseline.requests.len() > 0, "{}", operation.name);
     operation
 }
 

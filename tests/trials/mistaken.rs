@@ -272,7 +272,7 @@ fn without_storage(base: &SimCluster) -> SimCluster {
 /// Returns the faults under which the monitors detect the bug, and the number of trials that it took.
 fn detect(bug: &PlantedBug) -> Result<(BTreeMap<usize, Fault>, usize), usize> {
     let operation = &operations()[bug.operation];
-    let effects = operation.baseline.effects.max(1);
+    let effects = operation.baseline.requests.len().max(1);
     let cases: Vec<BTreeMap<usize, Fault>> = match bug.faults {
         [] => vec![BTreeMap::new()],
         faults => (0..effects)

@@ -74,9 +74,9 @@ fn run(
         numbered.insert(number.parse().unwrap(), *fault);
         // The sum of the request numbers selects the victim. A fault that never occurs corrects that sum.
         let correction = (UNREACHED + victim - numbered.keys().sum::<usize>(), Fault::Slow);
-        report = block_on(
-            operation.run_with_faults(numbered.clone().into_iter().chain([correction]).collect()),
-        );
+        report = block_on(operation.run_with_faults(
+            numbered.clone().into_iter().chain([correction]).collect::<BTreeMap<_, _>>(),
+        ));
     }
     Some(report)
 }

@@ -185,7 +185,7 @@ fn fault_free_operations_break_no_rule() {
     // Create and destroy have effects, and a no-op has none.
     let effects = |end: &str| {
         let of_kind = all().iter().filter(|operation| operation.name.ends_with(end));
-        of_kind.map(|operation| operation.baseline.effects).collect::<Vec<_>>()
+        of_kind.map(|operation| operation.baseline.requests.len()).collect::<Vec<_>>()
     };
     assert!(effects(": create").into_iter().all(|effects| effects > 15));
     assert!(effects(": destroy").into_iter().all(|effects| effects > 15));
@@ -461,7 +461,7 @@ fn different_database_is_detected_without_an_id_in_the_plan() {
 #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn late_request_wipes_nothing() {
     let operation = all().iter().find(|it| it.name == "iotdb-local, used again: create").unwrap();
-    for effect in 0..operation.baseline.effects {
+    for effect in 0..operation.baseline.requests.len() {
         for fault in [Fault::Paused, Fault::Late] {
             let report = block_on(operation.run_with_faults(BTreeMap::from([(effect, fault)])));
             let journal = report.journal.join("\n");

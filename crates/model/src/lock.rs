@@ -40,7 +40,7 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const ANNOTATION_PURPOSE: &str = "tsinfra.dev/purpose";
 /// Annotation of the lock's Lease: a JSON list of the steps in progress. A step is added before its
 /// action runs.
-const ANNOTATION_IN_PROGRESS: &str = "tsinfra.dev/begun";
+pub const ANNOTATION_IN_PROGRESS: &str = "tsinfra.dev/begun";
 const ANNOTATION_MORE_IN_PROGRESS: &str = "tsinfra.dev/more-begun";
 
 #[derive(Clone, Debug, PartialEq, Eq)]

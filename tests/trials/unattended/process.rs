@@ -68,7 +68,7 @@ impl Site {
         let scene =
             TrialContext::new(&self.cluster, &stored.clone().unwrap_or_else(|| self.stack()));
         let faulty =
-            FaultyWorld::new(&scene, holder, holder != RUNNER, fault.into_iter().collect());
+            FaultyWorld::new(&scene, holder, holder != RUNNER, BTreeMap::from_iter(fault).into());
         let world = ObservedWorld {
             monitored: &faulty,
             sandbox: &scene.sandbox,

@@ -1,7 +1,6 @@
 //! One simulated tsinfra process in a fault-injection trial: its inputs, its executor, and how it
 //! plans and applies.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -14,8 +13,8 @@ use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
 use tsinfra_planning::survey::{self, PlanError, PlanRequest};
 
-use super::faults::fault::Fault;
 use super::faults::faulty::FaultyWorld;
+use super::faults::schedule::FaultSchedule;
 use super::recording::Recording;
 
 /// The time to wait after a run with injected faults, so that its delayed requests arrive.
@@ -28,8 +27,7 @@ pub struct Trial<'a> {
     pub previous: Option<&'a Stack>,
     pub operation: &'a Operation,
     pub consents: &'a [String],
-    /// The faults to inject, by request number.
-    pub faults: BTreeMap<usize, Fault>,
+    pub faults: FaultSchedule,
     /// A recording of the real executor's fault-free run in the same cluster, which the trial
     /// replays up to its first fault.
     pub recording: Option<&'a Recording>,
@@ -41,7 +39,7 @@ pub struct Trial<'a> {
 impl<'a> Trial<'a> {
     /// Creates a trial without faults.
     pub(super) fn new(stack: &'a Stack, operation: &'a Operation, consents: &'a [String]) -> Self {
-        let faults = BTreeMap::new();
+        let faults = FaultSchedule::default();
         Self {
             stack,
             previous: None,

@@ -2,7 +2,6 @@
 //! each refusal suggests.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tsinfra_execution::apply::StepOutcome;
@@ -19,6 +18,7 @@ use super::actor::{
 };
 use super::faults::fault::Fault;
 use super::faults::faulty::FaultyWorld;
+use super::faults::schedule::FaultSchedule;
 use super::fix::Fix;
 use super::trial_context::TrialContext;
 
@@ -46,7 +46,8 @@ pub(super) async fn converge(
     while reruns <= RERUNS_MAX {
         let name = format!("carla-{}", reruns + scene.fixes.get());
         let trial = &Trial { stack: &stack, ..trial.clone() };
-        let world = FaultyWorld::new(scene, &name, may_delete(trial, &consents), BTreeMap::new());
+        let world =
+            FaultyWorld::new(scene, &name, may_delete(trial, &consents), FaultSchedule::default());
         let end = world.run_until_killed(plan_and_apply(&world, trial, &consents, executor)).await;
         if matches!(&end, Some(Ok(ActorRun { plan, outcome: None })) if plan.refusals.is_empty()) {
             return reruns;
@@ -152,7 +153,7 @@ fn fix_for_refusals(scene: &TrialContext, trial: &Trial<'_>, plan: &Plan) -> Opt
             plan.refusals.iter().find_map(|refusal| Fix::for_unused_claim(refusal, &world));
         unused.or_else(|| Fix::for_empty_member(plan)).filter(|_| was_scaled_in(trial))
     };
-    let was_scaled_out = trial.faults.values().any(|fault| *fault == Fault::Autoscaled);
+    let was_scaled_out = trial.faults.kinds().contains(&Fault::Autoscaled);
     let for_dropped =
         || plan.refusals.iter().find_map(Fix::for_dropped_member).filter(|_| was_scaled_out);
     plan.refusals.iter().find_map(usual).or_else(for_leftovers).or_else(for_dropped)
@@ -161,7 +162,7 @@ fn fix_for_refusals(scene: &TrialContext, trial: &Trial<'_>, plan: &Plan) -> Opt
 /// True if a user scaled a pool in by hand. Nothing else may leave an unused PVC or member that
 /// blocks an apply.
 fn was_scaled_in(trial: &Trial<'_>) -> bool {
-    trial.faults.values().any(|fault| *fault == Fault::Scaled)
+    trial.faults.kinds().contains(&Fault::Scaled)
 }
 
 fn apply_request<'a>(stack: &'a Stack, consents: &'a [String]) -> PlanRequest<'a> {
@@ -177,7 +178,7 @@ async fn apply(
 ) -> Option<Fix> {
     let SimulatedUser { scene, trial, executor } = *user;
     let name = format!("fix-{}", scene.fixes.get());
-    let world = FaultyWorld::new(scene, &name, false, BTreeMap::new());
+    let world = FaultyWorld::new(scene, &name, false, FaultSchedule::default());
 
     let run = async {
         let plan = Arc::new(survey::plan_selection(&world, request, selection).await.ok()?);

@@ -18,6 +18,7 @@ use tsinfra_model::world::{ReadError, World};
 use tsinfra_planning::survey;
 
 use super::faults::fault::Fault;
+use super::faults::schedule::FaultSchedule;
 use super::faults::write_request::describe_action;
 use super::matrix::TrialOperation;
 use super::monitors::rules::{QuorumGroup, ReadyMembers};
@@ -227,7 +228,7 @@ pub async fn rehearse_with_progress(
     let kinds = Fault::for_cluster(&operation.base);
     let cases: Vec<TrialCase> = match (request.is_quick, is_sample) {
         (true, _) => Vec::new(),
-        (false, true) => sample::sample_faults(&kinds, baseline.effects),
+        (false, true) => sample::sample_faults(&kinds, baseline.requests.len()),
         (false, false) => soak::exhaustive_cases(operations),
     };
     let mut started = StartedWork::default();
@@ -243,7 +244,8 @@ pub async fn rehearse_with_progress(
     let (finished, all) = (AtomicUsize::new(0), crash_points.len() + cases.len());
     let next = || on_progress(finished.fetch_add(1, Ordering::Relaxed) + 1, all);
     let crashes = soak::map_parallel(&crash_points, async |point: &CrashPoint<'_>| {
-        let report = operation.run_with_faults([(point.effect, Fault::CrashAfter)].into()).await;
+        let report =
+            operation.run_with_faults(FaultSchedule::single(point.effect, Fault::CrashAfter)).await;
         next();
         CrashResult {
             step: point.step.clone(),

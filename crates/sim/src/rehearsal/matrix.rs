@@ -1,7 +1,7 @@
 //! The lifecycle operations, such as create, scale out and upgrade, that trials test, each with its
 //! initial cluster state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use db_engine::cluster::{Role, ScaleOut, version_numbers};
@@ -17,6 +17,7 @@ use tsinfra_model::stack::{
 
 use super::converge::converge;
 use super::faults::fault::Fault;
+use super::faults::schedule::FaultSchedule;
 use super::recording::Recording;
 use super::sample::TrialCoverage;
 use super::trial::{self, Executor, RealExecutor, Trial, TrialReport};
@@ -188,26 +189,26 @@ impl TrialOperation {
 
     /// Runs a trial. Unless a fault is an outside change to the stack, the final objects must match
     /// the fault-free run.
-    pub async fn run_with_faults(&self, faults: BTreeMap<usize, Fault>) -> TrialReport {
-        self.run_trial(&RealExecutor, faults, self.recording.as_ref()).await
+    pub async fn run_with_faults(&self, faults: impl Into<FaultSchedule>) -> TrialReport {
+        self.run_trial(&RealExecutor, faults.into(), self.recording.as_ref()).await
     }
 
     /// Runs a trial with a custom executor, without replaying the recorded fault-free run.
     pub async fn run_with_executor(
         &self,
         executor: &impl Executor,
-        faults: BTreeMap<usize, Fault>,
+        faults: impl Into<FaultSchedule>,
     ) -> TrialReport {
-        self.run_trial(executor, faults, None).await
+        self.run_trial(executor, faults.into(), None).await
     }
 
     async fn run_trial(
         &self,
         executor: &impl Executor,
-        faults: BTreeMap<usize, Fault>,
+        faults: FaultSchedule,
         recording: Option<&Recording>,
     ) -> TrialReport {
-        let interfered = faults.values().any(|fault| fault.is_interference());
+        let interfered = faults.kinds().into_iter().any(Fault::is_interference);
         let trial = Trial {
             previous: self.previous.as_ref(),
             faults,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tsinfra_model::plan::Plan;
 
-use super::faults::fault::Fault;
+use super::faults::schedule::NamedFault;
 use super::faults::write_request::WriteResponse;
 use super::monitors::actor_monitor::ActorMonitor;
 use super::monitors::rules::{QuorumGroup, ReadyMembers, SafetyMonitor};
@@ -55,9 +55,11 @@ impl Recording {
         &self,
         effect: usize,
         holder: &str,
-        fault: Fault,
+        injected: &NamedFault,
     ) -> Option<TrialReport> {
         let mut report = self.report.clone()?;
+        report.injected.push(injected.clone());
+        let fault = injected.fault;
         let is_effect_line = |line: &&mut String| line.contains(&format!("  {holder} {effect}: "));
         if let Some(line) = report.journal.iter_mut().find(is_effect_line) {
             line.push_str(&format!("  <- {fault}"));
@@ -75,8 +77,10 @@ impl Recording {
 pub struct TrialReport {
     /// Rule violations and unexpected outcomes.
     pub violations: Vec<String>,
-    /// The number of write requests in the run with injected faults.
-    pub effects: usize,
+    /// The name of each write request in the run with injected faults.
+    pub requests: Vec<String>,
+    /// The faults that occurred.
+    pub injected: Vec<NamedFault>,
     /// The number of fault-free reruns that were needed until the plan was empty.
     pub reruns: usize,
     /// The number of refusals whose suggested fix was applied.

@@ -26,7 +26,7 @@ pub fn exhaustive_cases(operations: &[TrialOperation]) -> Vec<TrialCase> {
     let mut cases = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
         let kinds = Fault::for_cluster(&operation.base);
-        for effect in 0..operation.baseline.effects.max(1) {
+        for effect in 0..operation.baseline.requests.len().max(1) {
             for fault in kinds.iter().copied() {
                 cases.push((index, BTreeMap::from([(effect, fault)])));
             }
@@ -40,7 +40,7 @@ pub fn random_case(operations: &[TrialOperation], seed: u64) -> TrialCase {
     let mut random = SplitMix(seed);
     let mut draw = |bound| random.below(bound);
     let index = draw(operations.len());
-    let effects = operations[index].baseline.effects.max(1);
+    let effects = operations[index].baseline.requests.len().max(1);
     let kinds = Fault::for_cluster(&operations[index].base);
     let faults = (0..=draw(3)).map(|_| (draw(effects), kinds[draw(kinds.len())]));
     (index, faults.collect())
@@ -89,10 +89,7 @@ pub(super) fn run_all_with_progress(
 }
 
 /// Runs the jobs on all cores and returns the results in input order.
-pub(super) fn map_parallel<J: Sync, T: Send>(
-    jobs: &[J],
-    job: impl AsyncFn(&J) -> T + Sync,
-) -> Vec<T> {
+pub fn map_parallel<J: Sync, T: Send>(jobs: &[J], job: impl AsyncFn(&J) -> T + Sync) -> Vec<T> {
     let next = AtomicUsize::new(0);
     let results = Mutex::new(BTreeMap::new());
     let work = || {

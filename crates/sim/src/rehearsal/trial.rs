@@ -1,6 +1,6 @@
 //! One trial: a run with injected faults, then fault-free reruns until the plan is empty.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use futures_util::future::join;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK};
@@ -12,6 +12,7 @@ pub use super::actor::{Executor, RealExecutor, Trial};
 use super::converge::converge;
 use super::faults::fault::Fault;
 use super::faults::faulty::FaultyWorld;
+use super::faults::schedule::FaultSchedule;
 use super::monitors::actor_monitor;
 use super::object_changes::ObjectChanges;
 use super::recording::Recording;
@@ -49,10 +50,14 @@ async fn run_in(
     executor: &impl Executor,
 ) -> TrialReport {
     context.monitor.borrow_mut().allow_colocation(trial.consents);
-    let effects = faulty_run(context, trial, executor).await;
-    let harmless = context.harmless_fault_at.get().zip(trial.faults.values().next());
+    let anna = FaultyWorld::new(context, "anna", may_delete(trial, &[]), trial.faults.clone())
+        .watched()
+        .replaying(trial.recording);
+    faulty_run(context, &anna, trial, executor).await;
+    let injected = anna.injected();
+    let harmless = context.harmless_fault_at.get().zip(injected.first());
     let known = harmless.and_then(|(effect, fault)| {
-        trial.recording?.report_for_harmless_fault(effect, "anna", *fault)
+        trial.recording?.report_for_harmless_fault(effect, "anna", fault)
     });
     if let Some(known) = known {
         return known;
@@ -62,7 +67,7 @@ async fn run_in(
     context.sandbox.modify_cluster(SimCluster::clear_faults);
     context.advance(DELIVERY_PAUSE);
     let reruns = converge(context, trial, executor).await;
-    let is_undisturbed = !trial.faults.values().any(|fault| fault.is_interference());
+    let is_undisturbed = !trial.faults.kinds().into_iter().any(Fault::is_interference);
     if is_undisturbed {
         let (cluster, Stack { name, namespace, .. }) = (context.sandbox.cluster(), trial.stack);
         for violation in actor_monitor::check_final_inventory(&cluster, name, namespace) {
@@ -78,7 +83,8 @@ async fn run_in(
     let actions = context.actions.borrow().clone();
     TrialReport {
         violations,
-        effects,
+        requests: anna.requests(),
+        injected,
         reruns,
         fixes: context.fixes.get(),
         journal,
@@ -90,20 +96,21 @@ async fn run_in(
     }
 }
 
-/// Runs tsinfra with a trial's faults, plus a concurrent apply if a fault requires one. Returns the
-/// number of writes.
-async fn faulty_run(context: &TrialContext, trial: &Trial<'_>, executor: &impl Executor) -> usize {
-    let may_delete = may_delete(trial, &[]);
-    let anna = FaultyWorld::new(context, "anna", may_delete, trial.faults.clone())
-        .watched()
-        .replaying(trial.recording);
-    let ben = FaultyWorld::new(context, "ben", may_delete, BTreeMap::new());
+/// Runs tsinfra with a trial's faults, plus a concurrent apply if a fault requires one.
+async fn faulty_run(
+    context: &TrialContext,
+    anna: &FaultyWorld<'_>,
+    trial: &Trial<'_>,
+    executor: &impl Executor,
+) {
+    let ben = FaultyWorld::new(context, "ben", may_delete(trial, &[]), FaultSchedule::default());
     let first = async {
-        let end = anna.run_until_killed(apply_first(&anna, trial, executor)).await;
+        let end = anna.run_until_killed(apply_first(anna, trial, executor)).await;
         context.rival_may_start.set(true);
         end
     };
-    let rival = trial.faults.values().any(|fault| matches!(fault, Fault::Rival | Fault::Paused));
+    let rival =
+        trial.faults.kinds().iter().any(|fault| matches!(fault, Fault::Rival | Fault::Paused));
     let second = async {
         while rival && !context.rival_may_start.get() {
             tokio::task::yield_now().await;
@@ -115,7 +122,7 @@ async fn faulty_run(context: &TrialContext, trial: &Trial<'_>, executor: &impl E
     };
     let (end, ()) = join(first, second).await;
     if let Some(Ok(run)) = end
-        && trial.faults.is_empty()
+        && trial.faults.kinds().is_empty()
     {
         if let Some(why) = run.failure() {
             context
@@ -127,7 +134,6 @@ async fn faulty_run(context: &TrialContext, trial: &Trial<'_>, executor: &impl E
             recording.plan = Some(run.plan);
         }
     }
-    anna.effects()
 }
 
 /// Executes the plan of the recorded fault-free run, or a new plan if the trial has no recording.

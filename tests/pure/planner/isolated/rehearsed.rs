@@ -164,7 +164,7 @@ fn skipped_trial_matches_full_run() {
     let name = "small: create".to_owned();
     let operation =
         block_on(TrialOperation::new(name, base, small, PlanPurpose::Apply, Vec::new()));
-    for effect in [0, 5, operation.baseline.effects - 2] {
+    for effect in [0, 5, operation.baseline.requests.len() - 2] {
         for fault in Fault::ALL {
             let faults = BTreeMap::from([(effect, fault)]);
             let known = block_on(operation.run_with_faults(faults.clone()));

@@ -18,44 +18,57 @@ const FAULT_DURATION: Duration = Duration::from_secs(40);
 pub(crate) struct FaultInjection<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) stack: &'a str,
-    /// Selects the pod, node or StatefulSet that the fault hits: an index, modulo the number of
-    /// candidates.
-    pub(crate) pick: usize,
 }
 
 impl FaultInjection<'_> {
+    /// The names of the possible victims of a fault. Empty if the fault has no single victim.
+    pub(crate) fn candidates(&self, cluster: &SimCluster, fault: Fault) -> Vec<String> {
+        let objects = match fault {
+            Fault::ZoneLost => return cluster.zones().into_keys().collect(),
+            Fault::NodeLost => cluster.keys_of(Kind::Node),
+            Fault::MemberCrashes | Fault::PodDeleted => self.owned_objects(cluster, Kind::Pod),
+            Fault::SetDeleted
+            | Fault::SetOrphaned
+            | Fault::Scaled
+            | Fault::Autoscaled
+            | Fault::FieldEdited => self.owned_objects(cluster, Kind::StatefulSet),
+            Fault::ServiceReplaced => self.owned_objects(cluster, Kind::Service),
+            _ => Vec::new(),
+        };
+        objects.into_iter().map(|key| key.name).collect()
+    }
+
     /// Injects a fault. For `ServiceReplaced`, returns the deleted Service's key; the caller
     /// creates the replacement.
-    pub(crate) fn inject(&self, cluster: &mut SimCluster, fault: Fault) -> Option<ObjectKey> {
+    pub(crate) fn inject(
+        &self,
+        cluster: &mut SimCluster,
+        fault: Fault,
+        victim: Option<&str>,
+    ) -> Option<ObjectKey> {
+        let victim_key = |kind| Some(ObjectKey::namespaced(kind, self.namespace, victim?));
         match fault {
             Fault::StorageStalls => cluster.stall_storage(FAULT_DURATION),
             Fault::LockDeleted => cluster.delete(&StackLock::key(self.namespace, self.stack)),
             Fault::RecordDeleted => cluster.delete(&Inventory::key(self.namespace, self.stack)),
-            Fault::NodeLost => {
-                let nodes = cluster.keys_of(Kind::Node);
-                cluster.fail_node(&nodes[self.pick % nodes.len()].name, FAULT_DURATION);
-            }
+            Fault::NodeLost => cluster.fail_node(victim?, FAULT_DURATION),
             Fault::ZoneLost => {
-                let zones: Vec<String> = cluster.zones().into_keys().collect();
-                cluster.fail_zone(&zones[self.pick.checked_rem(zones.len())?], FAULT_DURATION);
+                cluster.fail_zone(victim?, FAULT_DURATION);
             }
             Fault::AnotherDatabase => self.reset_databases(cluster),
-            Fault::MemberCrashes => {
-                cluster.crash(&self.pick_object(cluster, Kind::Pod)?, FAULT_DURATION)
-            }
-            Fault::PodDeleted => cluster.delete(&self.pick_object(cluster, Kind::Pod)?),
-            Fault::SetDeleted => cluster.delete(&self.pick_object(cluster, Kind::StatefulSet)?),
-            Fault::SetOrphaned => cluster.orphan(&self.pick_object(cluster, Kind::StatefulSet)?),
-            Fault::Scaled => self.scale(cluster, "kubectl", -1),
-            Fault::Autoscaled => self.scale(cluster, "autoscaler", 1),
+            Fault::MemberCrashes => cluster.crash(&victim_key(Kind::Pod)?, FAULT_DURATION),
+            Fault::PodDeleted => cluster.delete(&victim_key(Kind::Pod)?),
+            Fault::SetDeleted => cluster.delete(&victim_key(Kind::StatefulSet)?),
+            Fault::SetOrphaned => cluster.orphan(&victim_key(Kind::StatefulSet)?),
+            Fault::Scaled => scale(cluster, &victim_key(Kind::StatefulSet)?, "kubectl", -1),
+            Fault::Autoscaled => scale(cluster, &victim_key(Kind::StatefulSet)?, "autoscaler", 1),
             Fault::FieldEdited => {
-                let set = self.pick_object(cluster, Kind::StatefulSet)?;
                 let annotations = json!({ "tsinfra.dev/protect": "x" });
                 let patch = json!({ "metadata": { "annotations": annotations } });
-                let _ = cluster.edit_as("kubectl-edit", &set, &patch);
+                let _ = cluster.edit_as("kubectl-edit", &victim_key(Kind::StatefulSet)?, &patch);
             }
             Fault::ServiceReplaced => {
-                let service = self.pick_object(cluster, Kind::Service)?;
+                let service = victim_key(Kind::Service)?;
                 cluster.delete(&service);
                 return Some(service);
             }
@@ -72,18 +85,6 @@ impl FaultInjection<'_> {
         cluster.keys_where(kind, |_, object| label(object, LABEL_STACK) == self.stack)
     }
 
-    fn pick_object(&self, cluster: &SimCluster, kind: Kind) -> Option<ObjectKey> {
-        let all = self.owned_objects(cluster, kind);
-        (!all.is_empty()).then(|| all[self.pick % all.len()].clone())
-    }
-
-    fn scale(&self, cluster: &mut SimCluster, manager: &str, delta: i64) {
-        let Some(set) = self.pick_object(cluster, Kind::StatefulSet) else { return };
-        let replicas = cluster.get(&set).and_then(|set| set["spec"]["replicas"].as_i64());
-        let patch = json!({ "spec": { "replicas": replicas.unwrap_or(1) + delta } });
-        let _ = cluster.edit_as(manager, &set, &patch);
-    }
-
     /// Simulates the loss of all disks: the members restart as a different database.
     fn reset_databases(&self, cluster: &mut SimCluster) {
         cluster.databases.clear();
@@ -94,6 +95,12 @@ impl FaultInjection<'_> {
             cluster.crash(&pod, Duration::from_secs(1));
         }
     }
+}
+
+fn scale(cluster: &mut SimCluster, set: &ObjectKey, manager: &str, delta: i64) {
+    let replicas = cluster.get(set).and_then(|set| set["spec"]["replicas"].as_i64());
+    let patch = json!({ "spec": { "replicas": replicas.unwrap_or(1) + delta } });
+    let _ = cluster.edit_as(manager, set, &patch);
 }
 
 fn fail_databases(cluster: &mut SimCluster, fault: DatabaseFault) {

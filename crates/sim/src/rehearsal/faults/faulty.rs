@@ -1,8 +1,7 @@
 //! A `World` that injects faults for one actor (a simulated tsinfra process) of a trial. The
-//! actor's write requests, called effects, are numbered, and faults occur at chosen numbers.
+//! actor's write requests, called effects, get the faults of a [`FaultSchedule`].
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Display;
 use std::future::{Future, pending, poll_fn};
@@ -24,6 +23,7 @@ use tsinfra_model::world::{ReadError, StepOutput, World, WriteError};
 
 use crate::rehearsal::faults::fault::Fault;
 use crate::rehearsal::faults::fault_injection::FaultInjection;
+use crate::rehearsal::faults::schedule::{FaultSchedule, NamedFault};
 use crate::rehearsal::faults::write_request::{WriteRequest, WriteResponse};
 use crate::rehearsal::monitors::actor_monitor::{ActorMonitor, RequestContext};
 use crate::rehearsal::monitors::queries::lease_holder;
@@ -40,6 +40,12 @@ const MAX_POLLS: usize = 20_000;
 
 const POLLS_PER_STEP: usize = 500;
 
+/// A write request that is about to be sent.
+struct Effect {
+    number: usize,
+    fault: Option<Fault>,
+}
+
 /// One simulated tsinfra process's connection to the sandbox, with faults injected into its
 /// requests.
 #[derive(Debug)]
@@ -47,9 +53,10 @@ pub struct FaultyWorld<'a> {
     context: &'a TrialContext,
     pub(crate) holder: String,
     may_delete: bool,
-    /// The faults to inject, by write request number.
-    faults: BTreeMap<usize, Fault>,
-    effects: Cell<usize>,
+    faults: FaultSchedule,
+    /// The name of each write request so far.
+    requests: RefCell<Vec<String>>,
+    injected: RefCell<Vec<NamedFault>>,
     polls: Cell<usize>,
     max_polls: Cell<usize>,
     is_killed: Cell<bool>,
@@ -72,14 +79,15 @@ impl<'a> FaultyWorld<'a> {
         context: &'a TrialContext,
         holder: &str,
         may_delete: bool,
-        faults: BTreeMap<usize, Fault>,
+        faults: FaultSchedule,
     ) -> Self {
         Self {
             context,
             holder: holder.to_owned(),
             may_delete,
             faults,
-            effects: Cell::new(0),
+            requests: RefCell::default(),
+            injected: RefCell::default(),
             polls: Cell::new(0),
             max_polls: Cell::new(MAX_POLLS),
             is_killed: Cell::new(false),
@@ -100,9 +108,8 @@ impl<'a> FaultyWorld<'a> {
 
     /// Replays `recording` up to the first fault.
     pub(crate) fn replaying(self, recording: Option<&'a Recording>) -> Self {
-        let first = self.faults.keys().next();
         let reaches_fault = |recording: &&Recording| {
-            first.is_some_and(|effect| *effect < recording.checkpoints.len())
+            recording.report.as_ref().is_some_and(|report| self.faults.hits_any(&report.requests))
         };
         let recording = recording.filter(reaches_fault);
         Self { recording, replay_position: Cell::new(recording.map(|_| 0)), ..self }
@@ -119,10 +126,9 @@ impl<'a> FaultyWorld<'a> {
         Some(response)
     }
 
-    /// Ends the replay if request number `effect` has a fault, and restores the monitors and logs
-    /// recorded before that request.
-    fn end_replay_at_fault(&self, effect: usize) {
-        if !self.faults.contains_key(&effect) || self.replay_position.take().is_none() {
+    /// Ends the replay, and restores the monitors and logs recorded before request number `effect`.
+    fn end_replay(&self, effect: usize) {
+        if self.replay_position.take().is_none() {
             return;
         }
         let Some(before) =
@@ -162,8 +168,14 @@ impl<'a> FaultyWorld<'a> {
         }
     }
 
-    pub fn effects(&self) -> usize {
-        self.effects.get()
+    /// The name of each write request so far.
+    pub fn requests(&self) -> Vec<String> {
+        self.requests.borrow().clone()
+    }
+
+    /// The faults that have occurred, in a form that repeats them.
+    pub fn injected(&self) -> Vec<NamedFault> {
+        self.injected.borrow().clone()
     }
 
     /// Prepares the monitor for one of several independent plans of a command, such as a drill.
@@ -183,7 +195,7 @@ impl<'a> FaultyWorld<'a> {
         let (cluster, mut monitor) =
             (self.context.sandbox.cluster(), self.context.monitor.borrow_mut());
         let held = monitor.lease(&cluster).map(lease_holder) == Some(&self.holder);
-        if held && !self.faults.values().any(|fault| fault.may_leak_lock()) {
+        if held && !self.faults.kinds().into_iter().any(Fault::may_leak_lock) {
             monitor.report("lock: still held after the run has finished");
         }
     }
@@ -206,15 +218,20 @@ impl<'a> FaultyWorld<'a> {
         pending().await
     }
 
-    /// Returns the number of the next request, and ends the replay if that request has a fault.
-    fn next_effect(&self) -> usize {
-        let number = self.effects.replace(self.effects.get() + 1);
-        self.end_replay_at_fault(number);
-        number
+    /// Registers the next request, and ends the replay if that request has a fault.
+    fn next_effect(&self, name: String) -> Effect {
+        let mut requests = self.requests.borrow_mut();
+        let number = requests.len();
+        requests.push(name);
+        let Some(due) = self.faults.due(&requests) else { return Effect { number, fault: None } };
+        self.end_replay(number);
+        let fault = Some(due.fault);
+        self.injected.borrow_mut().push(due);
+        Effect { number, fault }
     }
 
-    fn log_request(&self, number: usize, request: &dyn Display) {
-        let fault = self.faults.get(&number).map_or(String::new(), |fault| format!("  <- {fault}"));
+    fn log_request(&self, number: usize, fault: Option<Fault>, request: &dyn Display) {
+        let fault = fault.map_or(String::new(), |fault| format!("  <- {fault}"));
         self.context.log(&format!("{} {number}: {request}{fault}", self.holder));
     }
 
@@ -238,15 +255,14 @@ impl<'a> FaultyWorld<'a> {
 
     /// Numbers a request, and executes it with the fault for that number, if any.
     async fn effect(&self, request: WriteRequest) -> WriteResponse {
-        let number = self.next_effect();
+        let Effect { number, fault } = self.next_effect(request.name());
         if let Some(response) = self.replay_next() {
             return response.unwrap_or_else(|| Err(no_response()));
         }
         self.context.deliver_delayed();
         self.record_checkpoint();
-        let fault = self.faults.get(&number).copied();
         self.check_request(&request);
-        self.log_request(number, &request);
+        self.log_request(number, fault, &request);
         if self.is_watched && request.is_step_action() {
             self.context.actions.borrow_mut().push((number, request.to_string()));
         }
@@ -310,12 +326,11 @@ impl<'a> FaultyWorld<'a> {
         let Some(description) = describe_data_request(request) else {
             return sandbox.serve(request);
         };
-        let number = self.next_effect();
-        let fault = self.faults.get(&number).copied();
+        let Effect { number, fault } = self.next_effect(description.clone());
         // A replay has no frame for the request, which gives the same response in the same cluster.
         if self.replay_position.get().is_none() {
             self.record_checkpoint();
-            self.log_request(number, &description);
+            self.log_request(number, fault, &description);
             let mut monitor = self.context.monitor.borrow_mut();
             monitor.check_data_request(&sandbox.cluster(), &self.holder, request);
         }
@@ -341,7 +356,8 @@ impl<'a> FaultyWorld<'a> {
     /// Ends a trial early if its only fault changed nothing, because the rest would match the
     /// recorded fault-free run.
     async fn stop_if_harmless(&self, effect: usize, before: &SimCluster) {
-        let is_known = self.recording.is_some_and(Recording::is_safe) && self.faults.len() == 1;
+        let is_known =
+            self.recording.is_some_and(Recording::is_safe) && self.faults.kinds().len() == 1;
         if is_known && *self.context.sandbox.cluster() == *before {
             self.context.harmless_fault_at.set(Some(effect));
             self.is_killed.set(true);
@@ -395,9 +411,13 @@ impl<'a> FaultyWorld<'a> {
             self.context.backups.borrow_mut().push(self.context.sandbox.snapshot());
         }
         let (namespace, stack) = (&self.context.namespace, &self.context.stack);
-        let injection = FaultInjection { namespace, stack, pick: self.faults.keys().sum() };
-        let replaced =
-            self.context.sandbox.modify_cluster(|cluster| injection.inject(cluster, fault));
+        let injection = FaultInjection { namespace, stack };
+        let mut injected = self.injected.borrow_mut();
+        let due = injected.last_mut().expect("`next_effect` has registered this fault");
+        let replaced = self.context.sandbox.modify_cluster(|cluster| {
+            due.victim = self.faults.choose_victim(due, &injection.candidates(cluster, fault));
+            injection.inject(cluster, fault, due.victim.as_deref())
+        });
         if let Some(service) = replaced {
             self.create_foreign_service(&service);
         }

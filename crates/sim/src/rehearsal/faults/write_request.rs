@@ -4,6 +4,7 @@
 use serde_json::Value;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::lock::ANNOTATION_IN_PROGRESS;
 use tsinfra_model::observed::ObjectVersion;
 use tsinfra_model::plan::step::Action;
 use tsinfra_model::world::{StepOutput, WriteError};
@@ -17,6 +18,22 @@ pub(crate) enum WriteRequest {
 }
 
 impl WriteRequest {
+    /// The name by which a stored case selects this request. A write of the lock is named after the
+    /// last step that the lock lists.
+    pub(crate) fn name(&self) -> String {
+        let lease = match self {
+            Self::CompareAndSwap(key, lease, _) if key.kind == Kind::Lease => lease,
+            _ => return self.to_string(),
+        };
+        let Some(steps) = lease["metadata"]["annotations"][ANNOTATION_IN_PROGRESS].as_str() else {
+            return "release the lock".to_owned();
+        };
+        match serde_json::from_str::<Vec<String>>(steps).unwrap_or_default().last() {
+            Some(step) => format!("write the lock for {step}"),
+            None => "write the lock".to_owned(),
+        }
+    }
+
     /// True for an action, unless a backup step performs it on one of its Jobs. No plan lists those
     /// actions.
     pub(crate) fn is_step_action(&self) -> bool {
