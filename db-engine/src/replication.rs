@@ -10,7 +10,9 @@ pub mod comparison;
 use std::collections::BTreeMap;
 use std::fmt;
 
-pub use catch_up::{BLOCKED, CatchUp, FirstSeen, STALL, UNMETERED_WAIT, Verdict};
+pub use catch_up::{
+    BLOCKED, CatchUp, FirstSeen, STALL, UNDETECTED_STALLS, UNMETERED_WAIT, Verdict,
+};
 
 use crate::topology::{MemberState, Topology, host};
 use crate::wording::format_thousands;

@@ -13,6 +13,9 @@ use crate::topology::host;
 /// running this long. The longest lag measured after a restart of IoTDB 2.0.1-beta was about 140 s.
 pub const UNMETERED_WAIT: Duration = Duration::from_secs(180);
 
+/// The limit of [`UNMETERED_WAIT`], which a plan with such a wait must state.
+pub const UNDETECTED_STALLS: &str = "does not detect stalled replication";
+
 /// How long a backlog may stand still, with no batch in flight, before it counts as stalled. IoTDB
 /// clears such a backlog automatically after 30 s without writes.
 pub const STALL: Duration = Duration::from_secs(60);

@@ -186,6 +186,7 @@ impl<'a> FaultyWorld<'a> {
 
     pub(crate) fn start_plan(&self, plan: &Arc<Plan>) {
         self.monitor.borrow_mut().start_plan(plan);
+        self.context.monitor.borrow_mut().read_stall_warning(&self.holder, plan);
         self.max_polls.set(MAX_POLLS.max(POLLS_PER_STEP * plan.steps.len()));
     }
 

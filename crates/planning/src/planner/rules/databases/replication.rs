@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::{Durability, Role};
 use db_engine::database_change::DatabaseChange;
 use db_engine::engine::{LagSource, MemberState, Topology, host};
-use db_engine::replication::UNMETERED_WAIT;
+use db_engine::replication::{UNDETECTED_STALLS, UNMETERED_WAIT};
 use tsinfra_model::observed::replication::{durability, lag_source};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Step, StepId};
@@ -99,7 +99,7 @@ fn unmetered_note(
         format!(
             "tsinfra cannot read the replication lag of {}. Steps that depend on those members \
              wait {} s for replication instead. That wait may be too short under heavy load, and \
-             does not detect stalled replication.",
+             {UNDETECTED_STALLS}.",
             summarize_names(&pods.iter().map(String::as_str).collect::<Vec<_>>()),
             UNMETERED_WAIT.as_secs()
         )

@@ -97,6 +97,8 @@ pub struct SafetyMonitor {
     /// Clusters upgrading between incompatible versions, which restarts all members at once.
     pub(super) full_restarts: BTreeSet<String>,
     pub(super) separation: SeparationMonitor,
+    /// The processes whose current plan states that it cannot detect stalled replication.
+    pub(super) warned_of_stalls: BTreeSet<String>,
     /// True if a third party removes members or takes them down. The checks on member counts are
     /// then disabled.
     pub(super) ignores_member_counts: bool,
