@@ -110,9 +110,10 @@ fn edited_plan_is_rejected() {
 
 /// A full disk must not result in exit code 0.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 fn failed_stdout_write_is_an_error() {
     let folder = folder();
-    let Ok(full) = std::fs::OpenOptions::new().write(true).open("/dev/full") else { return };
+    let full = std::fs::OpenOptions::new().write(true).open("/dev/full").expect("Linux has it");
     let mut plan = super::program(folder.path(), &["plan", &stack("quickstart"), "--json"]);
     let output = plan.stdout(full).output().expect("the process starts");
     assert_eq!(output.status.code(), Some(1));

@@ -197,6 +197,8 @@ fn unexpected_catalog_text_fails_the_read() {
 }
 
 proptest! {
+    #![proptest_config(crate::config::proptest_config(2_048))]
+
     #[test]
     fn no_catalog_statement_causes_a_panic(
         text in r#"(e'|['"\\;.() é$]|TABLE |VIEW |IS |REFERENCES |CONSTRAINT |notes |names |ids |fk ){0,12}"#,

@@ -97,18 +97,22 @@ fn requested_fields(plan: &Plan) -> BTreeSet<String> {
 
 /// Runs a plan for `last` events, then stops it like Ctrl-C or kills it. A killed run does not update the inventory.
 fn stop_or_kill(world: &Sandbox, plan: &Plan, last: usize, killed: bool) {
+    struct Killed;
     let mut events = 0;
     let run = || {
         run_until(world, plan, |_| {
             events += 1;
             if killed && events > last {
-                resume_unwind(Box::new("killed"));
+                resume_unwind(Box::new(Killed));
             }
             events > last
         })
     };
-    // The panic is the simulated kill.
-    let _ = catch_unwind(AssertUnwindSafe(run));
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(run))
+        && !panic.is::<Killed>()
+    {
+        resume_unwind(panic);
+    }
 }
 
 fn read_inventory(world: &Sandbox, stack: &Stack) -> Inventory {

@@ -99,3 +99,16 @@ fn disabled_tests_are_found() {
     assert_eq!(disabled_tests("\n[lib]\ntest = false", &source).len(), 1);
     assert!(disabled_tests("\n[lib]\ndoctest = false\n[[bin]]\ntest = false", &source).is_empty());
 }
+
+/// Without the shared configuration, proptest draws different cases in every run.
+#[test]
+fn every_property_test_has_a_fixed_seed() {
+    let mut places = Vec::new();
+    for source in PRODUCT.iter().chain(TESTS.iter()) {
+        let blocks = source.find(&["proptest! {"]);
+        if blocks.len() != source.find(&["proptest! { #![proptest_config("]).len() {
+            places.extend(blocks);
+        }
+    }
+    assert_none("start each block with `#![proptest_config(proptest_config(N))]`", &places);
+}
