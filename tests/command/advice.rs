@@ -187,7 +187,7 @@ fn assert_advice_heals(engine: &str, disks: &str) {
 macro_rules! advice_tests {
     ($($name:ident: $engine:literal, $disks:literal;)*) => {$(
         #[test]
-        #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+        #[ignore = ".ci/run fast"]
         fn $name() {
             assert_advice_heals($engine, $disks);
         }
@@ -205,7 +205,7 @@ advice_tests! {
 
 /// Follows the manual's procedure. worker-3 serves as the node in the new zone.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn members_of_a_lost_zone_are_rebuilt_in_a_new_zone() {
     for engine in ["iotdb", "tdengine", "kaiwudb"] {
         let folder = deployed(engine, "csi");

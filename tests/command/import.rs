@@ -17,7 +17,7 @@ fn installed(yaml: &str) -> tempfile::TempDir {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn every_command_works_on_an_imported_cluster() {
     for (name, yaml) in &layouts::LAYOUTS[..4] {
         let folder = installed(yaml);

@@ -67,7 +67,7 @@ fn credential_plugin(folder: &Path, name: &str, status: &str) -> String {
 
 /// A loopback server bypasses the proxy, so the proxy's name does not need to resolve.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn proxy_is_bypassed_like_kubectl() {
     let (folder, server) = (folder(), closed_port_url());
     std::fs::write(folder.path().join("config"), kubeconfig(&server, "{token: abc}"))
@@ -85,7 +85,7 @@ fn proxy_is_bypassed_like_kubectl() {
 
 /// The proxy can come from a variable or from the kubeconfig.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn proxy_receives_connect_request() {
     for is_named in [false, true] {
         let folder = folder();
@@ -121,7 +121,7 @@ fn proxy_receives_connect_request() {
 
 /// A plugin may prompt for a one-time code, so it must run only once per command.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn credential_plugin_runs_once() {
     let (folder, server) = (folder(), closed_port_url());
     let runs_file = folder.path().join("times");

@@ -26,7 +26,7 @@ fn drill_is_short_unless_full() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn upgrade_of_42_data_nodes_fits_on_a_screen() {
     let folder = folder();
     let folder = folder.path();

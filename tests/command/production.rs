@@ -44,7 +44,7 @@ fn shipped_production_stacks_are_those_of_init() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn production_stacks_survive_the_loss_of_any_zone() {
     for engine in ["iotdb", "tdengine", "kaiwudb"] {
         let folder = deployed(engine, "csi");

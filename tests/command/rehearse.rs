@@ -71,7 +71,7 @@ fn repair_with_voter_down_breaks_no_rule() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn rehearsal_tries_every_fault_at_every_request() {
     let folder = folder();
     fs::write(folder.path().join("small.toml"), SMALL).expect("written");
@@ -126,7 +126,7 @@ fn refused_plan_is_not_rehearsed() {
 
 /// A removed ConfigNode rejoins as a voter if its container restarts before the StatefulSet shrinks.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn config_node_removal_survives_faults() {
     let folder = folder();
     let three = SMALL.replacen("nodes = 1", "nodes = 3", 1);

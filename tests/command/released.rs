@@ -83,7 +83,7 @@ fn pending(folder: &tempfile::TempDir, stack: &str) -> usize {
 
 /// Written by 1f4affb8, with one cluster of each engine.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn tsinfra_upgrade_restarts_only_on_request() {
     let (folder, stack) = (with_sandbox("revision-1.json"), released("revision-1.toml"));
     let before = pods(&folder);
@@ -105,7 +105,7 @@ fn tsinfra_upgrade_restarts_only_on_request() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn stack_change_restarts_only_its_pool() {
     for is_written_first in [false, true] {
         let folder = with_sandbox("revision-1.json");
@@ -249,7 +249,7 @@ fn replace_messages(value: &mut Value, is_message: bool) -> usize {
 
 /// A release may reword any message, so applying a saved plan must not depend on its messages.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn saved_plan_ignores_wording() {
     for name in PLANS {
         let text = fs::read_to_string(released(&format!("{name}.plan"))).expect("a plan");
@@ -272,7 +272,7 @@ fn saved_plan_ignores_wording() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn released_plans_show_and_apply() {
     for name in PLANS {
         let folder = with_sandbox("sandbox.json");

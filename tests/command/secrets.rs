@@ -158,7 +158,7 @@ fn server(status: u16) -> String {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn kubeconfig_password_never_leaks() {
     let mut runs = 0;
     // Try all kubeconfigs against only one server, to keep the test fast.

@@ -29,7 +29,7 @@ fn run(options: &Options, engine: &EngineOptions, site: Site) -> Result<Vec<Outc
 }
 
 #[test]
-#[ignore = "needs a cluster: set TSINFRA_CONFORMANCE_CONTEXT and add --ignored"]
+#[ignore = ".ci/explore servers, with TSINFRA_CONFORMANCE_CONTEXT"]
 fn real_cluster_passes_every_scenario() {
     let options = Options::read(|name| std::env::var(name).ok());
     let Some(options) = options.unwrap_or_else(|error| panic!("{error}")) else {

@@ -95,19 +95,19 @@ fn measure_scale_out(text: &str) -> CostMeter {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn many_clusters() {
     assert_linear_growth(10, |count| measure_scale_out(&stacks::clusters(count, &[5], 0)));
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn many_clusters_on_one_local_tier() {
     assert_linear_growth(10, |count| measure_scale_out(&local::shared_tier(count)));
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn many_clusters_on_separate_local_tiers() {
     assert_linear_growth(10, |count| measure_scale_out(&local::own_tiers(count)));
 }
@@ -121,7 +121,7 @@ fn one_cluster() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn many_clusters_in_three_zones() {
     assert_linear_growth(5, |count| {
         let text = |members| {
@@ -159,7 +159,7 @@ fn many_clusters_in_three_zones() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn many_clusters_draining_a_member() {
     assert_linear_growth(10, |count| {
         let mut meter = CostMeter::new();

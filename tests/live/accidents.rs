@@ -40,7 +40,7 @@ fn bindings(stage: &KubernetesEnv, name: &str) -> BTreeMap<String, String> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn deleted_namespace_is_rebound() {
     let stage = KubernetesEnv::enter("vanished");
     stage.write("stack.toml", &small_stack("vanished", 2).replace("\"delete\"", "\"retain\""));
@@ -81,7 +81,7 @@ fn create_again(stage: &KubernetesEnv, key: &ObjectKey, saved: &Value, namespace
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn restored_objects_follow_the_stack() {
     let (stage, base) = (KubernetesEnv::enter("restored"), small_stack("restored", 1));
     let one = format!("{base}\n[cluster.db.iotdb.settings]\nenable_auto_create_schema = false\n");
@@ -129,7 +129,7 @@ fn restored_objects_follow_the_stack() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn expired_kubeconfig_is_reported() {
     let stage = KubernetesEnv::enter("expired");
     let (key, mut params) =

@@ -62,7 +62,7 @@ fn plan_until(stage: &KubernetesEnv, words: &str) -> Run {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn plan_refuses_inadmissible_pods() {
     let stage = KubernetesEnv::enter("judge");
     let restricted = json!({
@@ -125,7 +125,7 @@ fn plan_refuses_inadmissible_pods() {
 
 /// A namespace that only warns admits the pods, and the plan shows the warning.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn admission_warning_is_shown_once() {
     let stage = KubernetesEnv::enter("judge-warns");
     namespace(&stage, "judge-warns", &json!({ "pod-security.kubernetes.io/warn": "restricted" }));
@@ -137,7 +137,7 @@ fn admission_warning_is_shown_once() {
 
 /// A full quota allows a restart, because it already counts the existing pods, but no additional resources.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn full_quota_allows_restart() {
     let stage = KubernetesEnv::enter("judge-full");
     namespace(&stage, "judge-full", &json!({}));

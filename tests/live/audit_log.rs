@@ -15,7 +15,7 @@ use crate::stage::{Run, TestEnv};
 
 /// One plan is stale from the start. Another becomes stale while it waits for the lock.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn stale_plan_writes_only_the_lock() {
     let stage = KubernetesEnv::as_admin().audited();
     let stateful_set = ObjectKey::namespaced(Kind::StatefulSet, "audited", "db-data");

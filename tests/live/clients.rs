@@ -8,7 +8,7 @@ use crate::kubernetes::KubernetesEnv;
 use crate::stage::TestEnv;
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn api_server_assigns_and_judges_node_ports() {
     let stage = KubernetesEnv::enter("clients");
     let run = |expose: &str, command: &[&str], code: i32| {

@@ -8,7 +8,7 @@ use crate::request_log::LoggedRequest;
 const ROUNDS: usize = 2;
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn concurrent_runs_never_interleave_writes() {
     let mut bench = FaultHarness::new("together");
     let other = Proxy::start(bench.stage.user_kubeconfig(), &bench.request_log);

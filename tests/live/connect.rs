@@ -32,7 +32,7 @@ fn page(address: &str) -> String {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn local_port_reaches_serving_member() {
     let stage = KubernetesEnv::enter("connected");
     let one = ["nodes", "mnodes", "replica"].into_iter().fold(TDENGINE.to_owned(), |stack, key| {
@@ -64,7 +64,7 @@ fn local_port_reaches_serving_member() {
 
 /// Acts like `psql`: requests TLS, presents the files from `--certs`, and logs in as `root` without a password.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn exported_certificates_authenticate() {
     let stage = KubernetesEnv::enter("certified");
     stage.write("stack.toml", &KAIWUDB.replace("NAME", "certified"));

@@ -13,7 +13,7 @@ const CLOUD: &str = include_str!("stacks/cloud.toml");
 const LOCAL: &str = include_str!("stacks/local.toml");
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn missing_permissions_are_listed() {
     let stage = KubernetesEnv::as_admin().without_permissions();
     stage.write("stack.toml", &CLOUD.replace("NAME", "rights"));
@@ -35,7 +35,7 @@ fn missing_permissions_are_listed() {
 
 /// A missing permission is reported before any member is removed. The apply succeeds once the permission is granted.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn missing_permission_is_refused_before_changes() {
     let stage = KubernetesEnv::as_admin();
     stage.create("/api/v1/namespaces", &json!({ "metadata": { "name": "barred" } }));
@@ -106,7 +106,7 @@ fn missing_permission_is_refused_before_changes() {
 /// If a Pod Security level is enforced after planning, the wait for the helper Job reports it. The Job controller retries, so the
 /// apply continues if the namespace admits the pod in time.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn rejected_helper_is_reported_and_resumes() {
     let stage = KubernetesEnv::enter("admitted");
     let stack = LOCAL.replace("NAME", "admitted").replacen(
@@ -146,7 +146,7 @@ fn rejected_helper_is_reported_and_resumes() {
 
 /// The password from a Secret is sent to the database and appears nowhere else (safety rule 12).
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn custom_credentials_come_from_secret() {
     let stage = KubernetesEnv::enter("login");
     let stack = CLOUD.replace("NAME", "login").replace(
@@ -191,7 +191,7 @@ fn config_maps(stage: &dyn TestEnv, namespace: &str) -> String {
 
 /// Pods run as non-root, with a read-only root filesystem and without privilege escalation.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn pods_run_unprivileged() {
     let stage = KubernetesEnv::enter("rootless");
     stage.write("stack.toml", &CLOUD.replace("NAME", "rootless"));
@@ -220,7 +220,7 @@ fn pods_run_unprivileged() {
 /// An apply reverts `RollingUpdate` to `OnDelete`. It must also remove `rollingUpdate`, which the API server rejects together
 /// with `OnDelete`.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn rolling_update_strategy_is_reverted() {
     let stage = KubernetesEnv::enter("strategy");
     stage.write("stack.toml", &CLOUD.replace("NAME", "strategy"));

@@ -30,7 +30,7 @@ fn workloads(stage: &KubernetesEnv) -> BTreeMap<ObjectKey, [Value; 2]> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn ejected_manifests_apply_without_a_restart() {
     let stage = KubernetesEnv::enter("ejected");
     let run = |arguments: &[&str]| {

@@ -1,6 +1,6 @@
-//! Checks the engine's statements and parsers against a real TDengine: `TSINFRA_TDENGINE_URL=http://host:6041 cargo test --test
-//! live tdengine`. The credentials are `root` and the default password, unless `TSINFRA_TDENGINE_LOGIN` sets `user:password`. The
-//! test only creates, alters and drops its own database. Without a URL, it uses the simulator on loopback.
+//! Checks the engine's statements and parsers against the simulator, or against a real TDengine at `TSINFRA_TDENGINE_URL`.
+//! The credentials are `root` and the default password, unless `TSINFRA_TDENGINE_LOGIN` sets `user:password`. The test only
+//! creates, alters and drops its own database.
 
 use std::io::{BufReader, Write as _};
 use std::net::TcpListener;
@@ -33,13 +33,10 @@ struct Endpoint {
 }
 
 impl Endpoint {
-    /// Uses the simulator if no URL is set.
-    fn from_env() -> Self {
-        let url = std::env::var("TSINFRA_TDENGINE_URL").unwrap_or_else(|_| start_simulator());
+    fn new(url: &str, login: Option<String>) -> Self {
         let address = url.trim_start_matches("http://").trim_end_matches('/').to_owned();
         let (user, password) = driver(EngineKind::Tdengine).info().default_login;
-        let login = std::env::var("TSINFRA_TDENGINE_LOGIN");
-        Self { address, login: login.unwrap_or_else(|_| format!("{user}:{password}")) }
+        Self { address, login: login.unwrap_or_else(|| format!("{user}:{password}")) }
     }
 
     async fn send(&self, statement: &Statement) -> Answer {
@@ -145,8 +142,18 @@ fn probe_spec(topology: &Topology, keep_days: u32) -> ClusterSpec {
 }
 
 #[test]
-fn tdengine_matches_engine_expectations() {
-    let endpoint = Endpoint::from_env();
+fn simulated_tdengine_matches_engine() {
+    assert_matches_engine(&Endpoint::new(&start_simulator(), None));
+}
+
+#[test]
+#[ignore = ".ci/explore servers, with TSINFRA_TDENGINE_URL"]
+fn real_tdengine_matches_engine() {
+    let url = std::env::var("TSINFRA_TDENGINE_URL").expect("TSINFRA_TDENGINE_URL is set");
+    assert_matches_engine(&Endpoint::new(&url, std::env::var("TSINFRA_TDENGINE_LOGIN").ok()));
+}
+
+fn assert_matches_engine(endpoint: &Endpoint) {
     let run = async {
         let topology = endpoint.observe().await;
         assert!(!topology.cluster_id.is_empty() && !topology.version.is_empty(), "{topology:#?}");

@@ -9,7 +9,7 @@ const CLOUD: &str = include_str!("stacks/cloud.toml");
 
 /// The Secret with the certificates is deleted only after the members have restarted without it.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn plan_that_removes_tls_includes_the_deletion_of_the_secret() {
     let stage = KubernetesEnv::enter("estimate");
     let plain = CLOUD.replace("NAME", "estimate").replace("2.0.5", "2.0.12");

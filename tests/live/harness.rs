@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::kubernetes::KubernetesEnv;
 use crate::process::{KillHandle, Process};
-use crate::proxy::{Fault, Proxy};
+use crate::proxy::{Fault, NamedWrite, Proxy};
 use crate::request_log::{RequestLog, broken_rules};
 use crate::stage::{Run, TestEnv};
 
@@ -16,7 +18,7 @@ const CLOUD: &str = include_str!("stacks/cloud.toml");
 const RECOVERY_RUNS_MAX: usize = 3;
 
 /// A phase of the lifecycle.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Phase {
     Create,
     ScaleOut,
@@ -32,6 +34,15 @@ impl Phase {
             Self::Destroy => "destroy",
         }
     }
+}
+
+/// A fault at one write of one phase.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ApiFault {
+    pub(crate) operation: Phase,
+    #[serde(flatten)]
+    pub(crate) write: NamedWrite,
+    pub(crate) fault: Fault,
 }
 
 /// A small IoTDB stack, and the proxy that tsinfra connects through.
@@ -68,32 +79,37 @@ impl FaultHarness {
         command
     }
 
-    /// Starts a phase. `fault` gives the zero-based index of the write to fail, and the fault to inject.
-    pub(crate) fn start(
-        &mut self,
-        phase: Phase,
-        fault: Option<(usize, Fault)>,
-    ) -> (usize, Process) {
+    /// Starts a phase.
+    pub(crate) fn start(&mut self, phase: Phase, fault: Option<&ApiFault>) -> (usize, Process) {
         self.write(phase);
         let run = self.proxy.begin_run();
         if phase == Phase::Destroy {
             self.destroys.insert(run);
         }
-        if let Some((at, fault)) = fault {
-            self.proxy.inject_fault(at, fault, &self.kill_handle);
+        if let Some(ApiFault { write, fault, .. }) = fault {
+            self.proxy.inject_fault(&self.name, write, *fault, &self.kill_handle);
         }
         let command = self.program(&[phase.command(), "--auto-approve"]);
         (run, Process::start(command, &self.kill_handle))
     }
 
     /// Runs a phase to completion.
-    pub(crate) fn run_phase(
-        &mut self,
-        phase: Phase,
-        fault: Option<(usize, Fault)>,
-    ) -> (usize, Run) {
+    pub(crate) fn run_phase(&mut self, phase: Phase, fault: Option<&ApiFault>) -> (usize, Run) {
         let (run, process) = self.start(phase, fault);
         (run, process.wait())
+    }
+
+    /// The writes that a process has sent.
+    pub(crate) fn writes(&self, run: usize) -> Vec<NamedWrite> {
+        let mut writes: Vec<NamedWrite> = Vec::new();
+        for logged in self.request_log.all() {
+            if logged.run == run && logged.is_write() {
+                let request = logged.name(&self.name);
+                let skip = writes.iter().filter(|write| write.request == request).count();
+                writes.push(NamedWrite { request, skip });
+            }
+        }
+        writes
     }
 
     /// Sends SIGKILL to the most recently started process.

@@ -27,7 +27,7 @@ const WAY_BACK: [&str; 6] = [
 ];
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn helm_gets_its_release_back_without_a_restart() {
     let mut site = Site::new("way-back");
     site.tools.run(&format!("helm install {RELEASE} CHART --set storageClass={}", site.name));
@@ -67,7 +67,7 @@ fn helm_gets_its_release_back_without_a_restart() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn tdengine_manifests_become_an_ordinary_cluster() {
     let site = Site::new("from-tdengine");
     site.install(include_str!("../layouts/tdengine-manifests.yaml"));
@@ -75,7 +75,7 @@ fn tdengine_manifests_become_an_ordinary_cluster() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn kaiwudb_manifests_become_an_ordinary_cluster() {
     let site = Site::new("from-bini");
     // tsinfra queries KaiwuDB 1 by running commands in its pods, which simulated nodes cannot do. Keep the layout, with KaiwuDB 3.
@@ -112,7 +112,7 @@ fn import_restart_and_scale(mut site: Site) {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn deleting_the_operators_resources_deletes_nothing() {
     let mut site = Site::new("from-operator");
     for (kind, prefix, port) in [("ConfigNode", "cn", "10710"), ("DataNode", "dn", "10730")] {

@@ -50,7 +50,7 @@ macro_rules! journeys {
         mod kubernetes {
             $(
                 #[test]
-                #[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+                #[ignore = ".ci/run plane"]
                 fn $name() { super::on_kubernetes(stringify!($name), super::$name); }
             )*
         }

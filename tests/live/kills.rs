@@ -5,10 +5,12 @@ use std::time::{Duration, Instant};
 
 use db_engine::placement::random::{STATE_INCREMENT, splitmix};
 
-use crate::harness::{FaultHarness, Phase};
+use crate::faults::store_failure;
+use crate::harness::{ApiFault, FaultHarness, Phase};
+use crate::panics::catch_panic;
 use crate::parallel::{print_uncaptured, run_parallel};
 use crate::process::pause;
-use crate::proxy::Fault;
+use crate::proxy::{Fault, NamedWrite};
 use crate::seed::seed;
 
 /// The minimum number of processes to kill.
@@ -30,7 +32,7 @@ struct KillStats {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/explore plane"]
 fn recovers_from_random_kills() {
     let stats = &Mutex::new(KillStats::default());
     let failures = run_parallel(|| {
@@ -60,16 +62,31 @@ fn next(stats: &Mutex<KillStats>) -> Option<u64> {
     })
 }
 
-/// Kills one process in each phase.
 fn run_lifecycle(name: &str, number: u64, stats: &Mutex<KillStats>) {
+    let mut kills = Vec::new();
+    if let Err(problem) = catch_panic(|| kill_in_each_phase(name, number, stats, &mut kills)) {
+        panic!("{}", store_failure(kills, &problem));
+    }
+}
+
+/// Adds each kill to `kills`, as a kill after the last write of the process.
+fn kill_in_each_phase(
+    name: &str,
+    number: u64,
+    stats: &Mutex<KillStats>,
+    kills: &mut Vec<ApiFault>,
+) {
     let mut harness = FaultHarness::new(name);
     for (index, phase) in (0..).zip(Phase::ALL) {
         let kill_delay = kill_delay(phase, seed() ^ (number << 8 | index));
-        let (_, process) = harness.start(phase, None);
+        let (process_number, process) = harness.start(phase, None);
         pause(kill_delay);
         harness.kill();
         let run = process.wait();
         let killed = run.code.is_none();
+        if killed && let Some(write) = harness.writes(process_number).pop() {
+            kills.push(ApiFault { operation: phase, write, fault: Fault::KilledAfter });
+        }
         assert!(killed || run.code == Some(0), "{name}: {phase:?}: {}", run.text);
         let held = harness.unlock();
         let recovery_runs =
@@ -96,11 +113,12 @@ fn kill_delay(phase: Phase, seed: u64) -> Duration {
 
 /// A dead holder's lock expires without `unlock`, and a waiting process takes it over.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn lock_of_killed_holder_expires() {
     let mut harness = FaultHarness::new("runs-out");
-    // The two earlier writes create the namespace and the lock.
-    let (_, run) = harness.run_phase(Phase::Create, Some((2, Fault::KilledAfter)));
+    let write = NamedWrite { request: "PATCH configmaps/tsinfra-STACK".to_owned(), skip: 0 };
+    let kill = ApiFault { operation: Phase::Create, write, fault: Fault::KilledAfter };
+    let (_, run) = harness.run_phase(Phase::Create, Some(&kill));
     assert_eq!(run.code, None, "{}", run.text);
     let started = Instant::now();
     let (_, run) = harness.run_phase(Phase::Create, None);

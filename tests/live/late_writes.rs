@@ -14,7 +14,7 @@ use crate::large;
 
 /// A delayed write must not re-create a destroyed stack's lock. The `resourceVersion` alone does not prevent that.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn deleted_lock_is_not_recreated() {
     let (stage, (name, stack)) = (KubernetesEnv::as_admin(), ("late", "plant"));
     stage.create("/api/v1/namespaces", &json!({ "metadata": { "name": name } }));
@@ -41,7 +41,7 @@ fn deleted_lock_is_not_recreated() {
 
 /// Most creations use server-side apply, which would normally overwrite an existing object.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn create_does_not_overwrite() {
     let stage = KubernetesEnv::as_admin();
     stage.create("/api/v1/namespaces", &json!({ "metadata": { "name": "twice" } }));

@@ -1,7 +1,7 @@
 //! End-to-end tests of the binary. Each test has the same transcript in the sandbox and on a real
 //! Kubernetes control plane.
 //!
-//! The tests that need a control plane are reported as ignored without `--features live`.
+//! The tests that need a control plane are ignored by default. `.ci/run` runs them.
 
 mod accidents;
 mod control_plane;
@@ -42,6 +42,12 @@ mod reserved_port;
 mod restic;
 mod permissions;
 mod sandbox;
+#[path = "../trials/case_file.rs"]
+mod case_file;
+#[path = "../trials/minimize.rs"]
+mod minimize;
+#[path = "../trials/panics.rs"]
+mod panics;
 #[path = "../trials/seed.rs"]
 mod seed;
 mod spread;

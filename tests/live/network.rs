@@ -13,7 +13,7 @@ network_policy.scrapers = [{ namespace_labels = {}, labels = { app = "prometheus
 engine"#;
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn policy_and_monitor_converge_and_are_deleted() {
     let stage = KubernetesEnv::enter("policies");
     let plain = small_stack("policies", 1);

@@ -6,7 +6,7 @@ use crate::stage::TestEnv;
 const CLOUD: &str = include_str!("stacks/cloud.toml");
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn only_the_removal_of_an_online_setting_restarts_pods() {
     let stage = KubernetesEnv::enter("online");
     let apply = |tables: &str| {

@@ -32,7 +32,7 @@ fn stack(namespace: &str, more: &str) -> String {
 /// Bootstraps without a Secret, adds a Secret, then rotates the password. A step sets each password, which is then used to log
 /// in.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn tdengine_password_follows_secret() {
     let stage = KubernetesEnv::enter("passwords");
     let run = |args: &[&str], code: i32| {
@@ -67,7 +67,7 @@ fn tdengine_password_follows_secret() {
 
 /// Generates a password for a new cluster and for one that has the default password, then rotates it.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn iotdb_password_is_generated_and_rotated() {
     for (name, is_new) in [("generated", true), ("secured", false)] {
         let stage = KubernetesEnv::enter(name);
@@ -128,7 +128,7 @@ fn iotdb_password_is_generated_and_rotated() {
 
 /// A cluster bootstrapped with a Secret never has the default password. With `connect.url`, no port is forwarded.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn connect_url_replaces_port_forward() {
     let stage = KubernetesEnv::enter("direct");
     stage.create("/api/v1/namespaces", &json!({ "metadata": { "name": "direct" } }));
@@ -159,7 +159,7 @@ fn connect_url_replaces_port_forward() {
 /// After the bootstrap, an unusable password could not be changed, because no login would work. A missing Secret is not
 /// validated.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn invalid_password_is_refused_before_bootstrap() {
     let stage = KubernetesEnv::enter("unfit");
     stage.create("/api/v1/namespaces", &json!({ "metadata": { "name": "unfit" } }));
@@ -186,7 +186,7 @@ fn invalid_password_is_refused_before_bootstrap() {
 
 /// A global setting is sent in a statement, so tsinfra reads its Secret.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn global_setting_follows_secret_and_is_redacted() {
     let stage = KubernetesEnv::enter("settings");
     let run = |args: &[&str], code: i32| {

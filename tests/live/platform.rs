@@ -63,7 +63,7 @@ fn edited_stack(from: &str, to: &str) -> String {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn platform_objects_are_respected() {
     let stage = KubernetesEnv::enter("platform");
     // The taint keeps the pods of other tests off the node.
@@ -130,7 +130,7 @@ fn member_on(stage: &KubernetesEnv, node: &str) -> Option<String> {
 
 /// Events persist for an hour. An event about a deleted quota must not be reported for pods that start later.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn deleted_quota_is_not_reported() {
     let stage = KubernetesEnv::enter("lifted");
     stage.create("/api/v1/namespaces", &json!({ "metadata": { "name": "lifted" } }));

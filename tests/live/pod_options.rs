@@ -73,7 +73,7 @@ fn container_names(pod: &Value) -> Vec<&str> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn patch_converges_beside_injected_sidecars() {
     const NAME: &str = "patched";
     let stage = KubernetesEnv::enter(NAME);
@@ -102,7 +102,7 @@ fn patch_converges_beside_injected_sidecars() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn each_engine_passes_its_pod_security_level() {
     let stage = KubernetesEnv::enter("levels");
     for level in ["baseline", "restricted"] {
@@ -138,7 +138,7 @@ fn each_engine_passes_its_pod_security_level() {
 
 /// The wishes of a typical Helm values file, in a namespace that enforces `restricted`.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn resources_log_volume_and_time_zone_converge() {
     const NAME: &str = "values";
     let stage = KubernetesEnv::enter(NAME);

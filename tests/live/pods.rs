@@ -12,7 +12,7 @@ use plant::PodFixture;
 
 /// Each DataNode's node loses power once, right after tsinfra has restarted another DataNode.
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_survives_three_power_cuts() {
     let mut plant = PodFixture::enter("cuts");
     plant.shorten_tcp_retries();
@@ -25,7 +25,7 @@ fn real_database_survives_three_power_cuts() {
 
 /// Replaces the member of a lost node, scales in, and creates the destroyed cluster again from its retained volumes.
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_replaces_a_lost_member() {
     let mut plant = PodFixture::enter("lost");
     plant.shorten_tcp_retries();
@@ -72,7 +72,7 @@ fn real_database_replaces_a_lost_member() {
 
 /// Recovers from a manual scale-down, a lost ConfigNode and a power failure of all nodes.
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_recovers_from_failures() {
     let mut plant = PodFixture::enter("comeback");
     plant.shorten_tcp_retries();
@@ -111,7 +111,7 @@ fn real_database_recovers_from_failures() {
 
 /// With separate compute and storage pools, regions move as each `scale_out` mode specifies.
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_moves_regions() {
     let mut plant = PodFixture::enter("elastic");
     let volume = "  { node = \"worker-4\", path = \"/mnt/elastic/meta\", capacity = \"1Gi\" },\n]";
@@ -169,7 +169,7 @@ fn real_database_moves_regions() {
 
 /// Replaces the entire ConfigNode pool.
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_replaces_config_pool() {
     let mut plant = PodFixture::enter("voters");
     for worker in 1..=3 {

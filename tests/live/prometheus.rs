@@ -103,7 +103,7 @@ pub(crate) fn metrics(query: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn each_alert_fires_for_its_fault_only() {
     for case in &CASES {
         let folder = tempfile::tempdir().expect("a directory");
@@ -174,7 +174,7 @@ impl Drop for Server {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn every_panel_has_data() {
     let folder = tempfile::tempdir().expect("a directory");
     let targets = CASES.iter().flat_map(|case| {

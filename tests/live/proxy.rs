@@ -11,6 +11,7 @@ use std::{fs, thread};
 use http_body_util::BodyExt as _;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
+use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::io::BufReader;
 use tokio::net::{TcpListener, TcpStream};
@@ -21,7 +22,7 @@ use wire::Request;
 use crate::process::KillHandle;
 use crate::request_log::{LoggedRequest, RequestLog};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Fault {
     /// The proxy responds with this status instead of forwarding the request.
     Rejected(u16),
@@ -54,10 +55,20 @@ impl Fault {
     }
 }
 
+/// One write of a process.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct NamedWrite {
+    /// See [`LoggedRequest::name`].
+    pub(crate) request: String,
+    /// The number of writes with the same name to let through first.
+    #[serde(default)]
+    pub(crate) skip: usize,
+}
+
 struct PendingFault {
     fault: Fault,
-    /// The number of writes to let through first.
-    writes_left: usize,
+    write: NamedWrite,
+    stack: String,
     kill_handle: Arc<KillHandle>,
 }
 
@@ -107,11 +118,18 @@ impl Proxy {
         run
     }
 
-    /// Injects `fault` at the write with the zero-based index `at`, counted from now.
-    pub(crate) fn inject_fault(&self, at: usize, fault: Fault, kill_handle: &Arc<KillHandle>) {
+    /// Injects `fault` at a write of the next process for `stack`.
+    pub(crate) fn inject_fault(
+        &self,
+        stack: &str,
+        write: &NamedWrite,
+        fault: Fault,
+        kill_handle: &Arc<KillHandle>,
+    ) {
         self.shared.set_fault(Some(PendingFault {
             fault,
-            writes_left: at,
+            write: write.clone(),
+            stack: stack.to_owned(),
             kill_handle: Arc::clone(kill_handle),
         }));
     }
@@ -183,13 +201,12 @@ impl Shared {
     /// Returns the pending fault if this request is the chosen write.
     fn take_due_fault(&self, logged: &LoggedRequest) -> Option<PendingFault> {
         let mut pending_fault = self.pending_fault.lock().unwrap_or_else(PoisonError::into_inner);
-        if !logged.is_write() {
+        let waiting = pending_fault.as_mut()?;
+        if !logged.is_write() || logged.name(&waiting.stack) != waiting.write.request {
             return None;
         }
-        if let Some(waiting) =
-            pending_fault.as_mut().filter(|pending_fault| pending_fault.writes_left > 0)
-        {
-            waiting.writes_left -= 1;
+        if waiting.write.skip > 0 {
+            waiting.write.skip -= 1;
             return None;
         }
         pending_fault.take()

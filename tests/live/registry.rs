@@ -78,7 +78,7 @@ impl Drop for Registry {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn registry_module_is_cached_and_pinned() {
     let folder = tempfile::tempdir().expect("a directory");
     let at = folder.path();
@@ -111,7 +111,7 @@ fn registry_module_is_cached_and_pinned() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn image_check_separates_missing_from_unreachable() {
     let folder = tempfile::tempdir().expect("a directory");
     let at = folder.path();

@@ -8,7 +8,7 @@ use crate::stage::TestEnv;
 const CLOUD: &str = include_str!("stacks/cloud.toml");
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn late_failure_of_a_load_fails_the_repair() {
     let stage = KubernetesEnv::enter("repair");
     stage.write("stack.toml", &CLOUD.replace("NAME", "repair"));

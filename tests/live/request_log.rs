@@ -58,6 +58,22 @@ impl LoggedRequest {
         self.method == "POST" || self.body["metadata"]["resourceVersion"] == *i64::MAX.to_string()
     }
 
+    /// A name that is the same in every run, such as `PATCH statefulsets/db-data`.
+    pub(crate) fn name(&self, stack: &str) -> String {
+        // The number of renewals before the release varies.
+        let holder = self.body["spec"]["holderIdentity"].as_str().unwrap_or_default();
+        if self.is_for_lock() && self.method != "DELETE" && holder.is_empty() {
+            return "release the lock".to_owned();
+        }
+        let mut segments = self.object.rsplit('/');
+        let object = segments.next().unwrap_or_default();
+        match segments.next().unwrap_or_default() {
+            // These objects have generated names.
+            resource @ ("persistentvolumes" | "events") => format!("{} {resource}", self.method),
+            resource => format!("{} {resource}/{object}", self.method).replace(stack, "STACK"),
+        }
+    }
+
     pub(crate) fn is_for_lock(&self) -> bool {
         self.object.contains("/leases/")
     }

@@ -45,7 +45,7 @@ impl Requests {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn requests_scale_with_changes_not_stack_size() {
     // Use a separate control plane, because this many pods would disturb other tests.
     let folder = tempfile::tempdir().expect("a directory");

@@ -118,7 +118,7 @@ impl Worker {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn only_a_missing_repository_is_initialized() {
     let worker = Worker::new();
     assert_eq!(worker.run(&WorkerCommand::Open { create: false }).exit_code, NO_REPOSITORY);
@@ -134,7 +134,7 @@ fn only_a_missing_repository_is_initialized() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn file_that_vanishes_fails_the_upload() {
     let worker = Worker::initialized();
     worker.wrap("rm files/1/2");
@@ -146,7 +146,7 @@ fn file_that_vanishes_fails_the_upload() {
 
 /// Neither the new pod's host name nor the new links' ctime makes restic read a file again.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn second_upload_reads_no_file() {
     let worker = Worker::initialized();
     let first = restic::uploaded(&worker.upload()).unwrap();
@@ -161,7 +161,7 @@ fn second_upload_reads_no_file() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn lock_of_a_killed_job_is_removed() {
     let worker = Worker::initialized();
     let mut killed = worker
@@ -193,7 +193,7 @@ fn lock_of_a_killed_job_is_removed() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn unreachable_store_ends_with_its_cause() {
     bed::bed().enter();
     let worker = Worker { repository: "s3:http://127.0.0.1:1/backups".to_owned(), ..Worker::new() };
@@ -206,7 +206,7 @@ fn unreachable_store_ends_with_its_cause() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn check_and_download_find_a_flipped_byte() {
     let worker = Worker::initialized();
     let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
@@ -234,7 +234,7 @@ fn check_and_download_find_a_flipped_byte() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn missing_or_truncated_pack_is_damage() {
     for is_deleted in [true, false] {
         let worker = Worker::initialized();
@@ -252,7 +252,7 @@ fn missing_or_truncated_pack_is_damage() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn a_batch_has_only_its_data_files_and_their_companions() {
     let worker = Worker::initialized();
     // The sparse file fills a batch.
@@ -282,7 +282,7 @@ fn a_batch_has_only_its_data_files_and_their_companions() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn an_outage_during_the_check_is_not_damage() {
     let worker = Worker::initialized();
     for (error, is_damaged) in
@@ -295,7 +295,7 @@ fn an_outage_during_the_check_is_not_damage() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn restic_accepts_the_upload_limit() {
     let worker = Worker::initialized();
     assert!(
@@ -315,7 +315,7 @@ fn restic_accepts_the_upload_limit() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn check_that_overlaps_a_prune_is_repeated() {
     let worker = Worker::initialized();
     let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
@@ -328,7 +328,7 @@ fn check_that_overlaps_a_prune_is_repeated() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn repository_of_the_old_key_opens_and_gets_the_documented_password() {
     let worker = Worker::new();
     let run = |command: WorkerCommand, variables: [(&str, &str); 2]| {
@@ -371,7 +371,7 @@ fn repository_of_the_old_key_opens_and_gets_the_documented_password() {
 
 /// Each site has its own host name and process table, as a pod has. `TSINFRA_ROUNDS` repeats the race.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn prune_of_one_site_spares_the_upload_of_another() {
     let (east, west) = (Worker::initialized(), Worker::new());
     let west = Worker { repository: east.repository.clone(), ..west };

@@ -123,7 +123,7 @@ const APPLY: [&str; 2] = ["apply", "--auto-approve"];
 const ZONE: &str = "spread = \"zone\"";
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn members_spread_across_zones_and_stay_with_their_volumes() {
     let site = ZonedSite::new("zonal", &["a1", "a2", "a3", "a4", "b1", "c1"]);
     site.write("", "", 3);
@@ -146,7 +146,7 @@ fn members_spread_across_zones_and_stay_with_their_volumes() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn members_are_separated_after_a_drain() {
     let site = ZonedSite::new("drained", &["a1", "b1", "c1"]);
     site.write("", "", 3);

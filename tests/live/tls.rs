@@ -55,7 +55,7 @@ fn get(stage: &KubernetesEnv, key: &ObjectKey) -> Option<Value> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn generated_certificate_is_switched_on_verified_and_switched_off() {
     let stage = KubernetesEnv::enter("switched");
     let secret = ObjectKey::namespaced(Kind::Secret, "switched", "db-certificates");
@@ -92,7 +92,7 @@ fn generated_certificate_is_switched_on_verified_and_switched_off() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn user_secret_is_validated_and_its_renewal_restarts_members() {
     let stage = KubernetesEnv::enter("supplied");
     stage.create("/api/v1/namespaces", &json!({ "metadata": { "name": "supplied" } }));
@@ -125,7 +125,7 @@ fn user_secret_is_validated_and_its_renewal_restarts_members() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn first_apply_sets_a_generated_password_over_tls() {
     let stage = KubernetesEnv::enter("encrypted");
     let keys = "tls = { generate = true }\ncredentials = { secret = \"root\", generate = true }";

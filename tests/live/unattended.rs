@@ -21,7 +21,7 @@ pull_secrets = ["login"]
 "#;
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn installed_role_allows_its_repairs_and_no_others() {
     let stage = KubernetesEnv::enter(NAME);
     let stack = include_str!("stacks/cloud.toml").replace("NAME", NAME) + TABLES;

@@ -39,7 +39,7 @@ fn wait_for_names(stage: &KubernetesEnv, service: &str, expected: &[&str]) {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run plane"]
 fn deleted_data_node_is_withdrawn_from_dns() {
     let stage = KubernetesEnv::enter(NAMESPACE);
     stage.write("stack.toml", &include_str!("stacks/cloud.toml").replace("NAME", NAMESPACE));

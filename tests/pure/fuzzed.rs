@@ -7,6 +7,9 @@ mod mutation;
 #[path = "../fuzz/targets.rs"]
 pub(crate) mod targets;
 
+#[path = "../trials/minimize.rs"]
+mod minimize;
+
 mod corruption;
 mod limits;
 pub(crate) mod seeds;
@@ -18,6 +21,8 @@ use std::time::{Duration, Instant};
 use db_engine::placement::random::SplitMix;
 use mutation::mutated;
 use targets::{TARGETS, Target};
+
+use crate::config::exploration_seed;
 
 /// The CPU time limit for one input. It allows for unoptimized test builds, and other threads do not count.
 const CPU_TIME_MAX: Duration = Duration::from_secs(10);
@@ -41,14 +46,14 @@ const INPUTS: [(&str, usize); 14] = [
     ("repository", 1_000),
 ];
 
-/// The time per target with `--features live`. `FUZZ_SECONDS` overrides it.
-const LIVE_SECONDS: u64 = 3;
+/// The time per target in exploration. `FUZZ_SECONDS` overrides it.
+const EXPLORATION_SECONDS: u64 = 3;
 
 /// The time per target, or `None` to use the counts in [`INPUTS`].
 fn time_budget() -> Option<Duration> {
     let requested = std::env::var("FUZZ_SECONDS").ok().map(|text| text.parse().unwrap());
-    let live = cfg!(feature = "live").then_some(LIVE_SECONDS);
-    requested.or(live).map(Duration::from_secs)
+    let default = exploration_seed().and(Some(EXPLORATION_SECONDS));
+    requested.or(default).map(Duration::from_secs)
 }
 
 struct FuzzRun {
@@ -59,7 +64,7 @@ struct FuzzRun {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn fuzz_targets_hold_their_invariants() {
     if let Some(folder) = std::env::var_os("FUZZ_CORPUS") {
         seeds::write(&PathBuf::from(folder));
@@ -83,7 +88,7 @@ fn fuzz((name, body): Target) -> FuzzRun {
     let (time_budget, started) = (time_budget(), Instant::now());
     let share = INPUTS.into_iter().find(|(target, _)| *target == name);
     let (_, inputs_max) = share.unwrap_or_else(|| panic!("{name} has no share of the inputs"));
-    let mut rng = SplitMix(0x7453_1f4a);
+    let mut rng = SplitMix(exploration_seed().unwrap_or(0x7453_1f4a));
     let mut run =
         FuzzRun { inputs: 0, took: Duration::ZERO, slowest: Duration::ZERO, failure: None };
     loop {
@@ -93,6 +98,10 @@ fn fuzz((name, body): Target) -> FuzzRun {
         };
         match run_input(name, body, &input) {
             Ok(took) => run.slowest = run.slowest.max(took),
+            Err(broken) if exploration_seed().is_some() => {
+                let file = store_in_corpus(name, body, input);
+                run.failure = Some(format!("{broken}; stored in {}", file.display()));
+            }
             Err(broken) => run.failure = Some(broken),
         }
         run.inputs += 1;
@@ -101,10 +110,20 @@ fn fuzz((name, body): Target) -> FuzzRun {
             Some(time_budget) => run.took >= time_budget,
             None => run.inputs >= inputs_max,
         };
-        if enough || run.failure.is_some() {
+        if (enough && run.inputs >= seeds.len()) || run.failure.is_some() {
             return run;
         }
     }
+}
+
+/// Minimizes a failing input, and adds it to the inputs that every run tries.
+fn store_in_corpus(name: &str, body: fn(&[u8]), input: Vec<u8>) -> PathBuf {
+    let smallest = minimize::minimize(input, |shorter| run_input(name, body, shorter).is_err());
+    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus").join(name);
+    let file = directory.join(format!("seed-{}", exploration_seed().unwrap()));
+    std::fs::create_dir_all(directory).unwrap();
+    std::fs::write(&file, smallest).unwrap();
+    file
 }
 
 /// The CPU time of this thread.
@@ -122,7 +141,7 @@ fn cpu_time() -> Duration {
 
 /// Wall time, because per-thread CPU time is not available on this platform.
 #[cfg(not(target_os = "linux"))]
-fn busy() -> Duration {
+fn cpu_time() -> Duration {
     static BEGUN: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
     BEGUN.get_or_init(Instant::now).elapsed()
 }

@@ -21,7 +21,7 @@ fn hostile_text_is_escaped_in_every_output() {
 
 /// Text as large as a whole object must be truncated, because wrapping it would take minutes.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn long_text_is_truncated() {
     for (what, page) in render_all(&"x".repeat(1 << 20)) {
         let is_machine_readable =

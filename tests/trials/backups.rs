@@ -6,6 +6,7 @@ mod slices;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -21,13 +22,16 @@ use tsinfra::reconcile::drill::DrillRequest;
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use tsinfra::rehearsal::faults::fault::Fault::{self, *};
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
+use tsinfra::rehearsal::faults::schedule::{FaultSchedule, NamedFault};
 use tsinfra::rehearsal::matrix;
+use tsinfra::rehearsal::trial::TrialReport;
 use tsinfra::rehearsal::trial_context::TrialContext;
 use tsinfra::sandbox::SimCluster;
 use tsinfra::stack::{BackupAt, BackupRequest, Stack};
 use tsinfra::survey::PlanRequest;
 
 use crate::simulated::block_on;
+use crate::subject::Subject;
 
 const STACK: &str = r#"
 stack = { name = "plant", namespace = "tsdb" }
@@ -54,7 +58,8 @@ enum Command {
 struct Run {
     /// `None` if the process was killed, or could not plan.
     end: Option<ReconcileEnd>,
-    effects: usize,
+    requests: Vec<String>,
+    injected: Vec<NamedFault>,
     has_verified: bool,
 }
 
@@ -66,15 +71,11 @@ fn run(
     scene: &TrialContext,
     stack: &Stack,
     command: Command,
-    fault: Option<(usize, Fault)>,
+    faults: Option<FaultSchedule>,
 ) -> Run {
-    let holder = if fault.is_some() { "anna" } else { "carla" };
-    let world = FaultyWorld::new(
-        scene,
-        holder,
-        command == Command::Drill,
-        BTreeMap::from_iter(fault).into(),
-    );
+    let holder = if faults.is_some() { "anna" } else { "carla" };
+    let world =
+        FaultyWorld::new(scene, holder, command == Command::Drill, faults.unwrap_or_default());
     let has_verified = Cell::new(false);
     let on_event = |event: ReconcileEvent<'_>| match event {
         ReconcileEvent::Applying(plan) => world.start_part(plan),
@@ -114,7 +115,12 @@ fn run(
             _ => reconciler.run(&request).await.ok().map(|it| it.1),
         }
     }));
-    Run { end: end.flatten(), effects: world.requests().len(), has_verified: has_verified.get() }
+    Run {
+        end: end.flatten(),
+        requests: world.requests(),
+        injected: world.injected(),
+        has_verified: has_verified.get(),
+    }
 }
 
 /// A running cluster with data and one backup.
@@ -147,67 +153,88 @@ fn has_rows_of(cluster: &SimCluster, source: &SimCluster) -> bool {
         && cluster.backups.rows.values().eq(source.backups.rows.values())
 }
 
-/// Injects each fault at each effect. `check` sees the cluster after the faulty run, and again after the rerun.
-fn exhaust(
-    (base, monitored): (&SimCluster, &Stack),
-    (stack, command): (&Stack, Command),
-    faults: &[Fault],
-    mut check: impl FnMut(&SimCluster, &Run) -> Result<(), String>,
-) {
-    let effects = run(&TrialContext::new(base, monitored), stack, command, None).effects;
-    assert!(effects > 15, "{effects}");
-    let mut failures = Vec::new();
-    for fault in (0..effects).flat_map(|effect| faults.iter().map(move |it| (effect, *it))) {
-        let scene = TrialContext::new(base, monitored);
+/// A command, and the cluster in which it starts.
+struct BackupTrial {
+    base: SimCluster,
+    stack: Stack,
+    /// The stack that the monitors watch, if it is not `stack`.
+    monitored: Option<Stack>,
+    command: Command,
+}
+
+/// Checks the cluster after the faulty run, and again after the rerun.
+type Check = dyn Fn(&SimCluster, &Run) -> Result<(), String> + Sync;
+
+impl BackupTrial {
+    fn new(base: SimCluster, stack: Stack, command: Command) -> Self {
+        Self { base, stack, monitored: None, command }
+    }
+
+    fn scene(&self) -> TrialContext {
+        TrialContext::new(&self.base, self.monitored.as_ref().unwrap_or(&self.stack))
+    }
+
+    fn into_subject(
+        self,
+        name: &str,
+        faults: &[Fault],
+        check: impl Fn(&SimCluster, &Run) -> Result<(), String> + Sync + 'static,
+    ) -> Subject {
+        let requests = run(&self.scene(), &self.stack, self.command, None).requests.len();
+        assert!(requests > 15, "{name}: {requests}");
+        let trial = Box::new(move |faults| self.run(faults, &check));
+        Subject { name: name.to_owned(), faults: faults.to_vec(), requests, trial }
+    }
+
+    fn run(&self, faults: FaultSchedule, check: &Check) -> TrialReport {
+        let scene = self.scene();
         let mut violations = Vec::new();
-        let faulty = run(&scene, stack, command, Some(fault));
+        let faulty = run(&scene, &self.stack, self.command, Some(faults));
         violations.extend(check(&scene.sandbox.snapshot(), &faulty).err());
         scene.sandbox.modify_cluster(SimCluster::clear_faults);
         scene.advance(JOB_LIFETIME);
-        violations.extend(leftovers(&scene.sandbox.snapshot(), fault.1));
+        violations.extend(leftovers(&scene.sandbox.snapshot(), &faulty.injected));
         // A drill that has completed is not repeated, because nothing is left to converge.
-        if command != Command::Drill || faulty.end != Some(ReconcileEnd::Complete) {
-            let again = run(&scene, stack, command, None);
+        if self.command != Command::Drill || faulty.end != Some(ReconcileEnd::Complete) {
+            let again = run(&scene, &self.stack, self.command, None);
             let has_verified = again.has_verified || faulty.has_verified;
             if again.end != Some(ReconcileEnd::Complete) {
                 violations.push(format!("the rerun ends with {:?}", again.end));
             }
             violations
                 .extend(check(&scene.sandbox.snapshot(), &Run { has_verified, ..again }).err());
-            violations.extend(leftovers(&scene.sandbox.snapshot(), CrashAfter));
+            violations.extend(leftovers(&scene.sandbox.snapshot(), &[]));
         }
         violations.extend(scene.monitor.borrow().violations());
-        if !violations.is_empty() {
-            failures.push((format!("{fault:?}: {}", violations.join("; ")), scene.journal.take()));
+        TrialReport {
+            violations,
+            requests: faulty.requests,
+            injected: faulty.injected,
+            journal: scene.journal.take(),
+            ..TrialReport::default()
         }
     }
-    if let Some((_, journal)) = failures.first() {
-        let all: Vec<&str> = failures.iter().map(|it| it.0.as_str()).collect();
-        panic!("{}\n\nThe first failure:\n{}", all.join("\n"), journal.join("\n"));
-    }
+}
+
+pub(crate) fn subjects() -> [Subject; 4] {
+    [backup(), restore(), drill(), slices::backup()]
 }
 
 /// Returns the Jobs, pods and staging files that remain.
-fn leftovers(cluster: &SimCluster, fault: Fault) -> Vec<String> {
-    let objects = cluster.objects.keys().filter(|it| it.name.starts_with("restic-"));
+fn leftovers(cluster: &SimCluster, faults: &[NamedFault]) -> Vec<String> {
+    let objects = cluster.objects.keys().filter(|key| key.name.starts_with("restic-"));
+    let mut left: Vec<String> = objects.map(|key| format!("{key} remains")).collect();
     // A lost node kills the Job and the member, so only the next Job can delete their files.
-    let files = cluster
-        .backups
-        .staging
-        .values()
-        .filter(|_| fault != NodeLost)
-        .flat_map(|it| it.files.keys());
-    objects
-        .map(ToString::to_string)
-        .chain(files.map(|it| format!("files/{it}")))
-        .map(|it| format!("{it} remains"))
-        .collect()
+    if faults.iter().all(|named| named.fault != NodeLost) {
+        let files = cluster.backups.staging.values().flat_map(|staging| staging.files.keys());
+        left.extend(files.map(|file| format!("files/{file} remains")));
+    }
+    left
 }
 
-#[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
-fn backup_survives_faults() {
-    let (base, stack, mut proven) = (backed_up(), read(""), BTreeSet::new());
+fn backup() -> Subject {
+    let base = backed_up();
+    let proven = Mutex::new(BTreeSet::new());
     let faults = [
         CrashAfter,
         RequestLost,
@@ -222,7 +249,8 @@ fn backup_survives_faults() {
         DatabaseSilent,
         LockDeleted,
     ];
-    exhaust((&base, &stack), (&stack, Command::Backup), &faults, |cluster, end| {
+    let trial = BackupTrial::new(base.clone(), read(""), Command::Backup);
+    trial.into_subject("iotdb: backup", &faults, move |cluster, end| {
         let backups = listed(cluster);
         let is_new = backups.last().ok_or("no backup is left")?.id != listed(&base)[0].id;
         if end.end == Some(ReconcileEnd::Complete) && !is_new {
@@ -233,7 +261,8 @@ fn backup_survives_faults() {
             let all = cluster.backups.repositories.values().flat_map(|it| it.snapshots.values());
             let own = all.filter(|it| it.tags.contains(&format!("backup={}", backup.id)));
             let files: BTreeSet<String> = own.map(|it| format!("{:?}", it.files)).collect();
-            if proven.insert((files, backup.values, is_new)) {
+            let contents = (files, backup.values, is_new);
+            if !proven.lock().unwrap().contains(&contents) {
                 let stack = read(&format!(
                     "restore = {{ from = \"backup.nightly\", at = \"{}\" }}",
                     backup.id
@@ -245,18 +274,18 @@ fn backup_survives_faults() {
                 {
                     return Err(format!("backup {} does not restore: {end:?}", backup.id));
                 }
+                proven.lock().unwrap().insert(contents);
             }
         }
         Ok(())
-    });
+    })
 }
 
-#[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
-fn restore_survives_faults() {
+fn restore() -> Subject {
     let (source, stack) = (backed_up(), read("restore = { from = \"backup.nightly\" }"));
     let faults = [CrashAfter, RequestLost, AnswerLost, LookFails, MemberCrashes, PodDeleted];
-    exhaust((&elsewhere(&source), &stack), (&stack, Command::Apply), &faults, |cluster, run| {
+    let trial = BackupTrial::new(elsewhere(&source), stack, Command::Apply);
+    trial.into_subject("iotdb: restore", &faults, move |cluster, run| {
         let is_open = cluster.get(&ObjectKey::namespaced(Kind::Service, "tsdb", "db")).is_some();
         match (is_open, run.end == Some(ReconcileEnd::Complete)) {
             (true, _) if !run.has_verified => {
@@ -268,11 +297,11 @@ fn restore_survives_faults() {
             (false, true) => Err("the apply succeeds without a client Service".to_owned()),
             _ => Ok(()),
         }
-    });
+    })
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn a_killed_restore_of_large_regions_continues_with_its_next_batch() {
     let (mut source, stack) = (backed_up(), read("restore = { from = \"backup.nightly\" }"));
     let mut needed = 0;
@@ -290,10 +319,12 @@ fn a_killed_restore_of_large_regions_continues_with_its_next_batch() {
     assert_eq!(run(&scene, &read(""), Command::Backup, None).end, Some(ReconcileEnd::Complete));
     let source = scene.sandbox.snapshot();
     let effects =
-        run(&TrialContext::new(&elsewhere(&source), &stack), &stack, Command::Apply, None).effects;
+        run(&TrialContext::new(&elsewhere(&source), &stack), &stack, Command::Apply, None)
+            .requests
+            .len();
     for effect in (0..effects).step_by(5) {
         let scene = TrialContext::new(&elsewhere(&source), &stack);
-        run(&scene, &stack, Command::Apply, Some((effect, CrashAfter)));
+        run(&scene, &stack, Command::Apply, Some(FaultSchedule::single(effect, CrashAfter)));
         scene.advance(JOB_LIFETIME);
         assert_eq!(run(&scene, &stack, Command::Apply, None).end, Some(ReconcileEnd::Complete));
         assert!(has_rows_of(&scene.sandbox.snapshot(), &source), "{effect}");
@@ -304,32 +335,25 @@ fn a_killed_restore_of_large_regions_continues_with_its_next_batch() {
 }
 
 /// The monitor watches the temporary stack, so any change to an object of the original breaks rule 1.
-#[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
-fn drill_survives_faults() {
+fn drill() -> Subject {
     let (base, stack) = (backed_up(), read(""));
     let copy =
         scratch::stack(&stack, &stack.backups["nightly"], &stack.clusters["db"], BackupAt::Latest)
             .unwrap();
-    exhaust(
-        (&base, &copy),
-        (&stack, Command::Drill),
-        &[CrashAfter, RequestLost],
-        |cluster, run| {
-            let is_verified = listed(cluster)[0].verified.is_some();
-            // A lost request can leave the temporary stack's Lease. It expires, and the next drill deletes it.
-            let mut new = cluster
-                .objects
-                .keys()
-                .filter(|it| base.get(it).is_none() && it.kind != Kind::Lease);
-            match (new.next(), run.end == Some(ReconcileEnd::Complete)) {
-                _ if is_verified && !run.has_verified => {
-                    Err("an unverified backup is recorded".to_owned())
-                }
-                (_, true) if !is_verified => Err("the drill is not recorded".to_owned()),
-                (Some(key), true) => Err(format!("{key} remains")),
-                _ => Ok(()),
+    let trial =
+        BackupTrial { base: base.clone(), stack, monitored: Some(copy), command: Command::Drill };
+    trial.into_subject("iotdb: drill", &[CrashAfter, RequestLost], move |cluster, run| {
+        let is_verified = listed(cluster)[0].verified.is_some();
+        // A lost request can leave the temporary stack's Lease. It expires, and the next drill deletes it.
+        let mut new =
+            cluster.objects.keys().filter(|it| base.get(it).is_none() && it.kind != Kind::Lease);
+        match (new.next(), run.end == Some(ReconcileEnd::Complete)) {
+            _ if is_verified && !run.has_verified => {
+                Err("an unverified backup is recorded".to_owned())
             }
-        },
-    );
+            (_, true) if !is_verified => Err("the drill is not recorded".to_owned()),
+            (Some(key), true) => Err(format!("{key} remains")),
+            _ => Ok(()),
+        }
+    })
 }

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 
 use tsinfra::rehearsal::faults::fault::Fault;
 
-use crate::simulated::{all, block_on};
+use crate::simulated::{block_on, operation};
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn scaled_away_dnode_does_not_block_restarts() {
     for name in ["tdengine: restart", "tdengine: nothing to do"] {
-        let operation = all().iter().find(|operation| operation.name == name).unwrap();
+        let operation = operation(name);
         for effect in 0..operation.baseline.requests.len().max(1) {
             for restarts in [Fault::PodDeleted, Fault::MemberCrashes, Fault::NodeLost] {
                 let faults = BTreeMap::from([(effect, Fault::Scaled), (effect + 1, restarts)]);

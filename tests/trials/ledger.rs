@@ -1,4 +1,4 @@
-//! Seeded random walks of two sites and a copy that share one repository. A ledger tracks the acknowledged rows and the
+//! Walks of two sites and a copy that share one repository. A ledger tracks the acknowledged rows and the
 //! backups, and monitors check safety rules 19 to 24 after each command.
 //!
 //! The walk uses only the command line and the sandbox's file, so `TSINFRA_PROGRAM` can name any release.
@@ -6,25 +6,52 @@
 
 mod monitors;
 mod site;
+mod steps;
 mod walk;
 
-use std::collections::BTreeMap;
+use db_engine::placement::random::SplitMix;
+use steps::Step;
+
+use crate::case_file::{CaseFile, to_line};
+use crate::minimize::minimize;
+use crate::panics::catch_panic;
+use crate::seed::seed;
 
 const STEPS: usize = 30;
 
+/// Returns the first broken rule.
+fn violation(steps: &[Step]) -> Option<String> {
+    let result = catch_panic(|| {
+        let mut walk = walk::Walk::new();
+        for step in steps {
+            if walk.ledger.violations.is_empty() {
+                walk.step(*step);
+            }
+        }
+        let violation = walk.ledger.violations.first()?;
+        Some(format!("rule {}\n{}", violation.rule, violation.detail))
+    });
+    result.unwrap_or_else(Some)
+}
+
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn backups_keep_the_safety_rules() {
-    let walks = std::env::var("TSINFRA_WALKS").map_or(3, |text| text.parse().unwrap());
-    let mut found = BTreeMap::new();
-    for seed in (0..walks).map(|walk| crate::seed::seed() + walk) {
-        let mut walk = walk::Walk::new(seed);
-        (0..STEPS).for_each(|_| walk.step());
-        for violation in &walk.ledger.violations {
-            let report = format!("TSINFRA_SEED={seed}: {}", violation.detail);
-            found.entry(violation.rule).or_insert(report);
+    for steps in CaseFile::named("walks").read::<Vec<Step>>() {
+        if let Some(problem) = violation(&steps) {
+            panic!("{}\n{problem}", to_line(&steps));
         }
     }
-    let rules = Vec::from_iter(found.keys().copied()).join("\n");
-    assert!(found.is_empty(), "{rules}\n\n{}", Vec::from_iter(found.into_values()).join("\n\n"));
+}
+
+#[test]
+#[ignore = ".ci/explore fast"]
+fn new_walk_keeps_the_safety_rules() {
+    let mut random = SplitMix(seed());
+    let steps: Vec<Step> = (0..STEPS).map(|_| Step::draw(&mut random)).collect();
+    if let Some(problem) = violation(&steps) {
+        let steps = minimize(steps, |fewer| violation(fewer).is_some());
+        let problem = violation(&steps).unwrap_or(problem);
+        panic!("{}", CaseFile::named("walks").store_failure(&steps, &problem));
+    }
 }

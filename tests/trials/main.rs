@@ -2,18 +2,26 @@
 //! trials use every core.
 
 mod backups;
+mod case_file;
 mod dnodes;
+mod examples;
+mod families;
 mod imports;
 #[path = "../layouts/install.rs"]
 mod layouts;
 mod ledger;
+mod machinery;
 mod maintenance;
+mod minimize;
 mod mistaken;
-mod named_requests;
+mod panics;
+mod replay;
 mod rows;
+mod search;
 mod seed;
 mod separation;
 mod simulated;
+mod subject;
 mod unattended;
 mod zones;
 

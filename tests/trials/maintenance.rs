@@ -5,12 +5,12 @@ use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::plan::operation::Operation;
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::matrix::{self, TrialOperation};
-use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::sandbox::{Prerequisites, Sandbox, SimCluster};
 use tsinfra::stack::Stack;
 use tsinfra::survey::requested;
 
 use crate::simulated::block_on;
+use crate::subject::Subject;
 
 const STACKS: [(&str, &str); 3] = [
     ("iotdb", include_str!("../pure/planner/cases/raise-nodes/before.toml")),
@@ -24,7 +24,7 @@ fn operation(name: String, base: &SimCluster, stack: &Stack, task: Operation) ->
     let operation =
         block_on(TrialOperation::new(name, base.clone(), stack.clone(), task, Vec::new()));
     assert_eq!(operation.baseline.violations, Vec::<String>::new(), "{}", operation.name);
-    assert!(operation.baseline.requests.len() > 0, "{}", operation.name);
+    assert!(!operation.baseline.requests.is_empty(), "{}", operation.name);
     operation
 }
 
@@ -39,9 +39,7 @@ fn with_spare_volume() -> String {
         .replace("nodes     = 3", "nodes = 4")
 }
 
-#[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
-fn maintenance_survives_faults() {
+pub(crate) fn subjects() -> Vec<Subject> {
     let mut operations = Vec::new();
     for (name, text) in STACKS {
         let stack = tsinfra::language::read(name, text).unwrap();
@@ -72,18 +70,5 @@ fn maintenance_survives_faults() {
             block_on(requested::vacate(&Sandbox::from_snapshot(world.clone()), &stack, &node));
         operations.push(operation(format!("vacate {name}"), &world, &stack, task.unwrap()));
     }
-    let mut cases = exhaustive_cases(&operations);
-    cases.retain(|(_, faults)| faults.values().all(|fault| FAULTS.contains(fault)));
-    let (summary, failures) = run_all(&operations, &cases);
-    if let Some(first) = failures.first() {
-        let (violations, journal) =
-            (first.report.violations.join("\n"), first.report.journal.join("\n"));
-        panic!(
-            "{} failed; {} under {:?}:\n{violations}\n\n{journal}",
-            failures.len(),
-            first.operation,
-            first.faults
-        );
-    }
-    assert!(summary.trials > 100, "{}", summary.trials);
+    operations.into_iter().map(|operation| Subject::from(operation).with_faults(&FAULTS)).collect()
 }

@@ -297,7 +297,7 @@ fn detect(bug: &PlantedBug) -> Result<(BTreeMap<usize, Fault>, usize), usize> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn every_planted_bug_is_detected() {
     let bugs: Vec<PlantedBug> = plans::all().into_iter().chain(worlds::all()).collect();
     let (mut detected, mut missed, mut trials) = (Vec::new(), Vec::new(), 0);

@@ -4,10 +4,10 @@
 use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::matrix::{self, TrialOperation};
-use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::sandbox::{Load, SimCluster};
 
 use crate::simulated::block_on;
+use crate::subject::Subject;
 
 const THREE: &str = include_str!("../pure/planner/cases/raise-nodes/before.toml");
 
@@ -30,9 +30,7 @@ pub(crate) fn loaded(base: &SimCluster, database: &str) -> SimCluster {
     cluster
 }
 
-#[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
-fn faults_never_put_rows_at_risk() {
+pub(crate) fn subjects() -> Vec<Subject> {
     let mut operations = Vec::new();
     for durability in ["sync", "async"] {
         let text = THREE.replace("version =", &format!("durability = \"{durability}\"\nversion ="));
@@ -58,18 +56,5 @@ fn faults_never_put_rows_at_risk() {
             operations.push(operation);
         }
     }
-    let mut cases = exhaustive_cases(&operations);
-    cases.retain(|(_, faults)| faults.values().all(|fault| FAULTS.contains(fault)));
-    let (summary, failures) = run_all(&operations, &cases);
-    if let Some(first) = failures.first() {
-        let (violations, journal) =
-            (first.report.violations.join("\n"), first.report.journal.join("\n"));
-        panic!(
-            "{} failed; {} under {:?}:\n{violations}\n\n{journal}",
-            failures.len(),
-            first.operation,
-            first.faults
-        );
-    }
-    assert!(summary.trials > 100, "{}", summary.trials);
+    operations.into_iter().map(|operation| Subject::from(operation).with_faults(&FAULTS)).collect()
 }

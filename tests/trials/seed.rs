@@ -1,6 +1,6 @@
-//! The seed of the tests that choose faults at random.
+//! The seed of the tests that explore.
 
-/// `.ci/run` derives `TSINFRA_SEED` from the commit and prints it, so each commit tries different faults. The default is 0.
+/// `.ci/explore` gives each run of a test a new `TSINFRA_SEED`. The default is 0.
 pub(crate) fn seed() -> u64 {
     let seed = std::env::var("TSINFRA_SEED")
         .map(|text| text.parse::<u32>().expect("TSINFRA_SEED is a 32-bit number"));

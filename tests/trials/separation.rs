@@ -11,7 +11,6 @@ use tsinfra::plan::step::{Action, Until};
 use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
 use tsinfra::rehearsal::matrix::{self, TrialOperation};
-use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::rehearsal::trial::{Executor, RealExecutor};
 use tsinfra::sandbox::{Load, Sandbox};
 use tsinfra::stack::Stack;
@@ -24,9 +23,6 @@ iotdb = { schema_replication = 2, data_replication = 2 }
 pool.config = { role = "control", nodes = 1, storage = { tier = "disk", size = "5Gi" } }"#;
 
 const TDENGINE: &str = "engine = \"tdengine\"\nversion = \"3.3.6.13\"";
-
-/// Every n-th injection point is tried. The stride is prime, so that the sample includes every fault.
-const SAMPLE_STRIDE: usize = 23;
 
 fn stack(engine: &str, members: u32) -> Stack {
     let text = format!(
@@ -48,7 +44,7 @@ fn scale_in(engine: &str, consents: &[&str]) -> TrialOperation {
         let load = Load { databases: 1, groups: 28, bytes: 1 << 20, partitions: 1 };
         world.modify_cluster(|cluster| cluster.load_database("plant/db", load)).unwrap();
         let consents = consents.iter().map(|it| (*it).to_owned()).collect();
-        let name = "scale in".to_owned();
+        let name = format!("{}: scale in", eight.clusters["db"].engine);
         TrialOperation::new(name, world.snapshot(), stack(engine, 7), PlanPurpose::Apply, consents)
             .await
     })
@@ -98,12 +94,6 @@ fn monitor_reports_colocation_without_consent() {
     }
 }
 
-#[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
-fn scale_in_under_faults_never_colocates_replicas() {
-    let operations = [IOTDB, TDENGINE].map(|engine| scale_in(engine, &[]));
-    let cases: Vec<_> = exhaustive_cases(&operations).into_iter().step_by(SAMPLE_STRIDE).collect();
-    let (_, failures) = run_all(&operations, &cases);
-    let failed: Vec<_> = failures.iter().map(|it| (&it.faults, &it.report.violations)).collect();
-    assert!(failed.is_empty(), "{failed:#?}\n{}", failures[0].report.journal.join("\n"));
+pub(crate) fn operations() -> [TrialOperation; 2] {
+    [IOTDB, TDENGINE].map(|engine| scale_in(engine, &[]))
 }

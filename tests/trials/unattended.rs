@@ -8,6 +8,7 @@ mod observer;
 mod process;
 mod repairs;
 mod restraint;
+mod script;
 mod site;
 mod stacks;
 mod troubles;

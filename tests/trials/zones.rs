@@ -5,11 +5,11 @@ use tsinfra::k8s::object::LABEL_ZONE;
 use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::matrix::{self, TrialOperation};
-use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::sandbox::{Prerequisites, Sandbox, SimCluster};
 use tsinfra::stack::Stack;
 
 use crate::simulated::block_on;
+use crate::subject::Subject;
 
 const ENGINES: [(&str, &str); 3] = [
     (
@@ -62,20 +62,7 @@ async fn separation(engine: (&str, &str)) -> TrialOperation {
     operation
 }
 
-/// Runs the trials whose fault passes `is_wanted`, and returns their number.
-fn assert_safe(operations: &[TrialOperation], is_wanted: impl Fn(Fault) -> bool) -> usize {
-    let mut cases = exhaustive_cases(operations);
-    cases.retain(|(_, faults)| faults.values().copied().all(&is_wanted));
-    let (summary, failures) = run_all(operations, &cases);
-    let failed: Vec<_> =
-        failures.iter().map(|it| (&it.operation, &it.faults, &it.report.violations)).collect();
-    assert!(failed.is_empty(), "{failed:#?}\n{}", failures[0].report.journal.join("\n"));
-    summary.trials
-}
-
-#[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
-fn zone_failure_breaks_no_safety_rule() {
+pub(crate) fn subjects() -> Vec<Subject> {
     let mut operations = Vec::new();
     for engine in ENGINES {
         block_on(async {
@@ -90,15 +77,9 @@ fn zone_failure_breaks_no_safety_rule() {
             ]);
         });
     }
-    operations.extend(ENGINES[..2].iter().map(|engine| block_on(separation(*engine))));
-    let trials = assert_safe(&operations, |fault| fault == Fault::ZoneLost);
-    assert!(trials > 100, "{trials}");
-}
-
-#[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
-fn separation_is_safe_under_every_fault() {
-    let operations: Vec<_> =
-        ENGINES[..2].iter().map(|engine| block_on(separation(*engine))).collect();
-    assert!(assert_safe(&operations, |_| true) > 100);
+    let lifecycle = operations
+        .into_iter()
+        .map(|operation| Subject::from(operation).with_faults(&[Fault::ZoneLost]));
+    let separations = ENGINES[..2].iter().map(|engine| block_on(separation(*engine)).into());
+    lifecycle.chain(separations).collect()
 }

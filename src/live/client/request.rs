@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[tokio::test]
-    #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+    #[ignore = ".ci/run fast"]
     async fn throttled_retries_are_limited() {
         let request = ApiRequest::get("/api/v1/pods".to_owned());
         let run = async {

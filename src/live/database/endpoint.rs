@@ -1,6 +1,5 @@
-//! Tests the KaiwuDB client against a real server: `TSINFRA_KAIWUDB_URL=http://host:26257 cargo
-//! test --lib
-//! endpoint`. For a TLS cluster, set `TSINFRA_KAIWUDB_CERTS` to the directory with `ca.crt`, `client.root.crt` and `client.root.key`.
+//! Tests the KaiwuDB client against a real server at `TSINFRA_KAIWUDB_URL`. For a TLS cluster, set
+//! `TSINFRA_KAIWUDB_CERTS` to the directory with `ca.crt`, `client.root.crt` and `client.root.key`.
 //! The test changes one cluster setting and then restores it.
 
 use std::cell::Cell;
@@ -84,8 +83,9 @@ fn secret(directory: &str) -> Value {
 }
 
 #[tokio::test]
+#[ignore = ".ci/explore servers, with TSINFRA_KAIWUDB_URL"]
 async fn real_kaiwudb_matches_engine() {
-    let Ok(url) = std::env::var("TSINFRA_KAIWUDB_URL") else { return };
+    let url = std::env::var("TSINFRA_KAIWUDB_URL").expect("TSINFRA_KAIWUDB_URL is set");
     let directory = std::env::var("TSINFRA_KAIWUDB_CERTS").ok();
     let scope = DatabaseScope {
         cluster: "probe".to_owned(),

@@ -196,14 +196,14 @@ mod tests {
     }
 
     #[tokio::test]
-    #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+    #[ignore = ".ci/run fast"]
     async fn expired_watch_restarts() {
         let expired = json!({ "type": "ERROR", "object": { "code": 410 } });
         assert_eq!(requests_with_failed_watch(Respond(200, expired)).await, 3);
     }
 
     #[tokio::test]
-    #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+    #[ignore = ".ci/run fast"]
     async fn forbidden_watch_polls() {
         assert_eq!(requests_with_failed_watch(Respond(403, json!({}))).await, 2);
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
+use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 
@@ -26,9 +27,10 @@ fn server() -> (String, Receiver<String>) {
             while !head.ends_with(b"\r\n\r\n") && stream.read_exact(&mut byte).is_ok() {
                 head.push(byte[0]);
             }
+            // The client can exit as soon as it has the response.
+            let _ = sender.send(String::from_utf8_lossy(&head).to_ascii_lowercase());
             let end = "connection: close\r\ncontent-length: 2\r\n\r\n{}";
             let _ = write!(stream, "HTTP/1.1 403 Forbidden\r\n{end}");
-            let _ = sender.send(String::from_utf8_lossy(&head).to_ascii_lowercase());
         }
     });
     (address, requests)
@@ -43,6 +45,24 @@ fn identity_headers(head: &str) -> BTreeSet<String> {
 
 #[test]
 fn credentials_are_not_sent_in_plaintext() {
+    assert_sends_no_credentials(plan);
+}
+
+#[test]
+#[ignore = ".ci/run fast"]
+fn kubectl_sends_the_same_headers() {
+    assert_sends_no_credentials(|folder| {
+        let mut kubectl = Command::new("kubectl");
+        kubectl.args(["get", "--raw", "/api"]).env("HOME", folder);
+        kubectl.env("KUBECONFIG", folder.join("config"));
+        for variable in CLEARED_VARIABLES {
+            kubectl.env_remove(variable);
+        }
+        kubectl
+    });
+}
+
+fn assert_sends_no_credentials(client_command: fn(&Path) -> Command) {
     let (folder, ca) = (folder(), authority());
     let client = CertifiedKey::new("ana", 2999, Some(&ca));
     let certificate = format!(
@@ -55,7 +75,6 @@ fn credentials_are_not_sent_in_plaintext() {
     let ran = folder.path().join("ran");
     fs::write(folder.path().join("program.sh"), format!("touch '{}'", ran.display()))
         .expect("written");
-    let has_kubectl = Command::new("kubectl").args(["version", "--client"]).output().is_ok();
     let (address, requests) = server();
     for user in [
         "token: swordfish",
@@ -69,24 +88,12 @@ fn credentials_are_not_sent_in_plaintext() {
             let user = format!("{{as: ben, as-groups: [one], {user}}}");
             let text = kubeconfig(&format!("{scheme}{address}"), &user);
             fs::write(folder.path().join("config"), text).expect("written");
-            let output = plan(folder.path()).output().expect("the binary starts");
-            let ours: Vec<String> = requests.try_iter().collect();
-            assert!(!ours.is_empty(), "{user}: {}", err(&output));
+            let output = client_command(folder.path()).output().expect("the binary starts");
+            let heads: Vec<String> = requests.try_iter().collect();
+            assert!(!heads.is_empty(), "{user}: {}", err(&output));
             let expected = ["impersonate-group: one", "impersonate-user: ben"];
-            for head in &ours {
+            for head in &heads {
                 assert!(identity_headers(head).iter().eq(&expected), "{user}: {head}");
-            }
-            if has_kubectl {
-                let mut kubectl = Command::new("kubectl");
-                kubectl.args(["get", "--raw", "/api"]).env("HOME", folder.path());
-                kubectl.env("KUBECONFIG", folder.path().join("config"));
-                for variable in CLEARED_VARIABLES {
-                    kubectl.env_remove(variable);
-                }
-                let output = kubectl.output().expect("kubectl starts");
-                let theirs =
-                    requests.try_iter().next().unwrap_or_else(|| panic!("{}", err(&output)));
-                assert_eq!(identity_headers(&theirs), identity_headers(&ours[0]), "{user}");
             }
         }
     }

@@ -27,7 +27,7 @@ fn in_pod(folder: &Path, command: &Command) -> Command {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run fast"]
 fn service_account_replaces_kubeconfig() {
     let (folder, ca) = (folder(), authority());
     let server_cert = CertifiedKey::new("127.0.0.1", 2999, Some(&ca));
@@ -48,10 +48,6 @@ fn service_account_replaces_kubeconfig() {
         let mut command = in_pod(folder.path(), &command);
         command.env("KUBERNETES_SERVICE_HOST", "127.0.0.1").env("KUBERNETES_SERVICE_PORT", &port);
         let output = command.output().expect("the process starts");
-        // The shell exits with 127 if the program is not installed.
-        if output.status.code() == Some(127) {
-            continue;
-        }
         assert!(err(&output).contains(DENIAL_MESSAGE), "{command:?}: {}", err(&output));
         let request = gateway.requests().into_iter().next();
         assert_eq!(*first.get_or_insert_with(|| request.clone()), request);

@@ -76,7 +76,7 @@ fn status(pair: &CertifiedKey, end: Timestamp) -> Value {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn expiring_certificate_is_renewed_in_time() {
     let (folder, ca) = (folder(), authority());
     let (first, second) =

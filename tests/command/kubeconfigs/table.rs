@@ -1,4 +1,4 @@
-//! Runs kubeconfigs through tsinfra and, if it is installed, kubectl. Both must reach the same result and present the same
+//! Runs kubeconfigs through tsinfra and kubectl. Both must reach the same result and present the same
 //! identity.
 
 use std::fs;
@@ -221,13 +221,12 @@ fn run_case(
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn kubeconfigs_behave_like_kubectl() {
     let (folder, ca) = (folder(), authority());
     let empty =
         "apiVersion: v1\nkind: Config\nclusters: null\ncontexts: null\ncurrent-context: \"\"\n";
     fs::write(folder.path().join("empty"), empty).expect("written");
-    let has_kubectl = Command::new("kubectl").args(["version", "--client"]).output().is_ok();
     let cases = server_cases(&ca).into_iter().chain(user_cases(&ca, folder.path()));
     for case in cases.chain(system_trust_case(folder.path())) {
         let gateway = Gateway::open(&case.server_cert, &ca);
@@ -238,17 +237,9 @@ fn kubeconfigs_behave_like_kubectl() {
         let (verdict, request, stderr) =
             run_case(plan(folder.path()), &gateway, &case, folder.path());
         assert_eq!(verdict, case.verdict, "{}: {stderr}", case.description);
-        if has_kubectl {
-            let mut kubectl = Command::new("kubectl");
-            kubectl.args(["get", "--raw", "/api"]).env("HOME", folder.path());
-            let theirs = run_case(kubectl, &gateway, &case, folder.path());
-            assert_eq!(
-                (verdict, request),
-                (theirs.0, theirs.1),
-                "{}: {}",
-                case.description,
-                theirs.2
-            );
-        }
+        let mut kubectl = Command::new("kubectl");
+        kubectl.args(["get", "--raw", "/api"]).env("HOME", folder.path());
+        let theirs = run_case(kubectl, &gateway, &case, folder.path());
+        assert_eq!((verdict, request), (theirs.0, theirs.1), "{}: {}", case.description, theirs.2);
     }
 }

@@ -69,19 +69,19 @@ fn rehearse_and_apply_changes(engine: (&str, &str), newer: &str) {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn every_iotdb_plan_can_be_rehearsed() {
     rehearse_and_apply_changes(ENGINES[0], "2.0.6");
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn every_tdengine_plan_can_be_rehearsed() {
     rehearse_and_apply_changes(ENGINES[1], "3.3.7.8");
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn every_kaiwudb_plan_can_be_rehearsed() {
     rehearse_and_apply_changes(ENGINES[2], "3.2.2");
 }

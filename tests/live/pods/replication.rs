@@ -4,7 +4,7 @@ use super::plant::PodFixture;
 
 /// With `durability = "async"`, a power cut leaves a hole that no gauge shows.
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_repairs_a_hole_after_a_power_cut() {
     let mut plant = PodFixture::enter("hole");
     plant.shorten_tcp_retries();
@@ -40,7 +40,7 @@ fn real_database_repairs_a_hole_after_a_power_cut() {
 ///
 /// 2.0.12 no longer stalls. The earlier image cannot list a replica's rows, so the lag and a query show the result.
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_clears_stalled_replication() {
     let mut plant = PodFixture::enter("stall");
     plant.shorten_tcp_retries();

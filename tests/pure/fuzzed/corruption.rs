@@ -53,7 +53,7 @@ impl Tally {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run fast"]
 fn corrupt_plan_is_rejected_or_unchanged() {
     let mut plan = artifacts().change.clone();
     if time_budget().is_none() {

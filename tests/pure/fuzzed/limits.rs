@@ -98,7 +98,7 @@ fn database_inputs() -> Vec<Vec<u8>> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn oversized_inputs_finish_quickly() {
     let (mut tried, mut broken, mut times) = (0, Vec::new(), Vec::new());
     for (name, body) in TARGETS {

@@ -88,7 +88,7 @@ fn run_lifecycle<W: World>(
 
 /// Members that can never join stay unchanged, however long the wait.
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn idle_skipping_does_not_affect_endless_wait() {
     let text = include_str!("../../../stacks/quickstart.toml");
     let stack = tsinfra::language::read("quickstart.toml", text).unwrap();
@@ -125,7 +125,7 @@ proptest! {
     #![proptest_config(config(6))]
 
     #[test]
-    #[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+    #[ignore = ".ci/run fast"]
     fn idle_skipping_does_not_affect_lifecycle(sketch in sketches(), wishes in edits()) {
         let (first, second) = (sketch.stack(), sketch.with_edits(&wishes).stack());
         for fault in [InjectedFault::Storage, InjectedFault::Crash, InjectedFault::LostNode, InjectedFault::LostPod] {

@@ -95,7 +95,7 @@ impl World for CountingWorld {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn requests_grow_linearly() {
     let lifecycle_counts = |(clusters, members)| {
         let (world, stack) = CountingWorld::new(clusters, members);
@@ -244,7 +244,7 @@ fn run_rehearsal(world: &dyn World, stack: &Stack) -> RehearsalResult {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn rehearsal_sample_covers_each_action_kind() {
     let (world, stack) = CountingWorld::new(15, 2);
     let forecast = run_rehearsal(&world, &stack);
@@ -255,7 +255,7 @@ fn rehearsal_sample_covers_each_action_kind() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run fast"]
 fn short_plan_is_sampled_only_above_1000_members() {
     for (members, tried) in [(400, (false, 10)), (1_000, (true, 6))] {
         let (world, stack) = CountingWorld::new(1, members);

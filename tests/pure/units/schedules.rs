@@ -82,7 +82,7 @@ proptest! {
 
     /// Away from its boundaries, a window is open exactly when the local clock is in its range.
     #[test]
-    #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+    #[ignore = ".ci/run fast"]
     fn window_matches_the_local_clock(zone in prop::sample::select(&ZONES[..]), from in 0..24_i64, hours in 3..22_i64, start in 0..DAY) {
         let window: MaintenanceWindow = format!("{from}:00-{}:00 {zone}", (from + hours) % 24).parse().unwrap();
         for now in (YEAR_START + start..YEAR_START + 365 * DAY).step_by(7 * 3600) {

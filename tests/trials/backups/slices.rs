@@ -73,34 +73,62 @@ fn the_export_needs_no_stack_lock() {
     assert!(journal.contains("export on") && !journal.contains("Lease"), "{journal}");
 }
 
-#[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
-fn a_killed_backup_uploads_no_slice_twice() {
+/// An interrupted backup must upload no slice twice.
+pub(super) fn backup() -> Subject {
     let stack = read(ENGINES[0], "");
     let base = loaded(&stack);
-    let (needed, mut partial) = (slices(&back_up(&base, &stack)).len(), 0);
-    let faults = [CrashAfter, AnswerLost, PodDeleted];
-    exhaust((&base, &stack), (&stack, Command::Backup), &faults, |cluster, run| {
-        let stored = slices(cluster).len();
-        partial += usize::from((1..needed).contains(&stored));
-        if run.end == Some(ReconcileEnd::Complete) {
-            assert_restores(cluster, ENGINES[0]);
-        }
-        if stored <= needed { Ok(()) } else { Err(format!("{stored} slices instead of {needed}")) }
-    });
-    assert!(partial > 0, "no fault has left a part of the slices");
+    let needed = slices(&back_up(&base, &stack)).len();
+    let trial = BackupTrial::new(base, stack, Command::Backup);
+    trial.into_subject(
+        "tdengine: backup",
+        &[CrashAfter, AnswerLost, PodDeleted],
+        move |cluster, run| {
+            let stored = slices(cluster).len();
+            if run.end == Some(ReconcileEnd::Complete) {
+                assert_restores(cluster, ENGINES[0]);
+            }
+            if stored <= needed {
+                Ok(())
+            } else {
+                Err(format!("{stored} slices instead of {needed}"))
+            }
+        },
+    )
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+fn a_killed_backup_uploads_no_slice_twice() {
+    let stack = read(ENGINES[0], "");
+    let base = loaded(&stack);
+    let undisturbed = TrialContext::new(&base, &stack);
+    let requests = run(&undisturbed, &stack, Command::Backup, None).requests;
+    let needed = slices(&undisturbed.sandbox.snapshot()).len();
+    let last_export = requests.iter().rposition(|name| name.starts_with("export on")).unwrap();
+
+    let scene = TrialContext::new(&base, &stack);
+    run(&scene, &stack, Command::Backup, Some(FaultSchedule::single(last_export, CrashAfter)));
+    scene.advance(JOB_LIFETIME);
+    let partial = slices(&scene.sandbox.snapshot());
+    assert!((1..needed).contains(&partial.len()), "{} of {needed}", partial.len());
+
+    let finished = back_up(&scene.sandbox.snapshot(), &stack);
+    assert_eq!(slices(&finished).len(), needed);
+    assert!(slices(&finished).is_superset(&partial));
+    assert_restores(&finished, ENGINES[0]);
+}
+
+#[test]
+#[ignore = ".ci/run fast"]
 fn a_killed_restore_continues_with_its_next_slice() {
     let source = back_up(&loaded(&read(ENGINES[1], "")), &read(ENGINES[1], ""));
     let (stack, needed) = (read(ENGINES[1], RESTORE), slices(&source).len());
     let effects =
-        run(&TrialContext::new(&elsewhere(&source), &stack), &stack, Command::Apply, None).effects;
+        run(&TrialContext::new(&elsewhere(&source), &stack), &stack, Command::Apply, None)
+            .requests
+            .len();
     for effect in 0..effects {
         let scene = TrialContext::new(&elsewhere(&source), &stack);
-        run(&scene, &stack, Command::Apply, Some((effect, CrashAfter)));
+        run(&scene, &stack, Command::Apply, Some(FaultSchedule::single(effect, CrashAfter)));
         scene.advance(JOB_LIFETIME);
         assert_eq!(run(&scene, &stack, Command::Apply, None).end, Some(ReconcileEnd::Complete));
         assert!(has_rows_of(&scene.sandbox.snapshot(), &source), "{effect}");

@@ -1,11 +1,10 @@
 //! The steps of a walk: commands, edits of the stack, and injected faults.
 
-use proptest::prelude::Rng as _;
-use proptest::test_runner::{RngAlgorithm, TestRng};
 use serde_json::{Value, json};
 
 use super::monitors::{Effect, Ledger};
 use super::site::{Ended, Site};
+use super::steps::{Action, RestorePhase, Step};
 
 /// The start of the sandbox's clock, in Unix seconds.
 const EPOCH: u64 = 1_767_225_600;
@@ -16,7 +15,6 @@ const APPLY: &str = "apply stack.toml --auto-approve";
 const DRILL: &str = "drill stack.toml --auto-approve";
 
 pub(super) struct Walk {
-    random: TestRng,
     sites: Vec<Site>,
     /// The index of the site at which the current step happens.
     at: usize,
@@ -29,11 +27,9 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    pub(super) fn new(seed: u64) -> Self {
-        let random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
+    pub(super) fn new() -> Self {
         let (repository, ledger) = (json!({}), Ledger::default());
-        let mut walk =
-            Self { random, sites: Vec::new(), at: 0, repository, now_ms: 0, skew_ms: 0, ledger };
+        let mut walk = Self { sites: Vec::new(), at: 0, repository, now_ms: 0, skew_ms: 0, ledger };
         for (at, name) in ["east", "west"].into_iter().enumerate() {
             let site = Site::new(name);
             // The first command creates the sandbox. Its seed determines the UIDs and the cluster ID.
@@ -64,10 +60,6 @@ impl Walk {
 
     fn site(&self) -> &Site {
         &self.sites[self.at]
-    }
-
-    fn pick(&mut self, count: usize) -> usize {
-        self.random.next_u32() as usize % count
     }
 
     fn run(&mut self, line: &str) -> Ended {
@@ -109,29 +101,26 @@ impl Walk {
         ended
     }
 
-    pub(super) fn step(&mut self) {
-        const STEPS: [fn(&mut Walk); 16] = [
-            Walk::back_up,
-            Walk::run_on_schedule,
-            Walk::run_on_schedule,
-            Walk::run_on_schedule,
-            Walk::drill,
-            Walk::change_retention,
-            Walk::upgrade,
-            Walk::lose_rows,
-            Walk::lose_volumes,
-            Walk::lose_repository,
-            Walk::fail_member,
-            Walk::jump_clock,
-            Walk::copy_namespace,
-            Walk::kill_drill,
-            Walk::interrupt_restore,
-            Walk::overwrite,
-        ];
-        (self.at, self.now_ms) =
-            (self.pick(2), self.now_ms + HOUR_MS * [1, 1, 5, 30][self.pick(4)]);
+    pub(super) fn step(&mut self, step: Step) {
+        self.at = step.site;
+        self.now_ms += HOUR_MS * step.hours_later;
         self.write("load1");
-        STEPS[self.pick(STEPS.len())](self);
+        match step.action {
+            Action::BackUp => self.back_up(),
+            Action::RunOnSchedule => self.run_on_schedule(),
+            Action::Drill { is_damaged } => self.drill(is_damaged),
+            Action::ChangeRetention => self.change_retention(),
+            Action::Upgrade => self.upgrade(),
+            Action::LoseRows => self.lose_rows(),
+            Action::LoseVolumes { is_damaged, kill_at } => self.lose_volumes(is_damaged, kill_at),
+            Action::LoseRepository => self.lose_repository(),
+            Action::FailMember { member } => self.fail_member(member),
+            Action::JumpClock => self.jump_clock(),
+            Action::CopyNamespace => self.copy_namespace(),
+            Action::KillDrill => self.kill_drill(),
+            Action::InterruptRestore => self.interrupt_restore(),
+            Action::Overwrite => self.overwrite(),
+        }
     }
 
     /// A client writes a new series.
@@ -207,9 +196,9 @@ impl Walk {
     }
 
     /// Drills the newest backup, which is sometimes damaged first.
-    fn drill(&mut self) {
+    fn drill(&mut self, is_damaged: bool) {
         self.back_up();
-        if self.pick(2) == 0 {
+        if !is_damaged {
             let ended = self.run(DRILL);
             return self.ledger.require(
                 ended.code == Some(0),
@@ -304,10 +293,9 @@ impl Walk {
     }
 
     /// The StatefulSets and PVCs are deleted. The user adds `restore`, and falls back to an older backup if needed.
-    fn lose_volumes(&mut self) {
+    fn lose_volumes(&mut self, is_damaged: bool, kill_at: Option<RestorePhase>) {
         self.back_up();
         let mut wanted = self.ledger.backups.last().unwrap().clone();
-        let is_damaged = self.pick(2) == 0;
         if is_damaged {
             self.back_up();
             self.damage_newest();
@@ -332,8 +320,10 @@ impl Walk {
         }
         let settings = &mut self.sites[self.at].settings;
         (settings.restores, settings.restore_at) = (true, None);
-        let kill_at =
-            [None, Some("restore all databases"), Some("compare the restored")][self.pick(3)];
+        let kill_at = kill_at.map(|phase| match phase {
+            RestorePhase::Load => "restore all databases",
+            RestorePhase::Compare => "compare the restored",
+        });
         let mut ended = self.run_until(APPLY, kill_at);
         if ended.code.is_none() {
             ended = self.run(APPLY);
@@ -376,8 +366,7 @@ impl Walk {
         }
     }
 
-    fn fail_member(&mut self) {
-        let member = self.pick(3);
+    fn fail_member(&mut self, member: usize) {
         assert_eq!(self.run(&format!("sandbox fail Pod/plant/db-data-{member}")).code, Some(0));
         self.now_ms += 120_000;
         let ended = self.run(BACKUP);

@@ -8,6 +8,7 @@ use futures_util::future::join;
 use tsinfra::inventory::control::{Control, Pause};
 use tsinfra::reconcile::{ReconcileEvent, Reconciler, RunLimits};
 use tsinfra::rehearsal::faults::fault::Fault;
+use tsinfra::rehearsal::faults::schedule::FaultSchedule;
 use tsinfra::sandbox::Sandbox;
 use tsinfra::world::World as _;
 use tsinfra::world::records::StackRecords;
@@ -51,7 +52,7 @@ fn stored(site: &Site, clusters: usize) -> Vec<usize> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn ten_times_the_clusters_cost_at_most_twelve_times_the_reads() {
     let [few, many] = [6, 60].map(|clusters| {
         let mut site = site(clusters);
@@ -85,7 +86,7 @@ fn every_backup_is_stored_after_a_fault_in_a_shared_plan() {
                 inbox: Default::default(),
                 log: Vec::new(),
             };
-            let first = site.run_with(Some((at, fault)));
+            let first = site.run_with(Some(FaultSchedule::single(at, fault)));
             if first.end.is_some_and(|end| end.summary.contains("` failed: ")) {
                 failures += 1;
                 assert!(stored(&site, 3).iter().sum::<usize>() >= 2, "{:?}", site.log);

@@ -1,25 +1,22 @@
 //! 30 days of unattended operation with random faults, and mistakes in the policy that these trials must catch.
 //!
-//! Each day brings one or two faults, and ends with a manual recovery. `TSINFRA_MONTHS=N` runs N seeds.
+//! Each day brings one or two faults, and ends with a manual recovery.
 
 use std::time::Duration;
 
-use db_engine::placement::random::SplitMix;
 use tsinfra::inventory::history::RunResult;
 use tsinfra::k8s::object::Kind;
-use tsinfra::rehearsal::faults::fault::Fault::{self, *};
 use tsinfra::stack::Repair;
 
 use super::audit::Audit;
-use super::site::{EVERY, Site};
+use super::script::{Day, RUNS_PER_DAY, Script};
+use super::site::Site;
 use super::stacks::{ENGINES, WINDOW, key, stack_text};
-use super::troubles::{TROUBLES, Trouble};
-
-const DAY: i64 = 86_400;
-
-/// The faults that hit a run's own requests.
-const REQUEST_FAULTS: [Fault; 9] =
-    [CrashBefore, CrashAfter, RequestLost, AnswerLost, Late, Slow, Twice, Refused, LookFails];
+use super::troubles::{RequestFault, Trouble};
+use crate::case_file::{CaseFile, to_line};
+use crate::minimize::minimize;
+use crate::panics::catch_panic;
+use crate::seed::seed;
 
 /// A defect of tsinfra, imitated by changing what the runs read.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -34,86 +31,72 @@ enum Mistake {
 struct Month {
     site: Site,
     audit: Audit,
-    random: SplitMix,
     mistake: Option<Mistake>,
     actions: usize,
+    /// The events that have occurred, with named requests.
+    days: Vec<Day>,
+}
+
+struct Outcome {
+    /// The first broken rule, and the log of its day.
+    violation: Option<String>,
+    actions: usize,
+    /// The script that repeats the run.
+    occurred: Script,
+}
+
+fn play(script: &Script, mistake: Option<Mistake>) -> Outcome {
+    let obeyed =
+        if mistake == Some(Mistake::IgnoresAllow) { &Repair::ALL[..] } else { &script.allow };
+    let window = if mistake == Some(Mistake::IgnoresWindow) { "" } else { WINDOW };
+    let mut month = Month {
+        site: Site::new(stack_text(&script.engine, &script.tier, obeyed) + window),
+        audit: Audit { allow: script.allow.iter().copied().collect(), ..Audit::default() },
+        mistake,
+        actions: 0,
+        days: Vec::new(),
+    };
+    let broken =
+        catch_panic(|| script.days.iter().find_map(|day| month.day(day))).unwrap_or_else(Some);
+    Outcome {
+        violation: broken.map(|rule| format!("{rule}\n{}", month.site.log.join("\n"))),
+        actions: month.actions,
+        occurred: Script { days: month.days, ..script.clone() },
+    }
 }
 
 impl Month {
-    /// Seed 0 allows everything. Other seeds allow about two thirds of the kinds.
-    fn new(engine: &str, seed: u64, mistake: Option<Mistake>) -> Self {
-        let mut random = SplitMix(seed * 31 + engine.len() as u64);
-        let allow: Vec<Repair> = match mistake {
-            Some(Mistake::IgnoresAllow) => Vec::new(),
-            _ => Repair::ALL.into_iter().filter(|_| seed == 0 || random.below(3) > 0).collect(),
-        };
-        let obeyed = if mistake == Some(Mistake::IgnoresAllow) { &Repair::ALL[..] } else { &allow };
-        let window = if mistake == Some(Mistake::IgnoresWindow) { "" } else { WINDOW };
-        let site = Site::new(
-            stack_text(engine, if seed.is_multiple_of(2) { "csi" } else { "local" }, obeyed)
-                + window,
-        );
-        Self {
-            site,
-            audit: Audit { allow: allow.into_iter().collect(), ..Audit::default() },
-            random,
-            mistake,
-            actions: 0,
-        }
-    }
-
     /// Returns the first broken rule.
-    fn run(&mut self) -> Result<(), String> {
-        for day in 0..30 {
-            let mut troubles: Vec<Trouble> = (0..=self.random.below(2))
-                .map(|_| TROUBLES[self.random.below(TROUBLES.len())])
-                .collect();
-            troubles.dedup();
-            if day == 29 {
-                troubles = vec![Trouble::NodeDeleted];
+    fn day(&mut self, day: &Day) -> Option<String> {
+        self.site.log.clear();
+        let today = self.days.len();
+        self.days.push(Day::default());
+        let mut is_fought_over = false;
+        for number in 0..RUNS_PER_DAY {
+            if let Some(mut trouble) = day.troubles.get(&number).cloned() {
+                trouble.cause(&mut self.site, &mut self.audit);
+                is_fought_over |= trouble == Trouble::ServiceFoughtOver;
+                self.days[today].troubles.insert(number, trouble);
             }
-            self.site.log.push(format!("day {day}: {troubles:?}"));
-            self.day(&troubles)?;
-            if day < 29 {
-                self.recover();
-            }
-        }
-        Ok(())
-    }
-
-    fn day(&mut self, troubles: &[Trouble]) -> Result<(), String> {
-        let (start, mut pending) = (self.site.now(), troubles.to_vec());
-        // A person changes the stack only while the cluster is healthy.
-        pending.sort_by_key(|it| {
-            matches!(
-                it,
-                Trouble::ApplyKilled | Trouble::ApplyInterrupted | Trouble::ChangeNotApplied
-            )
-        });
-        let mut is_first = true;
-        while self.site.now() < start + DAY - EVERY {
-            if let Some(trouble) = pending.pop_if(|_| self.random.below(4) == 0) {
-                let Self { site, audit, random, .. } = self;
-                trouble.cause(site, audit, random, std::mem::take(&mut is_first));
-            }
-            if troubles.contains(&Trouble::ServiceFoughtOver)
-                && !pending.contains(&Trouble::ServiceFoughtOver)
-            {
+            if is_fought_over {
                 self.site.cluster.delete(&key(Kind::Service, "db"));
             }
             self.plant_mistake();
-            let fault = (self.random.below(4) == 0).then(|| {
-                (self.random.below(12), REQUEST_FAULTS[self.random.below(REQUEST_FAULTS.len())])
-            });
-            let run = self.site.run_with(fault);
+            let run = self.site.run_with(day.faults.get(&number).map(RequestFault::schedule));
+            if !run.injected.is_empty() {
+                self.days[today].faults.insert(number, RequestFault::Named(run.injected));
+            }
             self.actions += run.performed.len();
-            if let Some(broken) =
-                run.violations.into_iter().chain(self.audit.check(&run.performed)).next()
-            {
-                return Err(broken);
+            let broken = run.violations.into_iter().chain(self.audit.check(&run.performed)).next();
+            if broken.is_some() {
+                return broken;
             }
         }
-        Ok(())
+        // An apply does not bring a deleted node back.
+        if self.audit.lost.is_none() {
+            self.recover();
+        }
+        None
     }
 
     fn plant_mistake(&mut self) {
@@ -148,51 +131,109 @@ impl Month {
     }
 }
 
-fn months(engine: &str) {
-    for number in 0..std::env::var("TSINFRA_MONTHS").map_or(2, |text| text.parse().unwrap()) {
-        // The first month allows everything, and alternate months use local volumes.
-        let seed = if number == 0 { 0 } else { 2 * crate::seed::seed() + number };
-        let mut month = Month::new(engine, seed, None);
-        let result = month.run();
-        let log = &month.site.log;
-        let today = log.iter().rposition(|it| it.starts_with("day ")).unwrap();
-        assert_eq!(result, Ok(()), "seed {seed}\n{}", log[today..].join("\n"));
-        assert!(seed > 0 || month.actions >= 10, "only {} actions", month.actions);
+/// Removes the days, troubles and faults that a failure does not need.
+fn minimized(mut script: Script, mistake: Option<Mistake>) -> Outcome {
+    let fails = |script: &Script| play(script, mistake).violation.is_some();
+    script.days = minimize(script.days.clone(), |days| {
+        fails(&Script { days: days.to_vec(), ..script.clone() })
+    });
+    for index in 0..script.days.len() {
+        let with_runs = |runs: &[usize]| {
+            let mut shorter = script.clone();
+            shorter.days[index].troubles.retain(|run, _| runs.contains(run));
+            shorter.days[index].faults.retain(|run, _| runs.contains(run));
+            shorter
+        };
+        let Day { troubles, faults } = &script.days[index];
+        let eventful = troubles.keys().chain(faults.keys()).copied().collect();
+        script = with_runs(&minimize(eventful, |runs| fails(&with_runs(runs))));
     }
+    play(&script, mistake)
+}
+
+fn explore(engine: &str) {
+    let script = Script::draw(engine, seed());
+    let outcome = play(&script, None);
+    if let Some(problem) = outcome.violation {
+        let smallest = minimized(outcome.occurred, None);
+        let Some(problem) = smallest.violation else { panic!("not stored: {problem}") };
+        panic!("{}", CaseFile::named("months").store_failure(&smallest.occurred, &problem));
+    }
+    assert!(
+        script.allow != Repair::ALL || outcome.actions >= 10,
+        "only {} actions",
+        outcome.actions
+    );
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/explore fast"]
 fn iotdb_runs_unattended_for_30_days() {
-    months(ENGINES[0]);
+    explore(ENGINES[0]);
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/explore fast"]
 fn tdengine_runs_unattended_for_30_days() {
-    months(ENGINES[1]);
+    explore(ENGINES[1]);
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/explore fast"]
 fn kaiwudb_runs_unattended_for_30_days() {
-    months(ENGINES[2]);
+    explore(ENGINES[2]);
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
-fn planted_mistakes_are_caught() {
-    for (mistake, rule) in [
-        (Mistake::IgnoresAllow, "outside allow"),
-        (Mistake::IgnoresWindow, "outside the window"),
-        (Mistake::IgnoresPause, "paused"),
-        (Mistake::ForgetsAttempts, "loop"),
-        (Mistake::FinishesInterruptedApply, "outside allow"),
-    ] {
-        let caught = ENGINES
-            .iter()
-            .rev()
-            .find_map(|engine| Month::new(engine, 0, Some(mistake)).run().err());
-        assert!(caught.as_ref().is_some_and(|it| it.starts_with(rule)), "{mistake:?}: {caught:?}");
+#[ignore = ".ci/run fast"]
+fn stored_days_pass() {
+    for script in CaseFile::named("months").read::<Script>() {
+        let outcome = play(&script, None);
+        if let Some(problem) = outcome.violation {
+            panic!("{}\n{problem}", to_line(&script));
+        }
+        assert_eq!(to_line(&outcome.occurred), to_line(&script), "a request no longer exists");
     }
+}
+
+fn one_day(allow: &[Repair], troubles: &[Trouble]) -> Script {
+    let day = Day { troubles: troubles.iter().cloned().enumerate().collect(), ..Day::default() };
+    Script {
+        engine: "kaiwudb".to_owned(),
+        tier: "csi".to_owned(),
+        allow: allow.to_vec(),
+        days: vec![day],
+    }
+}
+
+#[test]
+#[ignore = ".ci/run fast"]
+fn planted_mistakes_are_caught() {
+    use Trouble::*;
+    let all = &Repair::ALL;
+    let interrupted = ApplyInterrupted { change: super::troubles::StackChange::Memory, steps: 2 };
+    for (mistake, script, rule) in [
+        (Mistake::IgnoresAllow, one_day(&[], &[ServiceDeleted]), "outside allow"),
+        (Mistake::IgnoresWindow, one_day(all, &[CertificatesAge]), "outside the window"),
+        (Mistake::IgnoresPause, one_day(all, &[Paused, ServiceDeleted]), "paused"),
+        (Mistake::ForgetsAttempts, one_day(all, &[ServiceFoughtOver]), "loop"),
+        (Mistake::FinishesInterruptedApply, one_day(all, &[interrupted]), "outside allow"),
+    ] {
+        let caught = play(&script, Some(mistake)).violation;
+        assert!(
+            caught.as_ref().is_some_and(|text| text.starts_with(rule)),
+            "{mistake:?}: {caught:?}"
+        );
+        assert_eq!(play(&script, None).violation, None, "without {mistake:?}");
+    }
+}
+
+#[test]
+#[ignore = ".ci/run fast"]
+fn failing_month_is_reduced_to_its_cause() {
+    let cause = one_day(&Repair::ALL, &[Trouble::ServiceFoughtOver]);
+    let mut script = cause.clone();
+    script.days[0].troubles.insert(1, Trouble::BudgetEdited);
+    script.days.insert(0, Day::default());
+    assert_eq!(minimized(script, Some(Mistake::ForgetsAttempts)).occurred, cause);
 }

@@ -12,8 +12,8 @@ use tsinfra::plan::operation::Operation;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::unattended::{Notifier, NotifyError, UnattendedReport, UnattendedRun};
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
-use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
+use tsinfra::rehearsal::faults::schedule::{FaultSchedule, NamedFault};
 use tsinfra::rehearsal::trial_context::TrialContext;
 use tsinfra::stack::{Stack, Target};
 use tsinfra::survey::PlanRequest;
@@ -48,6 +48,7 @@ pub(super) struct Process<T> {
     pub(super) records: Vec<ObjectKey>,
     pub(super) events: Vec<Value>,
     pub(super) reads: usize,
+    pub(super) injected: Vec<NamedFault>,
     pub(super) violations: Vec<String>,
 }
 
@@ -56,7 +57,7 @@ impl Site {
     pub(super) fn process<T>(
         &mut self,
         holder: &str,
-        fault: Option<(usize, Fault)>,
+        fault: Option<FaultSchedule>,
         work: impl AsyncFnOnce(Reconciler<'_>) -> T,
     ) -> Process<T> {
         let stored = self
@@ -67,8 +68,7 @@ impl Site {
         let stored = stored.filter(|_| holder == RUNNER);
         let scene =
             TrialContext::new(&self.cluster, &stored.clone().unwrap_or_else(|| self.stack()));
-        let faulty =
-            FaultyWorld::new(&scene, holder, holder != RUNNER, BTreeMap::from_iter(fault).into());
+        let faulty = FaultyWorld::new(&scene, holder, holder != RUNNER, fault.unwrap_or_default());
         let world = ObservedWorld {
             monitored: &faulty,
             sandbox: &scene.sandbox,
@@ -96,7 +96,7 @@ impl Site {
             on_event: &on_event,
         };
         let end = block_on(faulty.run_until_killed(work(reconciler)));
-        if fault.is_some() {
+        if !faulty.injected().is_empty() {
             // Delayed requests arrive.
             scene.advance(Duration::from_secs(30));
         }
@@ -108,6 +108,7 @@ impl Site {
             records: world.records.take(),
             events: world.events.take(),
             reads: world.reads.get(),
+            injected: faulty.injected(),
             violations,
         }
     }

@@ -64,7 +64,7 @@ fn deleted_and_edited_objects_are_restored() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn scale_in_is_finished_wherever_it_was_killed() {
     for engine in ENGINES {
         let mut base = Site::allowing(engine, &[FinishApproved]);
@@ -284,7 +284,7 @@ fn member_of_a_deleted_node_is_replaced_after_the_waiting_time() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn backups_and_drills_follow_their_schedules() {
     for engine in ["iotdb", "tdengine"] {
         let mut site = Site::allowing(engine, &[Backup, Drill]);

@@ -141,7 +141,7 @@ fn approved_deletion_of_data_is_left_to_a_person() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn silent_database_is_no_reason_to_act() {
     for (engine, fault) in ENGINES
         .into_iter()

@@ -18,6 +18,7 @@ use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::unattended::UnattendedReport;
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, Reconciler, RunLimits};
 use tsinfra::rehearsal::faults::fault::Fault;
+use tsinfra::rehearsal::faults::schedule::FaultSchedule;
 use tsinfra::rehearsal::matrix;
 use tsinfra::sandbox::{Load, Sandbox, SimCluster};
 use tsinfra::stack::{Repair, Stack};
@@ -33,10 +34,11 @@ use crate::simulated::block_on;
 pub(super) const EVERY: i64 = 1800;
 
 /// How a person's apply ends early.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Ending {
     /// SIGKILL after this many writes.
     Killed(usize),
+    Faulty(FaultSchedule),
     /// Ctrl-C once this many steps are done.
     Interrupted(usize),
 }
@@ -137,10 +139,10 @@ impl Site {
         limits: &RunLimits,
         ending: Option<Ending>,
     ) -> Process<ReconcileEnd> {
-        let fault = if let Some(Ending::Killed(at)) = ending {
-            Some((at, Fault::CrashAfter))
-        } else {
-            None
+        let fault = match &ending {
+            Some(Ending::Killed(at)) => Some(FaultSchedule::single(*at, Fault::CrashAfter)),
+            Some(Ending::Faulty(faults)) => Some(faults.clone()),
+            Some(Ending::Interrupted(_)) | None => None,
         };
         let (stack, done) = (self.stack(), Cell::new(0));
         self.process("anna", fault, async |reconciler| {
@@ -156,7 +158,7 @@ impl Site {
     }
 
     /// Waits for the CronJob's next start, and runs once.
-    pub(super) fn run_with(&mut self, fault: Option<(usize, Fault)>) -> Process<UnattendedReport> {
+    pub(super) fn run_with(&mut self, fault: Option<FaultSchedule>) -> Process<UnattendedReport> {
         self.wait_until(EVERY, 0);
         let inbox = std::mem::take(&mut self.inbox);
         let run =
@@ -169,8 +171,9 @@ impl Site {
         {
             let lines: Vec<String> = run.performed.iter().map(Performed::line).collect();
             self.log.push(format!(
-                "{} {fault:?} {:?} {lines:?}",
+                "{} {:?} {:?} {lines:?}",
                 self.cluster.timestamp(),
+                run.injected,
                 run.end
             ));
         }

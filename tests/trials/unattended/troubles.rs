@@ -3,68 +3,128 @@
 use std::time::Duration;
 
 use db_engine::placement::random::SplitMix;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tsinfra::k8s::object::Kind;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::RunLimits;
+use tsinfra::rehearsal::faults::fault::Fault;
+use tsinfra::rehearsal::faults::schedule::{FaultSchedule, NamedFault};
 use tsinfra::sandbox::DatabaseFault;
 
 use super::audit::Audit;
 use super::site::{Ending, Site};
 use super::stacks::key;
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) enum Trouble {
     ServiceDeleted,
     /// Another controller deletes the Service before every run.
     ServiceFoughtOver,
     BudgetEdited,
     SetOrphaned,
-    MemberHangs,
-    MemberCrashes,
-    NodeDown,
-    DatabaseSilent,
+    MemberHangs {
+        pod: String,
+    },
+    MemberCrashes {
+        pod: String,
+        seconds: u64,
+    },
+    NodeDown {
+        node: String,
+        seconds: u64,
+    },
+    DatabaseSilent {
+        seconds: u64,
+    },
     RepositoryDown,
-    VolumeFills,
+    VolumeFills {
+        pod: String,
+        used_gib: u64,
+    },
     CertificatesAge,
-    ApplyKilled,
-    ApplyInterrupted,
-    ChangeNotApplied,
+    ApplyKilled {
+        change: StackChange,
+        kill: RequestFault,
+    },
+    ApplyInterrupted {
+        change: StackChange,
+        steps: usize,
+    },
+    ChangeNotApplied {
+        change: StackChange,
+    },
     Paused,
     NodeDeleted,
 }
 
-pub(super) const TROUBLES: [Trouble; 15] = {
-    use Trouble::*;
-    [
-        ServiceDeleted,
-        ServiceFoughtOver,
-        BudgetEdited,
-        SetOrphaned,
-        MemberHangs,
-        MemberCrashes,
-        NodeDown,
-        DatabaseSilent,
-        RepositoryDown,
-        VolumeFills,
-        CertificatesAge,
-        ApplyKilled,
-        ApplyInterrupted,
-        ChangeNotApplied,
-        Paused,
-    ]
-};
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum StackChange {
+    /// Restarts the members.
+    Memory,
+    Scale,
+}
+
+/// A fault at one request of a process.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(super) enum RequestFault {
+    /// Empty if the process sent too few requests to reach a drawn fault.
+    Named(Vec<NamedFault>),
+    /// The first run replaces the number with the request's name.
+    #[serde(skip)]
+    Drawn { request: usize, fault: Fault },
+}
+
+impl RequestFault {
+    pub(super) fn schedule(&self) -> FaultSchedule {
+        match self {
+            Self::Named(faults) => FaultSchedule::Named(faults.clone()),
+            Self::Drawn { request, fault } => FaultSchedule::single(*request, *fault),
+        }
+    }
+}
 
 impl Trouble {
-    pub(super) fn cause(
-        self,
-        site: &mut Site,
-        audit: &mut Audit,
-        random: &mut SplitMix,
-        is_healthy: bool,
-    ) {
-        let (ordinal, lasting) = (random.below(3), Duration::from_secs(60 << random.below(8)));
-        let pod = key(Kind::Pod, &format!("db-data-{ordinal}"));
+    /// Draws any trouble from which a person can recover with `apply`.
+    pub(super) fn draw(random: &mut SplitMix) -> Self {
+        let ordinal = random.below(3);
+        let pod = format!("db-data-{ordinal}");
+        let seconds = 60 << random.below(8);
+        let change = [StackChange::Memory, StackChange::Scale][random.below(2)];
+        let kill = RequestFault::Drawn { request: 4 + random.below(10), fault: Fault::CrashAfter };
+        let all = [
+            Self::ServiceDeleted,
+            Self::ServiceFoughtOver,
+            Self::BudgetEdited,
+            Self::SetOrphaned,
+            Self::MemberHangs { pod: pod.clone() },
+            Self::MemberCrashes { pod: pod.clone(), seconds },
+            Self::NodeDown { node: format!("worker-{}", ordinal + 1), seconds },
+            Self::DatabaseSilent { seconds },
+            Self::RepositoryDown,
+            Self::VolumeFills { pod, used_gib: 9 + random.below(10) as u64 },
+            Self::CertificatesAge,
+            Self::ApplyKilled { change, kill },
+            Self::ApplyInterrupted { change, steps: 1 + random.below(3) },
+            Self::ChangeNotApplied { change },
+            Self::Paused,
+        ];
+        all[random.below(all.len())].clone()
+    }
+
+    pub(super) fn changes_stack(&self) -> bool {
+        matches!(
+            self,
+            Self::ApplyKilled { .. }
+                | Self::ApplyInterrupted { .. }
+                | Self::ChangeNotApplied { .. }
+        )
+    }
+
+    /// Also updates `self` to the fault that occurred.
+    pub(super) fn cause(&mut self, site: &mut Site, audit: &mut Audit) {
         match self {
             Trouble::ServiceDeleted | Trouble::ServiceFoughtOver => {
                 site.cluster.delete(&key(Kind::Service, "db"));
@@ -81,21 +141,25 @@ impl Trouble {
                 site.cluster.orphan(&key(Kind::StatefulSet, "db-data"));
                 audit.damaged.insert(key(Kind::StatefulSet, "db-data"));
             }
-            Trouble::MemberHangs => {
-                site.cluster.hang(&pod);
-                audit.hung.insert(pod);
+            Trouble::MemberHangs { pod } => {
+                site.cluster.hang(&key(Kind::Pod, pod));
+                audit.hung.insert(key(Kind::Pod, pod));
             }
-            Trouble::MemberCrashes => site.cluster.crash(&pod, lasting),
-            Trouble::NodeDown => {
-                site.cluster.fail_node(&format!("worker-{}", ordinal + 1), lasting)
+            Trouble::MemberCrashes { pod, seconds } => {
+                site.cluster.crash(&key(Kind::Pod, pod), Duration::from_secs(*seconds))
             }
-            Trouble::DatabaseSilent => {
-                site.cluster.fail_database("tsdb/db", DatabaseFault::Unresponsive, lasting)
+            Trouble::NodeDown { node, seconds } => {
+                site.cluster.fail_node(node, Duration::from_secs(*seconds))
             }
+            Trouble::DatabaseSilent { seconds } => site.cluster.fail_database(
+                "tsdb/db",
+                DatabaseFault::Unresponsive,
+                Duration::from_secs(*seconds),
+            ),
             Trouble::RepositoryDown => site.cluster.backups.is_unreachable = true,
-            Trouble::VolumeFills => {
-                let claim = key(Kind::PersistentVolumeClaim, &format!("data-{}", pod.name));
-                site.cluster.used_bytes.insert(claim.clone(), (9 + random.below(10) as u64) << 30);
+            Trouble::VolumeFills { pod, used_gib } => {
+                let claim = key(Kind::PersistentVolumeClaim, &format!("data-{pod}"));
+                site.cluster.used_bytes.insert(claim.clone(), *used_gib << 30);
                 audit.full.insert(claim);
             }
             Trouble::CertificatesAge => audit.has_old_certificates = site.age_certificates(),
@@ -107,29 +171,35 @@ impl Trouble {
                 site.cluster.delete(&site.node_of("db-data-2"));
                 audit.lost = Some("db-data-2".to_owned());
             }
-            _ if !is_healthy => {}
-            Trouble::ChangeNotApplied => change_stack(site, random).apply_only_the_cron_job(),
-            Trouble::ApplyKilled | Trouble::ApplyInterrupted => {
-                audit.has_killed_apply = self == Trouble::ApplyKilled;
-                let ending = if audit.has_killed_apply {
-                    Ending::Killed(4 + random.below(10))
-                } else {
-                    Ending::Interrupted(1 + random.below(3))
-                };
-                change_stack(site, random).apply_with(
+            Trouble::ChangeNotApplied { change } => {
+                change_stack(site, *change).apply_only_the_cron_job()
+            }
+            Trouble::ApplyKilled { change, kill } => {
+                audit.has_killed_apply = true;
+                let ending = Some(Ending::Faulty(kill.schedule()));
+                let apply = change_stack(site, *change).apply_with(
                     &Selection::default(),
                     RunLimits::NONE,
-                    Some(ending),
+                    ending,
+                );
+                *kill = RequestFault::Named(apply.injected);
+            }
+            Trouble::ApplyInterrupted { change, steps } => {
+                let ending = Some(Ending::Interrupted(*steps));
+                change_stack(site, *change).apply_with(
+                    &Selection::default(),
+                    RunLimits::NONE,
+                    ending,
                 );
             }
         }
     }
 }
 
-/// Changes the memory of the members, which restarts them, or their number.
-fn change_stack<'a>(site: &'a mut Site, random: &mut SplitMix) -> &'a mut Site {
+fn change_stack(site: &mut Site, change: StackChange) -> &mut Site {
     // A retained local volume cannot be used again.
-    let can_scale = site.text.contains("tier = \"csi\", size = \"10Gi\"") && random.below(2) == 0;
+    let can_scale =
+        site.text.contains("tier = \"csi\", size = \"10Gi\"") && change == StackChange::Scale;
     let [one, other] = if can_scale {
         ["nodes = 4", "nodes = 5"]
     } else {

@@ -243,9 +243,10 @@ pub async fn rehearse_with_progress(
     }
     let (finished, all) = (AtomicUsize::new(0), crash_points.len() + cases.len());
     let next = || on_progress(finished.fetch_add(1, Ordering::Relaxed) + 1, all);
-    let crashes = soak::map_parallel(&crash_points, async |point: &CrashPoint<'_>| {
-        let report =
-            operation.run_with_faults(FaultSchedule::single(point.effect, Fault::CrashAfter)).await;
+    let crashes = soak::map_parallel(&crash_points, |point| {
+        let report = soak::block_on(
+            operation.run_with_faults(FaultSchedule::single(point.effect, Fault::CrashAfter)),
+        );
         next();
         CrashResult {
             step: point.step.clone(),

@@ -89,7 +89,7 @@ fn revisions() -> Vec<Option<u64>> {
 }
 
 #[test]
-#[ignore = "needs a real TDengine at TSINFRA_TDENGINE_URL"]
+#[ignore = ".ci/explore servers, with TSINFRA_TDENGINE_URL"]
 fn every_change_of_a_value_changes_the_revision() {
     change("DROP DATABASE IF EXISTS $");
     change("CREATE DATABASE $ PRECISION 'ns' KEEP 36500d");

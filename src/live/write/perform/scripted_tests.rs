@@ -125,7 +125,7 @@ async fn create_checks_before_retry() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 async fn retries_are_limited() {
     let tries = MAX_ATTEMPTS as usize;
     let failing = |then: fn() -> ScriptedResponse| {

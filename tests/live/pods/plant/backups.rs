@@ -78,7 +78,7 @@ T SELECT * FROM hall.kept
 T SELECT * FROM hall.machine";
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_is_restored_from_its_backup() {
     let (mut plant, store) = PodFixture::with_backups("source");
     SCHEMA.lines().for_each(|line| drop(plant.sql(line)));

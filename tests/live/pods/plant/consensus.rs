@@ -15,7 +15,7 @@ const MILESTONES: [&str; 5] =
 
 /// Kills a new ConfigNode while the leader adds it to the Raft group. The cluster must then survive the loss of that leader.
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_recovers_from_an_interrupted_join() {
     let mut plant = PodFixture::enter("join");
     plant.shorten_tcp_retries();

@@ -18,7 +18,7 @@ const ROWS_PER_WEEK: u64 = 300_000;
 const WEEKS_BEFORE_FORECAST: u64 = 5;
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn days_left_come_true() {
     let mut plant = PodFixture::enter("filling");
     Nodes::names().for_each(|node| plant.shrink_disk(&node));

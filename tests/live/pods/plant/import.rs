@@ -13,7 +13,7 @@ const CONFIG_PATH: &str = "mnt/iotdb/config";
 const DATA_PATH: &str = "mnt/iotdb/data";
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_survives_import() {
     let programs = Tools::install();
     let mut plant = PodFixture::enter("tsdb");

@@ -1,4 +1,4 @@
-//! The scenario that every CI run has: the main operations on a secured cluster, while a client writes to both data models.
+//! The main operations on a secured cluster, while a client writes to both data models.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,35 +19,29 @@ const SECURED: &str =
 const APPLY: [&str; 2] = ["apply", "--auto-approve"];
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+#[ignore = ".ci/run pods"]
 fn real_database_lifecycle() {
-    let mut plant = PodFixture::enter("life");
-    let store = Store::start(&plant.bed);
-    store.create_secret(plant.name);
-    plant.edit("\nengine", SECURED).add_backup_table().apply("created");
-    let pods = plant.client.objects(Kind::Pod);
-    assert!(pods.iter().all(|(_, pod)| pod.text("/spec/securityContext/sysctls/0/name")
-        == Some("net.ipv4.tcp_keepalive_time")));
-    plant.log_in();
-    plant.start_writing();
-    plant.add_database();
-    plant.add_database();
+    let (mut plant, store) = PodFixture::secured_and_writing("life");
+    plant.run("rolling restart", &["restart", "--auto-approve"]);
+    plant.assert_all_rows();
+    plant.scale_out();
+    plant.edit("nodes = 4", "nodes = 3").finish_scale_in();
+    let backup = plant.back_up_under_writes();
+    plant.assert_nothing_left(&store);
+    plant.destroy_and_restore(&store, &backup);
+}
+
+/// Adds a power cut with the default TCP timeouts, a damaged replica, a killed scale-in and a drill.
+#[test]
+#[ignore = ".ci/explore pods"]
+fn real_database_lifecycle_with_faults() {
+    let (mut plant, store) = PodFixture::secured_and_writing("rough");
 
     plant.run("rolling restart", &["restart", "--auto-approve"]);
     plant.restart_with_power_cuts(1);
     plant.assert_all_rows();
 
-    plant.edit(
-        "nodes = 3\nstorage = { tier = \"disk\"",
-        "scale_out = \"migrate\"\nnodes = 4\nstorage = { tier = \"disk\"",
-    );
-    let moved = plant.run("3 -> 4 DataNodes", &["apply", "--auto-approve", "--full"]);
-    assert!(
-        moved.text.contains("comparing the replicas") && !moved.text.contains("not compared"),
-        "{}",
-        moved.text
-    );
-    plant.assert_all_rows();
+    plant.scale_out();
 
     let damaged = plant.damage_peer_of("db-data-3");
     plant.edit("nodes = 4", "nodes = 3");
@@ -64,32 +58,81 @@ fn real_database_lifecycle() {
     plant.run("repaired", &["repair", "--auto-approve"]);
     plant.assert_all_rows();
     plant.kill_during_move(&APPLY);
-    let drained = plant.apply("4 -> 3 DataNodes");
-    assert!(!drained.text.contains("More changes remain"), "{}", drained.text);
-    plant.assert_all_rows();
+    plant.finish_scale_in();
 
-    SCHEMA.lines().for_each(|line| drop(plant.sql(line)));
-    plant.assert_front_matches_recording();
-    let (expected, acknowledged) = (plant.contents(), plant.written());
-    plant.run("backed up", &["backup", "--auto-approve"]);
-    plant.assert_all_rows();
-    plant.stop_writing();
+    let backup = plant.back_up_under_writes();
     let drill = plant.run("drilled", &["drill", "--auto-approve"]);
     assert!(drill.text.contains("Drill complete!"), "{}", drill.text);
     plant.assert_nothing_left(&store);
 
-    plant.destroy_with_volumes(&store);
-    (plant.name, plant.client) = ("copy", Client::new(Arc::clone(&plant.bed), "copy"));
-    plant.stack = include_str!("../stack.toml").replace("NAME", plant.name);
-    store.create_secret(plant.name);
-    plant.edit("\nengine", SECURED).restore("restored");
-    plant.log_in();
-    assert_eq!(plant.contents(), expected);
-    plant.assert_rows(acknowledged);
-    plant.assert_queried_rows(acknowledged);
+    plant.destroy_and_restore(&store, &backup);
+}
+
+/// What a restore must bring back.
+struct BackedUp {
+    contents: Vec<Vec<String>>,
+    /// The number of rows that were acknowledged before the backup started.
+    acknowledged: u64,
 }
 
 impl PodFixture {
+    fn secured_and_writing(name: &'static str) -> (Self, Store) {
+        let mut plant = Self::enter(name);
+        let store = Store::start(&plant.bed);
+        store.create_secret(plant.name);
+        plant.edit("\nengine", SECURED).add_backup_table().apply("created");
+        let pods = plant.client.objects(Kind::Pod);
+        assert!(pods.iter().all(|(_, pod)| pod.text("/spec/securityContext/sysctls/0/name")
+            == Some("net.ipv4.tcp_keepalive_time")));
+        plant.log_in();
+        plant.start_writing();
+        plant.add_database();
+        plant.add_database();
+        (plant, store)
+    }
+
+    fn scale_out(&mut self) {
+        self.edit(
+            "nodes = 3\nstorage = { tier = \"disk\"",
+            "scale_out = \"migrate\"\nnodes = 4\nstorage = { tier = \"disk\"",
+        );
+        let moved = self.run("3 -> 4 DataNodes", &["apply", "--auto-approve", "--full"]);
+        assert!(
+            moved.text.contains("comparing the replicas") && !moved.text.contains("not compared"),
+            "{}",
+            moved.text
+        );
+        self.assert_all_rows();
+    }
+
+    fn finish_scale_in(&self) {
+        let drained = self.apply("4 -> 3 DataNodes");
+        assert!(!drained.text.contains("More changes remain"), "{}", drained.text);
+        self.assert_all_rows();
+    }
+
+    fn back_up_under_writes(&mut self) -> BackedUp {
+        SCHEMA.lines().for_each(|line| drop(self.sql(line)));
+        self.assert_front_matches_recording();
+        let backup = BackedUp { contents: self.contents(), acknowledged: self.written() };
+        self.run("backed up", &["backup", "--auto-approve"]);
+        self.assert_all_rows();
+        self.stop_writing();
+        backup
+    }
+
+    fn destroy_and_restore(&mut self, store: &Store, backup: &BackedUp) {
+        self.destroy_with_volumes(store);
+        (self.name, self.client) = ("copy", Client::new(Arc::clone(&self.bed), "copy"));
+        self.stack = include_str!("../stack.toml").replace("NAME", self.name);
+        store.create_secret(self.name);
+        self.edit("\nengine", SECURED).restore("restored");
+        self.log_in();
+        assert_eq!(self.contents(), backup.contents);
+        self.assert_rows(backup.acknowledged);
+        self.assert_queried_rows(backup.acknowledged);
+    }
+
     fn log_in(&mut self) {
         let (password, ca) =
             (self.secret("db-root", "password"), self.secret("db-certificates", "ca.crt"));

@@ -15,19 +15,19 @@ use crate::{bed, kubernetes};
 const RESTARTS: usize = 10;
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore benchmarks"]
 fn restart_benchmark_tsinfra() {
     compare_restarts(&mut PodFixture::enter("withdrawn"), PodFixture::delete_like_tsinfra);
 }
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore benchmarks"]
 fn restart_benchmark_kubectl_with_default_tcp() {
     compare_restarts(&mut PodFixture::enter("default"), PodFixture::restart);
 }
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore benchmarks"]
 fn restart_benchmark_kubectl_with_short_tcp_retries() {
     compare_restarts(PodFixture::enter("short").shorten_tcp_retries(), PodFixture::restart);
 }

@@ -25,19 +25,19 @@ resources = { memory = "1Gi", requests = { cpu = "300m" }, limits = { cpu = "1" 
 "#;
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore benchmarks"]
 fn scale_out_benchmark_split_large_fleet() {
     assert!(share_after_split("large", 3_000) >= 0.2);
 }
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore benchmarks"]
 fn scale_out_benchmark_split_small_fleet() {
     assert_eq!(share_after_split("small", 20), 0.0);
 }
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore benchmarks"]
 fn scale_out_benchmark_compute() {
     let mut plant = PodFixture::enter("compute");
     plant.edit("role = \"control\"\nnodes = 3", "role = \"control\"\nnodes = 1");

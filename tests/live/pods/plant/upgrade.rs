@@ -3,7 +3,7 @@
 use super::PodFixture;
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_resumes_an_upgrade() {
     let mut plant = PodFixture::enter("upgrade");
     plant.edit("role = \"control\"\nnodes = 3", "role = \"control\"\nnodes = 1");

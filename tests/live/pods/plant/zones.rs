@@ -34,7 +34,7 @@ expose = { kind = "node-port", port = 30667 }
 engine"#;
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_survives_a_zone_outage() {
     let python = bed::build("pods/build-client").expect("the vendor's client is installed");
     let mut plant = PodFixture::enter("zones");

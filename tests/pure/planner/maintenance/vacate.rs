@@ -105,7 +105,7 @@ fn members_on_local_volumes_are_drained_and_re_created() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn interrupted_vacate_finishes_in_a_later_run() {
     for engine in ["iotdb", "tdengine", "kaiwudb"] {
         let stack = stack(&local(engine));

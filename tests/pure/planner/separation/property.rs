@@ -125,12 +125,12 @@ impl Case {
 }
 
 #[test]
-#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+#[ignore = ".ci/run fast"]
 fn colocation_never_increases_without_consent() {
     let seen = RefCell::new(BTreeMap::<(Change, bool), usize>::new());
     // A sample would not reach every kind of change.
     let all_cases = config(64 * crate::config::sample_stride() as u32);
-    let result = TestRunner::new(all_cases).run(&cases(), |case| {
+    let result = TestRunner::new(all_cases.clone_with_source_file(file!())).run(&cases(), |case| {
         let needed_consent = case.check()?;
         *seen.borrow_mut().entry((case.change, needed_consent)).or_default() += 1;
         Ok(())

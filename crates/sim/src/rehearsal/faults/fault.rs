@@ -4,6 +4,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use tsinfra_model::k8s::object::Kind;
 
 use crate::sandbox::SimCluster;
 
@@ -159,6 +160,21 @@ impl Fault {
                 | Self::AnotherDatabase
                 | Self::FieldEdited
         )
+    }
+
+    /// The kind of object of which the fault hits one.
+    pub fn victim_kind(self) -> Option<Kind> {
+        match self {
+            Self::NodeLost => Some(Kind::Node),
+            Self::MemberCrashes | Self::PodDeleted => Some(Kind::Pod),
+            Self::SetDeleted
+            | Self::SetOrphaned
+            | Self::Scaled
+            | Self::Autoscaled
+            | Self::FieldEdited => Some(Kind::StatefulSet),
+            Self::ServiceReplaced => Some(Kind::Service),
+            _ => None,
+        }
     }
 
     /// True if the fault can stop tsinfra from releasing the stack's lock, which is then held until

@@ -23,17 +23,13 @@ pub(crate) struct FaultInjection<'a> {
 impl FaultInjection<'_> {
     /// The names of the possible victims of a fault. Empty if the fault has no single victim.
     pub(crate) fn candidates(&self, cluster: &SimCluster, fault: Fault) -> Vec<String> {
-        let objects = match fault {
-            Fault::ZoneLost => return cluster.zones().into_keys().collect(),
-            Fault::NodeLost => cluster.keys_of(Kind::Node),
-            Fault::MemberCrashes | Fault::PodDeleted => self.owned_objects(cluster, Kind::Pod),
-            Fault::SetDeleted
-            | Fault::SetOrphaned
-            | Fault::Scaled
-            | Fault::Autoscaled
-            | Fault::FieldEdited => self.owned_objects(cluster, Kind::StatefulSet),
-            Fault::ServiceReplaced => self.owned_objects(cluster, Kind::Service),
-            _ => Vec::new(),
+        if fault == Fault::ZoneLost {
+            return cluster.zones().into_keys().collect();
+        }
+        let objects = match fault.victim_kind() {
+            Some(Kind::Node) => cluster.keys_of(Kind::Node),
+            Some(kind) => self.owned_objects(cluster, kind),
+            None => Vec::new(),
         };
         objects.into_iter().map(|key| key.name).collect()
     }

@@ -12,7 +12,7 @@ use crate::process::pause;
 const TTL: Duration = Duration::from_secs(120);
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_backup_is_an_archive_and_shows_damage() {
     let python = bed::build("pods/build-client").expect("the vendor's client is installed");
     let (plant, store) = PodFixture::with_backups("archive");

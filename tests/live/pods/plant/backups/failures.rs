@@ -10,7 +10,7 @@ use crate::kubernetes;
 const BACKUP: [&str; 2] = ["backup", "--auto-approve"];
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_backup_failures_leave_nothing() {
     let (mut plant, store) = PodFixture::with_backups("faults");
     SCHEMA.lines().for_each(|line| drop(plant.sql(line)));

@@ -14,7 +14,7 @@ use crate::process::pause;
 const BACKUP: [&str; 2] = ["backup", "--auto-approve"];
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_recovers_from_lost_volumes() {
     let mut plant = PodFixture::enter("lost");
     let store = Store::start(&plant.bed);

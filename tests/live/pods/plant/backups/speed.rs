@@ -30,7 +30,7 @@ fn seconds(work: impl FnOnce()) -> f64 {
 }
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore benchmarks"]
 fn backup_benchmark() {
     // Each value takes about 8 bytes, because the values do not compress.
     let (values, series) = (size("TSINFRA_VALUES", 40_000_000), size("TSINFRA_SERIES", 20));
@@ -91,7 +91,7 @@ fn backup_benchmark() {
 
 /// Compares two sizes in one run, because the speed of a shared host changes between runs.
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore benchmarks"]
 fn later_backups_at_two_sizes() {
     let python = bed::build("pods/build-client").expect("the vendor's client is installed");
     let (mut plant, _store) = PodFixture::for_benchmark("growth");

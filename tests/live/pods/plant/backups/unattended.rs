@@ -20,7 +20,7 @@ allow = ["backup", "drill", "restore-objects", "finish-approved"]
 "#;
 
 #[test]
-#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+#[ignore = ".ci/explore pods"]
 fn real_database_runs_unattended() {
     let mut plant = PodFixture::enter("alone");
     let store = Store::start(&plant.bed);
