@@ -10,6 +10,7 @@ mod client;
 mod deployment;
 mod metrics;
 mod options;
+mod preset;
 mod rows;
 mod samples;
 mod scenarios;
@@ -55,6 +56,7 @@ fn skipped_in_sandbox(engine: &str, earlier: &str) -> Vec<Scenario> {
         ("LOCAL_NODES", "worker-1,worker-2,worker-3,worker-4,worker-5"),
         ("ZONES", "zone-a,zone-b,zone-c"),
         ("CORDON", "1"),
+        ("PRESET", "small"),
         ("REPOSITORY", "s3:https://s3.example/backups"),
     ]);
     let options = options.expect("valid options").expect("an opt-in");

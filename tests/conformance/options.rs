@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use db_engine::cluster::EngineKind;
 use toml::Table;
 
+use crate::preset::Preset;
+
 /// The opt-in. There is deliberately no fallback to the current context.
 pub(crate) const CONTEXT: &str = "TSINFRA_CONFORMANCE_CONTEXT";
 
 /// Three members, and one more for the scale-out.
 const LOCAL_NODES_MIN: usize = 4;
-
-const BULK_ROWS: u64 = 2_000_000;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
@@ -19,6 +19,7 @@ pub(crate) struct Options {
     pub(crate) engines: Vec<EngineOptions>,
     pub(crate) storage: Storage,
     pub(crate) volume_size: String,
+    pub(crate) preset: Preset,
     pub(crate) cpu: Option<String>,
     pub(crate) memory: Option<String>,
     /// The zones of the nodes. If there are any, the stacks set `spread = "zone"`.
@@ -95,12 +96,18 @@ impl Options {
             let (key, value) = pair.split_once('=').ok_or(help)?;
             repository_login.insert(key.to_owned(), value.to_owned());
         }
-        let bulk_rows = get("ROWS").map_or(Ok(BULK_ROWS), |text| text.parse());
+        let preset = match get("PRESET").as_deref() {
+            None => Preset::Shipped,
+            Some("small") => Preset::Small,
+            Some(_) => return Err("TSINFRA_CONFORMANCE_PRESET must be `small` or unset".to_owned()),
+        };
+        let bulk_rows = get("ROWS").map_or(Ok(preset.bulk_rows()), |text| text.parse());
         Ok(Some(Self {
             context,
             engines: kinds.into_iter().map(engine).collect::<Result<_, String>>()?,
             storage,
             volume_size: get("VOLUME_SIZE").unwrap_or_else(|| "10Gi".to_owned()),
+            preset,
             cpu: get("CPU"),
             memory: get("MEMORY"),
             zones: get("ZONES").map(|names| list(&names)).unwrap_or_default(),
@@ -147,6 +154,7 @@ fn invalid_options_are_errors() {
         ("IOTDB_SETTINGS", "a"),
         ("REPOSITORY_LOGIN", "a"),
         ("ROWS", "2m"),
+        ("PRESET", "tiny"),
     ] {
         let error = Options::from_pairs(&[("CONTEXT", "lab"), (name, value)]).unwrap_err();
         assert!(error.contains(name), "{error}");

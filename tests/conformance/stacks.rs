@@ -101,6 +101,8 @@ pub(crate) fn text(options: &Options, engine: &EngineOptions, shape: &Shape) -> 
     let mut tiers = Table::new();
     for (_, cluster) in child(&mut stack, "cluster").iter_mut() {
         let cluster = cluster.as_table_mut().expect("a cluster");
+        let settings = child(child(cluster, engine.kind.as_str()), "settings");
+        settings.extend(options.preset.settings(engine.kind));
         override_cluster(cluster, engine, shape);
         if !options.zones.is_empty() {
             cluster.insert("spread".into(), "zone".into());
@@ -108,12 +110,9 @@ pub(crate) fn text(options: &Options, engine: &EngineOptions, shape: &Shape) -> 
         for (pool_name, pool) in child(cluster, "pool").iter_mut() {
             // One tier for each pool, so that no PVC takes the local volume of another pool.
             tiers.insert(pool_name.clone(), tier(options, shape, &format!("{name}/{pool_name}")));
-            override_pool(
-                pool.as_table_mut().expect("a pool"),
-                pool_name,
-                options,
-                shape.extra_members,
-            );
+            let pool = pool.as_table_mut().expect("a pool");
+            override_pool(pool, pool_name, options, shape.extra_members);
+            override_resources(pool, options, engine.kind);
         }
     }
     stack.insert("storage".into(), tiers.into());
@@ -149,15 +148,27 @@ fn override_cluster(cluster: &mut Table, engine: &EngineOptions, shape: &Shape) 
 fn override_pool(pool: &mut Table, name: &str, options: &Options, extra: i64) {
     let size = options.volume_size.as_str();
     pool.insert("storage".into(), table([("tier", name.into()), ("size", size.into())]));
-    for (key, value) in [("cpu", &options.cpu), ("memory", &options.memory)] {
-        if let Some(value) = value {
-            child(pool, "resources").insert(key.into(), value.as_str().into());
-        }
-    }
     if pool["role"].as_str() == Some("mixed") {
         let nodes = pool["nodes"].as_integer().expect("a number of nodes");
         pool.insert("nodes".into(), (nodes + extra).into());
         pool.insert("scale_out".into(), "migrate".into());
+    }
+}
+
+fn override_resources(pool: &mut Table, options: &Options, engine: EngineKind) {
+    let role = pool["role"].as_str().expect("a role");
+    if let Some(resources) = options.preset.resources(engine, role) {
+        pool.insert("resources".into(), resources.into());
+    }
+    if let Some(cpu) = &options.cpu {
+        // A preset has only the CPU in `requests` and `limits`.
+        let resources = child(pool, "resources");
+        resources.remove("requests");
+        resources.remove("limits");
+        resources.insert("cpu".into(), cpu.as_str().into());
+    }
+    if let Some(memory) = &options.memory {
+        child(pool, "resources").insert("memory".into(), memory.as_str().into());
     }
 }
 
@@ -215,6 +226,40 @@ fn every_adapted_stack_is_valid() {
             assert_eq!(cluster.pools["data"].nodes, 4);
         }
     }
+}
+
+/// The peak is a drill, which runs a copy of every member. Kubernetes and the Jobs need the rest of
+/// the host.
+#[test]
+fn small_preset_needs_at_most_3_cpus_and_12_gib() {
+    for stack in read(&[("PRESET", "small"), ("STORAGE_CLASS", "gp3")], 0) {
+        let cluster = stack.clusters.values().next().unwrap();
+        let mut millicores = 0;
+        let mut bytes = 0;
+        for pool in cluster.pools.values() {
+            let members = 2 * u64::from(pool.nodes);
+            millicores += members * pool.bounds.cpu_request.unwrap_or(pool.cpu).milli();
+            bytes += members * pool.memory.bytes();
+        }
+        assert!(millicores <= 3000, "{:?} requests {millicores} millicores", cluster.engine);
+        assert!(bytes <= 12 << 30, "{:?} may use {bytes} bytes", cluster.engine);
+    }
+}
+
+#[test]
+fn options_override_the_preset() {
+    let pairs = [
+        ("PRESET", "small"),
+        ("ENGINES", "iotdb"),
+        ("STORAGE_CLASS", "gp3"),
+        ("CPU", "3"),
+        ("MEMORY", "5Gi"),
+        ("IOTDB_SETTINGS", "disk_space_warning_threshold = 0.5"),
+    ];
+    let cluster = &read(&pairs, 0)[0].clusters["demo"];
+    assert_eq!(cluster.pools["data"].cpu.to_string(), "3");
+    assert_eq!(cluster.pools["data"].memory.to_string(), "5Gi");
+    assert_eq!(cluster.settings["disk_space_warning_threshold"], "0.5");
 }
 
 #[test]
