@@ -8,6 +8,8 @@
 
 mod client;
 mod deployment;
+#[cfg(unix)]
+mod kind;
 mod metrics;
 mod options;
 mod preset;

@@ -1,0 +1,125 @@
+//! Runs the script `kind/run` with mock programs, to check its isolation, logs and cleanup.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tempfile::TempDir;
+
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/kind");
+const PREREQUISITES: [&str; 4] = ["cargo", "docker", "kind", "kubectl"];
+
+/// The only real programs that the script can reach.
+const UTILITIES: [&str; 7] = ["bash", "dirname", "grep", "mkdir", "mktemp", "rm", "tee"];
+
+/// A home directory, with the only directory of the `PATH`.
+struct Host {
+    home: TempDir,
+}
+
+struct Report {
+    has_passed: bool,
+    stderr: String,
+    /// One line for each call of a mock, with its arguments and its kubeconfig.
+    calls: String,
+}
+
+impl Host {
+    fn with_programs(mocks: &[&str]) -> Self {
+        let home = tempfile::tempdir().expect("a directory");
+        let search_path = std::env::var_os("PATH").expect("a PATH");
+        for name in UTILITIES {
+            let program = std::env::split_paths(&search_path)
+                .map(|directory| directory.join(name))
+                .find(|candidate| candidate.is_file());
+            symlink(program.expect("a utility"), home.path().join(name)).expect("a link");
+        }
+        for name in mocks {
+            symlink(Path::new(SCRIPTS).join("mock"), home.path().join(name)).expect("a link");
+        }
+        Self { home }
+    }
+
+    fn run(&self, arguments: &[&str], variables: &[(&str, &str)]) -> Report {
+        let home = self.home.path();
+        let output = Command::new(Path::new(SCRIPTS).join("run"))
+            .args(arguments)
+            .env_clear()
+            .env("HOME", home)
+            .env("PATH", home)
+            .env("KUBECONFIG", home.join("users-own-kubeconfig"))
+            .env("TSINFRA_CONFORMANCE_CONTEXT", "users-own-context")
+            .env("TSINFRA_CONFORMANCE_REPOSITORY", "users-own-repository")
+            .envs(variables.iter().copied())
+            .output()
+            .expect("the script starts");
+        Report {
+            has_passed: output.status.success(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+            calls: fs::read_to_string(home.join("calls")).unwrap_or_default(),
+        }
+    }
+
+    fn log_directories(&self) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.home.path().join(".cache/tsinfra/conformance"));
+        entries.expect("a directory").map(|entry| entry.expect("an entry").path()).collect()
+    }
+}
+
+#[test]
+fn each_engine_gets_a_private_cluster() {
+    let host = Host::with_programs(&PREREQUISITES);
+    let report = host.run(&[], &[]);
+    assert!(report.has_passed, "{}", report.stderr);
+    for call in ["kind create cluster", "--ignored", "kind delete cluster"] {
+        assert_eq!(report.calls.matches(call).count(), 3, "{}", report.calls);
+    }
+    assert!(!report.calls.contains("users-own"), "{}", report.calls);
+    assert!(host.log_directories().is_empty());
+}
+
+#[test]
+fn failure_keeps_the_logs_and_deletes_the_cluster() {
+    for failing_call in ["kind create", "rollout status", "--ignored"] {
+        let host = Host::with_programs(&PREREQUISITES);
+        let report = host.run(&["iotdb", "tdengine"], &[("MOCK_FAILING_CALL", failing_call)]);
+        assert!(!report.has_passed, "{failing_call}");
+        for call in ["kind export logs", "kind delete cluster"] {
+            assert_eq!(report.calls.matches(call).count(), 2, "{}", report.calls);
+        }
+        assert_eq!(host.log_directories().len(), 2);
+    }
+}
+
+#[test]
+fn held_cluster_survives_a_failure() {
+    let variables = [("MOCK_FAILING_CALL", "--ignored"), ("TSINFRA_HOLD", "1")];
+    let report = Host::with_programs(&PREREQUISITES).run(&[], &variables);
+    assert!(!report.has_passed);
+    assert_eq!(report.calls.matches("kind create").count(), 1);
+    assert!(!report.calls.contains("kind delete"));
+    assert!(report.stderr.contains("kind delete cluster"), "{}", report.stderr);
+}
+
+#[test]
+fn run_without_a_test_fails() {
+    let report = Host::with_programs(&PREREQUISITES).run(&["iotdb"], &[("MOCK_TESTS", "0")]);
+    assert!(!report.has_passed);
+    assert!(report.stderr.contains("did not run"), "{}", report.stderr);
+}
+
+#[test]
+fn missing_programs_are_named_together() {
+    let report = Host::with_programs(&["cargo"]).run(&[], &[]);
+    assert!(!report.has_passed);
+    assert!(report.stderr.contains("kind kubectl docker"), "{}", report.stderr);
+}
+
+#[test]
+fn unknown_engine_creates_nothing() {
+    let report = Host::with_programs(&PREREQUISITES).run(&["iotdb", "iotbd"], &[]);
+    assert!(!report.has_passed);
+    assert!(report.stderr.contains("iotbd"), "{}", report.stderr);
+    assert_eq!(report.calls, "");
+}
