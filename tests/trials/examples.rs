@@ -13,6 +13,7 @@ use tsinfra::language::ReadContext;
 use tsinfra::language::modules::no_fetch;
 use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::matrix::{self, TrialOperation};
+use tsinfra::rehearsal::soak::map_parallel;
 use tsinfra::sandbox::Sandbox;
 use tsinfra::survey::{self, PlanRequest};
 
@@ -40,7 +41,8 @@ fn operations_of(name: &str, text: &str) -> Vec<TrialOperation> {
     let context = ReadContext { dir: DIRECTORY.into(), read, fetch: &no_fetch, inputs: Vec::new() };
     let stack = tsinfra::language::read_with(name, text, &context);
     let stack = stack.unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)));
-    block_on(matrix::operations(name, &stack))
+    // The stack of a test's thread is too small for an operation with a backup.
+    map_parallel(&[stack], |stack| block_on(matrix::operations(name, stack))).remove(0)
 }
 
 pub(crate) fn operations(example: &str) -> Vec<TrialOperation> {

@@ -9,6 +9,10 @@ pub use super::faults::fault::TrialCase;
 use super::matrix::TrialOperation;
 use super::trial::TrialReport;
 
+/// As much as a main thread has. In an unoptimized build, a trial with a backup can need more than
+/// the default of 2 MiB.
+const STACK_BYTES: usize = 8 << 20;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrialFailure {
     pub operation: String,
@@ -93,7 +97,8 @@ pub fn map_parallel<J: Sync, T: Send>(jobs: &[J], job: impl Fn(&J) -> T + Sync) 
     // The scope passes a panic on. Returning would report trials that never ran as passed.
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(work);
+            let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+            thread.spawn_scoped(scope, work).expect("the system can start a thread for each CPU");
         }
     });
     results.into_inner().unwrap_or_default().into_values().collect()
@@ -101,6 +106,8 @@ pub fn map_parallel<J: Sync, T: Send>(jobs: &[J], job: impl Fn(&J) -> T + Sync) 
 
 /// Runs a future that uses only the simulated clock.
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    // An unoptimized runtime copies its future onto the stack several times.
+    let future = Box::pin(future);
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     runtime.expect("a runtime without I/O or timers needs no system resources").block_on(future)
 }
