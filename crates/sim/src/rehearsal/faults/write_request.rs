@@ -17,6 +17,10 @@ pub(crate) enum WriteRequest {
     CompareAndSwap(ObjectKey, Value, Option<ObjectVersion>),
 }
 
+pub(crate) fn is_backup_job(key: &ObjectKey) -> bool {
+    key.kind == Kind::Job && key.name.starts_with("restic-")
+}
+
 impl WriteRequest {
     /// The name by which a stored case selects this request. A write of the lock is named after the
     /// last step that the lock lists.
@@ -37,8 +41,7 @@ impl WriteRequest {
     /// True for an action, unless a backup step performs it on one of its Jobs. No plan lists those
     /// actions.
     pub(crate) fn is_step_action(&self) -> bool {
-        let is_worker = |key: &ObjectKey| key.kind == Kind::Job && key.name.starts_with("restic-");
-        matches!(self, Self::Perform(action) if !action.object().is_some_and(is_worker))
+        matches!(self, Self::Perform(action) if !action.object().is_some_and(is_backup_job))
     }
 }
 

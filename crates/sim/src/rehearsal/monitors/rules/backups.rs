@@ -8,6 +8,7 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::step::Action;
 
 use super::state::SafetyMonitor;
+use crate::rehearsal::faults::write_request::is_backup_job;
 use crate::sandbox::SimCluster;
 use crate::sandbox::values::{label, text};
 
@@ -32,6 +33,8 @@ impl SafetyMonitor {
                     && (owner == self.stack
                         || !owner.is_empty() && !self.foreign.contains_key(object))
             }
+            // Another run has already deleted the Job, so the request changes nothing.
+            (Action::Delete { object, .. }, None) => is_backup_job(object),
             _ => false,
         }
     }
