@@ -17,20 +17,25 @@ const POLLS_MAX: u32 = 240;
 struct ZonedSite {
     stage: KubernetesEnv,
     name: &'static str,
-    nodes: &'static [&'static str],
+    nodes: Vec<&'static str>,
 }
 
 impl ZonedSite {
     fn new(name: &'static str, nodes: &'static [&'static str]) -> Self {
-        let site = Self { stage: KubernetesEnv::enter(name), name, nodes };
+        let mut site = Self { stage: KubernetesEnv::enter(name), name, nodes: Vec::new() };
         for node in nodes {
-            let key = site.node(node);
-            site.stage
-                .add_tainted_node(&key.name, &json!([{ "key": name, "effect": "NoSchedule" }]));
-            let labels = json!({ "site": name, LABEL_ZONE: &node[..1] });
-            site.stage.edit_as("kubectl-label", &key, &json!({ "metadata": { "labels": labels } }));
+            site.add_node(node);
         }
         site
+    }
+
+    fn add_node(&mut self, node: &'static str) {
+        let name = self.name;
+        let key = self.node(node);
+        self.stage.add_tainted_node(&key.name, &json!([{ "key": name, "effect": "NoSchedule" }]));
+        let labels = json!({ "site": name, LABEL_ZONE: &node[..1] });
+        self.stage.edit_as("kubectl-label", &key, &json!({ "metadata": { "labels": labels } }));
+        self.nodes.push(node);
     }
 
     fn node(&self, short: &str) -> ObjectKey {
@@ -171,6 +176,40 @@ fn members_are_separated_after_a_drain() {
     assert!(site.run(&["plan"], 4).contains("(spread)"));
     site.write("spread = \"node\"", "", 3);
     site.run(&APPLY, 0);
+    site.run(&["plan", "--detailed-exitcode"], 0);
+    site.remove();
+}
+
+/// Two members share the only node of their zone. A free node in another zone then keeps either from returning.
+#[test]
+#[ignore = ".ci/run plane"]
+fn apply_frees_a_member_that_the_node_constraint_keeps_pending() {
+    let mut site = ZonedSite::new("stranded", &["a1", "b1", "c1"]);
+    site.write(ZONE, "", 6);
+    site.run(&APPLY, 0);
+    site.tie_volumes();
+    site.add_node("a2");
+    let wait_until = |key: &ObjectKey, holds: fn(&LiveObject) -> bool| {
+        let is_reached = (0..POLLS_MAX).any(|_| {
+            pause(Duration::from_millis(250));
+            site.get(key).as_ref().is_some_and(holds)
+        });
+        assert!(is_reached, "{:?}", site.get(key));
+    };
+    // Only the site's own taint is left when the node is ready.
+    wait_until(&site.node("a2"), |node| {
+        node.is_ready() && node.value["spec"]["taints"][1].is_null()
+    });
+    assert!(site.run(&["plan"], 0).contains("0 to change"));
+
+    let pods = site.pods("data");
+    let (member, _) =
+        pods.iter().find(|(_, pod)| pod.label(LABEL_ZONE) == Some("b")).expect("a pod");
+    kubernetes::delete(site.stage.kubeconfig(), member);
+    wait_until(member, LiveObject::is_unschedulable);
+
+    site.run(&APPLY, 0);
+    assert_eq!(site.zones("data"), "aabbcc");
     site.run(&["plan", "--detailed-exitcode"], 0);
     site.remove();
 }

@@ -206,6 +206,21 @@ impl<'a> PoolLayout<'a> {
         member.reaches(node) && self.mismatch(node).is_none() && self.broken_rule(node).is_none()
     }
 
+    /// True if a member is Pending because other members fill every node that can mount its
+    /// volumes. A new member can take such a node while the member restarts.
+    pub fn has_stranded_member(&self) -> bool {
+        let is_filled = |node: &LiveObject| {
+            self.broken_rule(node).is_some_and(|rule| rule.level == Spread::Node)
+        };
+        self.members.iter().any(|member| {
+            if member.is_new() || !member.pod.is_some_and(LiveObject::is_unschedulable) {
+                return false;
+            }
+            let mut nodes = self.eligible_nodes().filter(|node| member.reaches(node)).peekable();
+            nodes.peek().is_some() && nodes.all(is_filled)
+        })
+    }
+
     /// Restarts a member, and returns false if it would stay Pending. The member keeps its node if
     /// that is allowed.
     pub fn restart(&mut self, index: usize) -> bool {
