@@ -62,6 +62,7 @@ build_fixtures() {
     if needs_nodes; then
         tests/live/pods/build-client
         tests/live/pods/build-image
+        tests/conformance/kind/build-store-image
     fi &
     tests/live/build-bed
     wait "$!"

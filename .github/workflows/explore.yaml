@@ -55,6 +55,8 @@ jobs:
           name: explore
           path: |
             tests/trials/cases
+            tests/fuzz/corpus
+            **/*.regressions
             ~/.cache/tsinfra/explore
           include-hidden-files: true
           overwrite: true

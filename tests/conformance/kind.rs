@@ -123,3 +123,11 @@ fn unknown_engine_creates_nothing() {
     assert!(report.stderr.contains("iotbd"), "{}", report.stderr);
     assert_eq!(report.calls, "");
 }
+
+/// Everything that `kind/run iotdb` runs, except kind itself.
+#[test]
+#[ignore = ".ci/explore pods"]
+fn scenarios_pass_on_the_test_nodes() {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/kind/run-on-test-nodes");
+    assert!(Command::new(script).status().expect("the script starts").success());
+}
