@@ -6,6 +6,7 @@ source .ci/versions
 declare -rx TSINFRA_TEST_CACHE=${TSINFRA_TEST_CACHE:-${XDG_CACHE_HOME:-${HOME:?neither XDG_CACHE_HOME nor HOME is set}/.cache}/tsinfra}
 declare -rx CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$TSINFRA_TEST_CACHE/target}
 declare -rx PYTHONDONTWRITEBYTECODE=1
+declare -r linters=$TSINFRA_TEST_CACHE/linters-$ACTIONLINT_VERSION-$SHELLCHECK_VERSION-$MYPY_VERSION
 # The caller sets the stages.
 declare -a stages=()
 declare -i fixture_job=0
@@ -53,6 +54,15 @@ install_programs() {
         has apt-get || fail "these packages are missing: ${missing[*]}"
         apt-get update -q
         DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${missing[@]}"
+    fi
+}
+
+install_linters() {
+    if [[ ! -e $linters/installed ]]; then
+        rm -rf -- "$linters"
+        micromamba create --yes --quiet --prefix "$linters" --override-channels --channel conda-forge \
+            "actionlint=$ACTIONLINT_VERSION" "shellcheck=$SHELLCHECK_VERSION" "mypy=$MYPY_VERSION"
+        touch -- "$linters/installed"
     fi
 }
 

@@ -17,6 +17,7 @@ mod mistaken;
 mod panics;
 mod replay;
 mod rows;
+mod scripts;
 mod search;
 mod seed;
 mod separation;

@@ -17,7 +17,7 @@ use crate::subject::StoredCase;
 use crate::{examples, replay};
 
 /// Returns the operations of the basic examples, computed once.
-fn all() -> &'static [TrialOperation] {
+pub(crate) fn all() -> &'static [TrialOperation] {
     static ALL: LazyLock<Vec<TrialOperation>> = LazyLock::new(|| {
         let basic = examples::BASIC.into_iter().flat_map(examples::operations);
         basic.chain(examples::directories()).collect()

@@ -53,7 +53,7 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads a script and its arguments from the input, because an exec request carries its arguments
 /// in a URL of limited length.
-const LAUNCHER: &str = r#"mapfile -t -d '' words; set -- "${words[@]:1}"; eval "${words[0]}""#;
+const LAUNCHER: &str = include_str!("launcher.sh");
 
 /// The reason why a request of a backup or a restore failed.
 #[derive(Debug, thiserror::Error)]
