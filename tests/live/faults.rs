@@ -61,7 +61,14 @@ fn recovers_from_fault_at_any_write() {
 
 /// Minimizes and stores a failed case. Returns the message for the failing test.
 pub(crate) fn store_failure(case: Case, problem: &str) -> String {
-    let smallest = minimize(case, |fewer| catch_panic(|| run_lifecycle(fewer)).is_err());
+    let fails = |faults: &[ApiFault]| catch_panic(|| run_lifecycle(faults)).is_err();
+    if !fails(&case) {
+        return format!("not stored, because the failure depends on timing: {problem}");
+    }
+    let smallest = minimize(case, fails);
+    if smallest.is_empty() {
+        return format!("not stored, because a lifecycle without faults also fails: {problem}");
+    }
     CaseFile::named(CASES).store_failure(&smallest, problem)
 }
 

@@ -1,6 +1,8 @@
 //! The families of operations. The gate runs each family's stored cases, and exploration searches
 //! for more.
 
+use std::collections::BTreeSet;
+
 use crate::replay::{assert_cases_pass, assert_sample_passes, regressions, sample};
 use crate::search::search;
 use crate::seed::seed;
@@ -23,8 +25,10 @@ macro_rules! search_test {
 }
 
 macro_rules! families_with_a_sample {
-    ($($(#[$stage:meta])? $name:ident: $operations:expr,)*) => {$(
-        mod $name {
+    ($($(#[$stage:meta])? $name:ident: $operations:expr,)*) => {
+        const SAMPLED: &[&str] = &[$(stringify!($name)),*];
+
+        $(mod $name {
             use super::*;
 
             #[test]
@@ -36,13 +40,15 @@ macro_rules! families_with_a_sample {
             }
 
             search_test!($name, $operations);
-        }
-    )*};
+        })*
+    };
 }
 
 /// For the families that repeat the operations of a family with a sample.
 macro_rules! variants {
     ($($name:ident: $operations:expr,)*) => {
+        const VARIANTS: &[&str] = &[$(stringify!($name)),*];
+
         $(mod $name {
             use super::*;
 
@@ -99,4 +105,17 @@ variants! {
     modules_local: examples::operations("modules-local"),
     two_sites: examples::operations("two-sites"),
     imported: imports::later_operations(),
+}
+
+#[test]
+fn every_file_of_cases_belongs_to_a_family() {
+    let samples = SAMPLED.iter().map(|family| sample(family).path);
+    let families = SAMPLED.iter().chain(VARIANTS);
+    let read: BTreeSet<_> =
+        families.map(|family| regressions(family).path).chain(samples).collect();
+    for directory in BTreeSet::from_iter(read.iter().filter_map(|file| file.parent())) {
+        for entry in directory.read_dir().expect("the directory exists").flatten() {
+            assert!(read.contains(&entry.path()), "no test reads {}", entry.path().display());
+        }
+    }
 }

@@ -37,7 +37,9 @@ fn violation(steps: &[Step]) -> Option<String> {
 #[test]
 #[ignore = ".ci/run fast"]
 fn backups_keep_the_safety_rules() {
-    for steps in CaseFile::named("walks").read::<Vec<Step>>() {
+    let walks: Vec<Vec<Step>> = CaseFile::named("walks").read();
+    assert!(!walks.is_empty());
+    for steps in walks {
         if let Some(problem) = violation(&steps) {
             panic!("{}\n{problem}", to_line(&steps));
         }

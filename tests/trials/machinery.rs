@@ -40,6 +40,8 @@ fn case_fails_if_its_operation_request_or_victim_is_gone() {
     let check = |line: &str| serde_json::from_str::<StoredCase>(line).unwrap().check(&subjects);
     check(line).unwrap();
     assert!(matches!(check(&line.replace("restart", "x")), Err(CaseError::UnknownOperation)));
+    let without_victim = line.replace(r#""demo-data-1""#, "null");
+    assert!(matches!(check(&without_victim), Err(CaseError::NotInjected(_))));
     for name in ["save the state", "demo-data-1"] {
         assert!(matches!(check(&line.replace(name, "x")), Err(CaseError::NotInjected(_))));
     }

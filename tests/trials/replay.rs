@@ -10,13 +10,10 @@ use tsinfra::rehearsal::faults::schedule::FaultSchedule;
 use tsinfra::rehearsal::soak::map_parallel;
 
 use crate::case_file::{CaseFile, to_line};
-use crate::subject::{CaseError, StoredCase, Subject};
+use crate::subject::{CaseError, StoredCase, Subject, lacks_victim};
 
 /// Limits the time of the gate. Exploration tries all kinds.
 const KINDS_PER_OPERATION: usize = 8;
-
-/// The number of requests that are tried to find one at which a fault has a victim.
-const VICTIM_ATTEMPTS: usize = 3;
 
 pub(crate) fn regressions(family: &str) -> CaseFile {
     CaseFile::named(&format!("regressions/{family}"))
@@ -62,16 +59,14 @@ impl Pair<'_> {
 
     /// Chooses a request, regardless of whether the trial passes.
     fn draw(&self) -> StoredCase {
-        let mut random = SplitMix(self.seed);
-        let mut faults = Vec::new();
-        for _ in 0..VICTIM_ATTEMPTS {
-            let schedule = FaultSchedule::single(random.below(self.subject.requests), self.fault);
-            faults = (self.subject.trial)(schedule).injected;
-            if self.fault.victim_kind().is_none() || faults[0].victim.is_some() {
-                break;
+        let start = SplitMix(self.seed).below(self.subject.requests);
+        for request in (start..self.subject.requests).chain(0..start) {
+            let faults = (self.subject.trial)(FaultSchedule::single(request, self.fault)).injected;
+            if !faults.iter().any(lacks_victim) {
+                return StoredCase { operation: self.subject.name.clone(), faults };
             }
         }
-        StoredCase { operation: self.subject.name.clone(), faults }
+        panic!("{} has no victim in `{}`", self.fault, self.subject.name);
     }
 }
 

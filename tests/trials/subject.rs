@@ -67,6 +67,12 @@ pub(crate) enum CaseError {
     Violated(Box<TrialReport>),
 }
 
+/// True if a fault that needs a victim has none, and therefore does nothing.
+pub(crate) fn lacks_victim(named: &NamedFault) -> bool {
+    let needs_victim = named.fault.victim_kind().is_some() || named.fault == Fault::ZoneLost;
+    needs_victim && named.victim.is_none()
+}
+
 impl StoredCase {
     /// A case passes only if each of its faults occurs, and no rule breaks.
     pub(crate) fn check(&self, subjects: &[Subject]) -> Result<(), CaseError> {
@@ -76,7 +82,8 @@ impl StoredCase {
         if !report.violations.is_empty() {
             return Err(CaseError::Violated(report));
         }
-        if !self.faults.iter().all(|fault| report.injected.contains(fault)) {
+        if !self.faults.iter().all(|fault| report.injected.contains(fault) && !lacks_victim(fault))
+        {
             return Err(CaseError::NotInjected(report));
         }
         Ok(())

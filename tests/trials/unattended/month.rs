@@ -187,7 +187,9 @@ fn kaiwudb_runs_unattended_for_30_days() {
 #[test]
 #[ignore = ".ci/run fast"]
 fn stored_days_pass() {
-    for script in CaseFile::named("months").read::<Script>() {
+    let scripts: Vec<Script> = CaseFile::named("months").read();
+    assert!(!scripts.is_empty());
+    for script in scripts {
         let outcome = play(&script, None);
         if let Some(problem) = outcome.violation {
             panic!("{}\n{problem}", to_line(&script));
