@@ -17,8 +17,8 @@ import catalog
 from catalog import CARGO_TEST, ROOT, Test
 from jobs import Job, Lanes, Result, cache_directory
 
-DEFAULT_STAGES = ["fast", "plane", "pods", "servers"]
-STAGES = [*DEFAULT_STAGES, "benchmarks"]
+DEFAULT_STAGES = ["fast", "plane", "pods"]
+STAGES = [*DEFAULT_STAGES, "servers", "benchmarks"]
 
 # The stages whose jobs each lane takes. Two CPUs are enough for two clusters, and the sandbox gets the idle time.
 LANES = {
@@ -124,7 +124,7 @@ def parse_arguments() -> argparse.Namespace:
         "minutes", metavar="MINUTES", type=int, help="start jobs for this long after the build; running jobs then finish"
     )
     parser.add_argument(
-        "stages", metavar="STAGE", nargs="*", help=f"any of {', '.join(DEFAULT_STAGES)} (default: all), or benchmarks"
+        "stages", metavar="STAGE", nargs="*", help=f"any of {', '.join(STAGES)} (default: the first three)"
     )
     parser.add_argument("--only", metavar="TEXT", action="append", help="run only the jobs whose name contains TEXT")
     parser.add_argument("--print-stages", action="store_true", help=argparse.SUPPRESS)

@@ -10,28 +10,31 @@ import catalog
 from catalog import CARGO_TEST, TEST_BINARY, Test
 from jobs import Job, Lanes, Result, cache_directory
 
+# The queue from which each lane takes its jobs. Most jobs often wait, so two of them share two CPUs.
+LANES = {"first": "real time", "second": "real time", "idle": "simulated time"}
+
 
 def plan(tests: list[Test], stages: list[str]) -> dict[str, list[Job]]:
-    """Returns the jobs of each lane. A real database mostly waits, so it runs beside the other tests."""
-    lanes: dict[str, list[Job]] = {"main": [], "pods": [], "trials": []}
-    if "fast" in stages:
-        runner = f"target.'cfg(all())'.runner = {json.dumps([TEST_BINARY])}"
-        count = sum(test.owner == CARGO_TEST for test in tests)
-        lanes["main"].append(Job(CARGO_TEST, ["cargo", "test", "--no-fail-fast", "--config", runner], count))
-    for stage in stages:
+    """Returns the jobs of each queue, longest first."""
+    real_time: list[Job] = []
+    simulated_time: list[Job] = []
+    for stage in ("plane", "pods", "fast"):
+        if stage not in stages:
+            continue
+        if stage == "fast":
+            runner = f"target.'cfg(all())'.runner = {json.dumps([TEST_BINARY])}"
+            count = sum(test.owner == CARGO_TEST for test in tests)
+            real_time.append(Job(CARGO_TEST, ["cargo", "test", "--no-fail-fast", "--config", runner], count))
+        # The tests on a control plane mostly wait, so more of them run than there are CPUs.
+        options = ["--test-threads=6"] if stage == "plane" else []
         owned = (test for test in tests if test.owner == f".ci/run {stage}")
         for suite, selected in catalog.by_suite(owned).items():
-            name = f"{stage} {suite.name}"
-            if stage == "pods":
-                lanes["pods"].append(Job.for_tests(name, selected))
-            elif stage == "plane":
-                # These tests mostly wait, so more of them run than there are CPUs.
-                lanes["main"].append(Job.for_tests(name, selected, "--test-threads=6"))
-            elif suite.name == "trials":
-                lanes["trials"].append(Job.for_tests(name, selected).in_idle_time())
+            job = Job.for_tests(f"{stage} {suite.name}", selected, *options)
+            if suite.name == "trials":
+                simulated_time.append(job.in_idle_time())
             else:
-                lanes["main"].append(Job.for_tests(name, selected))
-    return lanes
+                real_time.append(job)
+    return {"real time": real_time, "simulated time": simulated_time}
 
 
 def write_times(results: list[Result], file: Path) -> None:
@@ -49,9 +52,9 @@ def main(stages: list[str]) -> int:
     results: list[Result] = []
     with Lanes(logs) as lanes:
         while lanes.running or any(queues.values()):
-            for lane, queue in queues.items():
-                if queue and lane not in lanes.running:
-                    lanes.start(lane, queue.pop(0), {})
+            for lane, queue in LANES.items():
+                if queues[queue] and lane not in lanes.running:
+                    lanes.start(lane, queues[queue].pop(0), {})
             result = lanes.wait()
             results.append(result)
             print(f"\n== {result.job.name}\n{result.output}", flush=True)
