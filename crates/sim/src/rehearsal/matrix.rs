@@ -52,7 +52,7 @@ pub async fn operations(name: &str, stack: &Stack) -> Vec<TrialOperation> {
 /// over.
 pub async fn operations_in(name: &str, stack: &Stack, empty: SimCluster) -> Vec<TrialOperation> {
     let consents: Vec<String> =
-        stack.clusters.keys().map(|cluster| format!("cluster.{cluster}")).collect();
+        stack.clusters.keys().map(|cluster| stack.cluster_address(cluster).to_string()).collect();
     let created = with_data(after_apply(&empty, stack).await);
     let larger = changed(stack, scale_out);
     let scaled_out = with_data(after_apply(&empty, &larger).await);
