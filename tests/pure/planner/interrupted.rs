@@ -79,6 +79,31 @@ fn drain_resumes_with_extra_replicas() {
     }
 }
 
+/// Interrupts one apply of a pool migration for each event count in `stops`, and then finishes the migration.
+fn exchange_pool(stops: &[usize], downtime: u64) {
+    let before = stack(include_str!("cases/pool-exchanged/before.toml"));
+    let after = stack(include_str!("cases/pool-exchanged/stack.toml"));
+    let world = MonitoredWorld::new(sandbox(), &before);
+    apply_all(&world, &before);
+    for stop in stops {
+        interrupt(&world, &plan(&world, &after), *stop);
+        pass(&world, downtime);
+    }
+    converge(&world, &after, PlanPurpose::Apply);
+    assert_same_as_uninterrupted(&world, &after);
+}
+
+/// The next plan sees pods that do not exist yet, PVCs that are terminating, and volumes that are not released yet.
+#[test]
+fn pool_exchange_resumes_before_the_controllers_react() {
+    for stop in 0..70 {
+        println!("interrupted after {stop} events");
+        exchange_pool(&[stop], 0);
+    }
+    exchange_pool(&[0, 0], 0);
+    exchange_pool(&[14, 26], 0);
+}
+
 proptest! {
     #![proptest_config(config(16))]
 
@@ -102,16 +127,7 @@ proptest! {
     fn interrupted_pool_exchange_converges(
         first in 0_usize..60, second in 0_usize..40, downtime in 0_u64..20,
     ) {
-        let before = stack(include_str!("cases/pool-exchanged/before.toml"));
-        let after = stack(include_str!("cases/pool-exchanged/stack.toml"));
-        let world = MonitoredWorld::new(sandbox(), &before);
-        apply_all(&world, &before);
-        for stop in [first, second] {
-            interrupt(&world, &plan(&world, &after), stop);
-            pass(&world, downtime);
-        }
-        converge(&world, &after, PlanPurpose::Apply);
-        assert_same_as_uninterrupted(&world, &after);
+        exchange_pool(&[first, second], downtime);
     }
 
     /// A lost response acts like an interruption, whether or not the request was executed.

@@ -74,6 +74,15 @@ impl<'a> Member<'a> {
         self.is_starting() || is_ready && self.has_topology && !self.is_running()
     }
 
+    /// True if the member has never joined the database, and nothing has stopped its pod so far.
+    pub fn is_being_created(&self) -> bool {
+        let is_new =
+            self.has_topology && self.listed.is_none() && self.claim_with_member_id().is_none();
+        let awaits_scheduler =
+            |pod: &LiveObject| pod.as_pod().node_name().is_none() && !pod.is_unschedulable();
+        is_new && (self.pod.is_none_or(awaits_scheduler) || self.is_joining())
+    }
+
     /// Returns the first PVC with a member ID annotation, which shows that the member once joined
     /// the database.
     pub fn claim_with_member_id(&self) -> Option<&'a ObjectKey> {

@@ -88,6 +88,8 @@ pub enum StepName<'a> {
     Reclaim(&'a ObjectKey),
     /// Reserves the released volume of a deleted PVC for its successor.
     Reserve(&'a ObjectKey),
+    /// Waits until a volume is released, after an earlier run deleted its PVC.
+    Released(&'a ObjectKey),
     /// Deletes a PVC's volume and its data.
     Purge(&'a ObjectKey),
     /// Deletes a volume and its data, after an earlier run deleted the PVC but left the volume
@@ -161,6 +163,7 @@ impl From<StepName<'_>> for StepId {
             StepName::Hold(claim) => object_id("hold", claim),
             StepName::Reserve(claim) => object_id("reserve", claim),
             StepName::Reclaim(claim) => object_id("reclaim", claim),
+            StepName::Released(volume) => object_id("released", volume),
             StepName::Purge(claim) => object_id("purge", claim),
             StepName::PurgeLeftover(claim, volume) => format!("purge/{claim}/{volume}"),
             StepName::Identify(set) => object_id("identify", set),

@@ -13,7 +13,8 @@ use crate::desired::{DesiredPool, members};
 use crate::model::cluster::ClusterModel;
 use crate::planner::facts;
 use crate::planner::facts::membership::members::{
-    decommissioning, pools_in_change_order, retain_desired_voters, with_future_members,
+    decommissioning, future_member, pools_in_change_order, retain_desired_voters,
+    with_future_members,
 };
 use crate::planner::facts::membership::removal::{
     DepartingMember, DepartureError, ListedMember, Removal, pod_to_force_delete,
@@ -323,12 +324,16 @@ impl ShrinkingPool<'_> {
             };
             topology.members.retain(|address, _| stays(address));
         }
-        let members = cluster.pools.iter().flat_map(|pool| &pool.members);
-        for starting in members.filter(|member| member.is_joining()) {
-            if let Some(entry) = topology.members.get_mut(starting.address)
-                && entry.state == MemberState::Unknown
-            {
-                entry.state = MemberState::Running;
+        for pool in &cluster.pools {
+            for member in &pool.members {
+                if member.is_being_created() {
+                    topology.members.insert(member.address.clone(), future_member(pool));
+                } else if member.is_joining()
+                    && let Some(entry) = topology.members.get_mut(member.address)
+                    && entry.state == MemberState::Unknown
+                {
+                    entry.state = MemberState::Running;
+                }
             }
         }
         topology

@@ -40,12 +40,15 @@ pub fn remove_one_at_a_time(
     remove_pod: impl Fn(&mut PlanDraft, &DepartingMember, BTreeSet<StepId>) -> BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     let departing = shrinking.departing_members(input).unwrap_or_default();
+    if departing.is_empty() {
+        return after.clone();
+    }
     let timeout = shrinking.drain_seconds(input);
     let mut before = wait_for_restarts(input, plan, shrinking, &departing, after);
     let needs_statement = |member: &DepartingMember| {
         !member.is_lost && member.listed.as_ref().is_some_and(|listed| listed.removal.is_some())
     };
-    if !departing.is_empty() && departing.iter().all(needs_statement) {
+    if departing.iter().all(needs_statement) {
         before =
             waits::wait_idle(plan, shrinking.cluster, &shrinking.desired.name, timeout, before);
     }

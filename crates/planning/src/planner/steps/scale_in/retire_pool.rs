@@ -29,7 +29,7 @@ const POOL_UNDECLARED: &str = "the stack no longer declares its pool";
 /// a removed pool.
 pub fn wait_for_receivers(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     for pool in &cluster.pools {
-        if pool.members.iter().any(|member| member.is_joining()) {
+        if pool.members.iter().any(|member| member.is_joining() || member.is_being_created()) {
             let because = "they receive the data from the decommissioned members";
             waits::ensure_pool_wait(input, plan, pool, because);
         }

@@ -56,8 +56,18 @@ pub struct Purge {
     volume: ObjectKey,
     uid: String,
     bytes: u64,
-    /// Whether an interrupted run left the volume behind.
-    is_leftover: bool,
+    claim_deletion: ClaimDeletion,
+}
+
+/// The progress of the deletion of a volume's PVC.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ClaimDeletion {
+    /// This plan deletes the PVC.
+    Planned,
+    /// An interrupted run deleted the PVC, but Kubernetes has not released the volume yet.
+    Pending,
+    /// An interrupted run deleted the PVC, and the volume is released.
+    Finished,
 }
 
 impl Purge {
@@ -68,33 +78,40 @@ impl Purge {
             volume: volume.clone(),
             uid: live.uid().to_owned(),
             bytes: claims::volume_bytes(live),
-            is_leftover: false,
+            claim_deletion: ClaimDeletion::Planned,
         }
     }
 
     /// The ID of the step that deletes the volume. A leftover volume's ID includes its name,
     /// because its PVC name may be reused.
     pub fn id(&self) -> StepId {
-        if self.is_leftover {
-            StepName::PurgeLeftover(&self.claim, &self.volume.name).into()
-        } else {
+        if self.claim_deletion == ClaimDeletion::Planned {
             StepName::Purge(&self.claim).into()
+        } else {
+            StepName::PurgeLeftover(&self.claim, &self.volume.name).into()
         }
     }
 
     /// Adds the step that permanently deletes the volume, with `expects` as extra preconditions.
-    pub fn add_step(self, plan: &mut PlanDraft, after: BTreeSet<StepId>, expects: Vec<Expect>) {
+    pub fn add_step(self, plan: &mut PlanDraft, mut after: BTreeSet<StepId>, expects: Vec<Expect>) {
         let id = self.id();
-        let Self { claim, claim_uid, volume, uid, bytes, is_leftover } = self;
+        let Self { claim, claim_uid, volume, uid, bytes, claim_deletion } = self;
+        if claim_deletion == ClaimDeletion::Pending {
+            let title = format!("wait for {volume} to be released");
+            let because = "a Bound volume cannot be deleted";
+            let until = Until::Released { claim: claim.clone(), volume: volume.clone() };
+            let wait = Step::waiting(title, because, after, until, VOLUME_DELETE_TIMEOUT_SECONDS);
+            after = [plan.add_step(StepName::Released(&volume), wait)].into();
+        }
         let belongs = Expect::BelongsTo {
             object: volume.clone(),
             uid: uid.clone(),
             claim: claim_uid.clone(),
         };
-        let title = if is_leftover {
-            format!("delete {volume}, left over from {claim}")
-        } else {
+        let title = if claim_deletion == ClaimDeletion::Planned {
             format!("delete the volume of {claim}")
+        } else {
+            format!("delete {volume}, left over from {claim}")
         };
         let expects = [vec![belongs, Expect::Gone { object: claim }], expects].concat();
         let until = Until::Gone { object: volume.clone() };
@@ -112,11 +129,17 @@ pub fn leftover_purge(
     live: &LiveObject,
 ) -> Option<Purge> {
     let (claim, claim_uid) = claims::released_claim(live)?;
-    if input.observed.objects.get(&claim).is_some_and(|live| live.uid() == claim_uid) {
-        return None;
-    }
+    let claim_live = input.observed.objects.get(&claim).filter(|live| live.uid() == claim_uid);
+    let claim_deletion = match claim_live {
+        // The plan deletes or keeps the PVC, and its volume with it.
+        Some(_) if plan.changes.contains_key(&claim) => return None,
+        Some(claim_live) if claim_live.is_terminating() => ClaimDeletion::Pending,
+        Some(_) => return None,
+        None if live.as_volume().phase() == Some("Bound") => ClaimDeletion::Pending,
+        None => ClaimDeletion::Finished,
+    };
     let summary = live.as_volume().capacity().unwrap_or_default().to_owned();
     let because = format!("an earlier run deleted its PVC {}", claim.name);
     plan.record(key, ChangeOperation::Delete, &because, summary);
-    Some(Purge { is_leftover: true, ..Purge::new(claim, claim_uid, key, live) })
+    Some(Purge { claim_deletion, ..Purge::new(claim, claim_uid, key, live) })
 }
