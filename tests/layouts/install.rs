@@ -11,6 +11,7 @@ use tsinfra::import::{self, ImportError, ImportRequest, Imported};
 use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::observed::foreign;
 use tsinfra::plan::step::Action;
+use tsinfra::rehearsal::soak::block_on;
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Target;
 use tsinfra::world::World;
@@ -31,10 +32,6 @@ pub(crate) const REQUEST: ImportRequest<'_> = ImportRequest {
     cluster: None,
     credentials: None,
 };
-
-fn block_on<T>(future: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
-}
 
 /// Returns a sandbox in which the objects of `yaml` run in the namespace `tsdb`.
 pub(crate) fn installed(yaml: &str) -> Sandbox {

@@ -65,6 +65,15 @@ impl ZonedSite {
         self.stage.observe(&scope).objects.get(key).cloned()
     }
 
+    #[track_caller]
+    fn wait_until(&self, key: &ObjectKey, holds: impl Fn(&LiveObject) -> bool) {
+        let is_reached = (0..POLLS_MAX).any(|_| {
+            pause(Duration::from_millis(250));
+            self.get(key).as_ref().is_some_and(&holds)
+        });
+        assert!(is_reached, "{:?}", self.get(key));
+    }
+
     fn pods(&self, pool: &str) -> Vec<(ObjectKey, LiveObject)> {
         let key = |it| ObjectKey::namespaced(Kind::Pod, self.name, format!("db-{pool}-{it}"));
         (0..6).map(key).filter_map(|key| self.get(&key).map(|pod| (key, pod))).collect()
@@ -90,11 +99,7 @@ impl ZonedSite {
         let is_there = |pod: &LiveObject| pod.as_pod().node_name() == Some(&name);
         for (key, _) in self.pods("data").iter().filter(|(_, pod)| is_there(pod)) {
             kubernetes::delete(self.stage.kubeconfig(), key);
-            let has_moved = (0..POLLS_MAX).any(|_| {
-                pause(Duration::from_millis(250));
-                self.get(key).is_some_and(|pod| pod.is_serving() && !is_there(&pod))
-            });
-            assert!(has_moved, "{key} does not start on another node");
+            self.wait_until(key, |pod| pod.is_serving() && !is_there(pod));
         }
         self.cordon(node, false);
     }
@@ -189,15 +194,8 @@ fn apply_frees_a_member_that_the_node_constraint_keeps_pending() {
     site.run(&APPLY, 0);
     site.tie_volumes();
     site.add_node("a2");
-    let wait_until = |key: &ObjectKey, holds: fn(&LiveObject) -> bool| {
-        let is_reached = (0..POLLS_MAX).any(|_| {
-            pause(Duration::from_millis(250));
-            site.get(key).as_ref().is_some_and(holds)
-        });
-        assert!(is_reached, "{:?}", site.get(key));
-    };
     // Only the site's own taint is left when the node is ready.
-    wait_until(&site.node("a2"), |node| {
+    site.wait_until(&site.node("a2"), |node| {
         node.is_ready() && node.value["spec"]["taints"][1].is_null()
     });
     assert!(site.run(&["plan"], 0).contains("0 to change"));
@@ -206,7 +204,7 @@ fn apply_frees_a_member_that_the_node_constraint_keeps_pending() {
     let (member, _) =
         pods.iter().find(|(_, pod)| pod.label(LABEL_ZONE) == Some("b")).expect("a pod");
     kubernetes::delete(site.stage.kubeconfig(), member);
-    wait_until(member, LiveObject::is_unschedulable);
+    site.wait_until(member, LiveObject::is_unschedulable);
 
     site.run(&APPLY, 0);
     assert_eq!(site.zones("data"), "aabbcc");

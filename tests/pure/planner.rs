@@ -91,6 +91,7 @@ use tsinfra::language::ReadContext;
 use tsinfra::language::modules::no_fetch;
 use tsinfra::plan::operation::Operation;
 use tsinfra::plan::{Plan, PlanPurpose};
+pub(crate) use tsinfra::rehearsal::soak::block_on;
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;
 use tsinfra::survey::{self, PlanRequest};
@@ -98,11 +99,6 @@ use tsinfra::world::World;
 use tsinfra::{language, render};
 
 use crate::config::proptest_config;
-
-/// Runs a future on one thread, as the commands do.
-pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
-}
 
 fn stack(text: &str) -> Stack {
     // Resolves paths from `stacks/`, so that the stack can use the shipped modules.

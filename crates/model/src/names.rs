@@ -95,9 +95,15 @@ pub fn is_certificates_name(secret: &str) -> bool {
     secret.ends_with("-certificates")
 }
 
+const BACKUP_JOB_PREFIX: &str = "restic-";
+
+pub fn is_backup_job(key: &ObjectKey) -> bool {
+    key.kind == Kind::Job && key.name.starts_with(BACKUP_JOB_PREFIX)
+}
+
 pub fn backup_job_name(subject: &str, hash: &str) -> String {
     let readable: String = subject.chars().take(40).collect();
-    format!("restic-{}-{hash}", readable.trim_end_matches('-'))
+    format!("{BACKUP_JOB_PREFIX}{}-{hash}", readable.trim_end_matches('-'))
 }
 
 /// The name of the CronJob of unattended runs, and of its ServiceAccount.

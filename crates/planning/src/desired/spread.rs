@@ -8,7 +8,7 @@ pub mod report;
 
 use std::collections::BTreeMap;
 
-use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{Pool, Stack, Tier, TierKind};
 
@@ -31,12 +31,7 @@ pub(super) fn when_unsatisfiable(input: PoolInput<'_>, hosts: &TierHosts) -> &'s
 /// because changing back to `DoNotSchedule` would restart every pod without moving any.
 fn is_preferred_already(observed: &Observed, set: &ObjectKey) -> bool {
     let Some(live) = observed.objects.get(set) else { return false };
-    let template = live.as_set().template();
-    // `whenUnsatisfiable` is part of an item's key, so changing it can move the item in the list.
-    match template.spread_constraints().find(|rule| rule["topologyKey"] == LABEL_HOSTNAME) {
-        Some(on_nodes) => on_nodes["whenUnsatisfiable"] == PREFERRED,
-        None => template.spread_policy() == Some(PREFERRED),
-    }
+    live.as_set().template().spread_policy() == Some(PREFERRED)
 }
 
 /// True if fewer nodes offer all of a pool's local storage tiers than the pool has members. Some

@@ -224,12 +224,11 @@ pub async fn rehearse_with_progress(
     if let Some(other) = find_mismatch(request.plan, &baseline.actions) {
         return Err(SimulationMismatch(other));
     }
-    let operations = std::slice::from_ref(&operation);
     let kinds = Fault::for_cluster(&operation.base);
     let cases: Vec<TrialCase> = match (request.is_quick, is_sample) {
         (true, _) => Vec::new(),
         (false, true) => sample::sample_faults(&kinds, baseline.requests.len()),
-        (false, false) => soak::exhaustive_cases(operations),
+        (false, false) => soak::exhaustive_cases(&kinds, baseline.requests.len()),
     };
     let mut started = StartedWork::default();
     let mut crash_points = Vec::new();
@@ -260,7 +259,7 @@ pub async fn rehearse_with_progress(
     let margins =
         baseline.min_ready.iter().map(|(group, members)| margin(&original, group, *members));
     let timeouts = request.plan.steps.values().map(|step| step.timeout_seconds).sum();
-    let (tally, failures) = soak::run_all_with_progress(operations, &cases, &next);
+    let (tally, failures) = soak::run_all_with_progress(&operation, &cases, &next);
     Ok(RehearsalResult {
         duration: baseline.duration,
         total_timeout: Duration::from_secs(timeouts),

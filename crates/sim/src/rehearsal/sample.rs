@@ -71,7 +71,7 @@ pub fn sample_crashes(actions: &[(usize, String)], member_count: usize) -> BTree
 /// Returns trials that inject each kind of fault at a few requests, spread evenly over the run.
 pub(super) fn sample_faults(kinds: &[Fault], requests: usize) -> Vec<TrialCase> {
     let requests = evenly_spaced(kinds.len() * SAMPLES_PER_FAULT, requests);
-    requests.zip(kinds.iter().copied().cycle()).map(|fault| (0, [fault].into())).collect()
+    requests.zip(kinds.iter().copied().cycle()).map(|fault| [fault].into()).collect()
 }
 
 fn evenly_spaced(count: usize, end: usize) -> impl Iterator<Item = usize> {

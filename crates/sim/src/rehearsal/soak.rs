@@ -15,22 +15,16 @@ const STACK_BYTES: usize = 8 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrialFailure {
-    pub operation: String,
     /// The faults that cause the failure, by request number.
     pub faults: BTreeMap<usize, Fault>,
     pub report: TrialReport,
 }
 
-/// One trial for each fault at each request of each operation.
-pub fn exhaustive_cases(operations: &[TrialOperation]) -> Vec<TrialCase> {
+/// One trial for each kind of fault at each request.
+pub(super) fn exhaustive_cases(kinds: &[Fault], requests: usize) -> Vec<TrialCase> {
     let mut cases = Vec::new();
-    for (index, operation) in operations.iter().enumerate() {
-        let kinds = Fault::for_cluster(&operation.base);
-        for effect in 0..operation.baseline.requests.len().max(1) {
-            for fault in kinds.iter().copied() {
-                cases.push((index, BTreeMap::from([(effect, fault)])));
-            }
-        }
+    for request in 0..requests.max(1) {
+        cases.extend(kinds.iter().map(|fault| TrialCase::from([(request, *fault)])));
     }
     cases
 }
@@ -46,23 +40,22 @@ pub struct SoakSummary {
 
 /// Runs the trials in parallel. Failures are returned in input order.
 pub(super) fn run_all_with_progress(
-    operations: &[TrialOperation],
+    operation: &TrialOperation,
     cases: &[TrialCase],
     on_done: &(dyn Fn() + Sync),
 ) -> (SoakSummary, Vec<TrialFailure>) {
-    let results = map_parallel(cases, |(index, faults)| {
-        let report = block_on(operations[*index].run_with_faults(faults.clone()));
+    let results = map_parallel(cases, |faults| {
+        let report = block_on(operation.run_with_faults(faults.clone()));
         on_done();
         if report.violations.is_empty() {
             return Ok(report);
         }
-        let operation = operations[*index].name.clone();
-        let baseline = &operations[*index].baseline;
+        let baseline = &operation.baseline;
         Err(Box::new(if baseline.violations.is_empty() {
-            TrialFailure { operation, faults: faults.clone(), report }
+            TrialFailure { faults: faults.clone(), report }
         } else {
             // The operation also fails without the fault.
-            TrialFailure { operation, faults: BTreeMap::new(), report: baseline.clone() }
+            TrialFailure { faults: BTreeMap::new(), report: baseline.clone() }
         }))
     });
     let (mut summary, mut failures) = (SoakSummary::default(), Vec::new());

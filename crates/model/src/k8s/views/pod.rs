@@ -4,7 +4,9 @@ use db_engine::workload::MEMBER_CONTAINERS;
 use serde_json::Value;
 
 use super::{ListItems, ObjectView};
-use crate::k8s::object::{ANNOTATION_CONTAINER, ANNOTATION_POD_PATCH, LABEL_TASK, annotation};
+use crate::k8s::object::{
+    ANNOTATION_CONTAINER, ANNOTATION_POD_PATCH, LABEL_HOSTNAME, LABEL_TASK, annotation,
+};
 use crate::k8s::pod_patch::PROBES;
 
 view! {
@@ -18,9 +20,6 @@ view! {
         grace_seconds: Option<i64> = "/spec/terminationGracePeriodSeconds",
         security_context: Option<&'a Value> = "/spec/securityContext",
         spread_constraints: ListItems<'a, &'a Value> = "/spec/topologySpreadConstraints",
-        /// Returns `whenUnsatisfiable` of the first topology spread constraint, which spreads pods
-        /// across nodes.
-        spread_policy: Option<&'a str> = "/spec/topologySpreadConstraints/0/whenUnsatisfiable",
         required_anti_affinity: ListItems<'a, &'a Value> =
             "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution",
         preferred_anti_affinity: ListItems<'a, &'a Value> =
@@ -41,6 +40,14 @@ view! {
 impl<'a> PodView<'a> {
     pub fn metadata(self) -> ObjectView<'a> {
         ObjectView(self.0)
+    }
+
+    /// Returns `whenUnsatisfiable` of the topology spread constraint on nodes. A pod without that
+    /// constraint spreads by its first one.
+    pub fn spread_policy(self) -> Option<&'a str> {
+        // `whenUnsatisfiable` is part of an item's key, so changing it can move the item.
+        let on_nodes = self.spread_constraints().find(|rule| rule["topologyKey"] == LABEL_HOSTNAME);
+        on_nodes.or_else(|| self.spread_constraints().next())?["whenUnsatisfiable"].as_str()
     }
 
     /// Returns a pod's main container: the one that runs the database or, in a Job's pod, the Job's

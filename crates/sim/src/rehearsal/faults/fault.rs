@@ -207,6 +207,5 @@ impl fmt::Display for Fault {
     }
 }
 
-/// One trial to run: the index of the lifecycle operation under test, and the faults to inject by
-/// request number.
-pub type TrialCase = (usize, std::collections::BTreeMap<usize, Fault>);
+/// The faults of one trial, by request number.
+pub type TrialCase = std::collections::BTreeMap<usize, Fault>;

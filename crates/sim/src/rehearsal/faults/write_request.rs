@@ -4,8 +4,9 @@
 use serde_json::Value;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::lock::ANNOTATION_IN_PROGRESS;
-use tsinfra_model::observed::ObjectVersion;
+use tsinfra_model::lock::StackLock;
+use tsinfra_model::names::is_backup_job;
+use tsinfra_model::observed::{LiveObject, ObjectVersion};
 use tsinfra_model::plan::step::Action;
 use tsinfra_model::world::{StepOutput, WriteError};
 
@@ -17,10 +18,6 @@ pub(crate) enum WriteRequest {
     CompareAndSwap(ObjectKey, Value, Option<ObjectVersion>),
 }
 
-pub(crate) fn is_backup_job(key: &ObjectKey) -> bool {
-    key.kind == Kind::Job && key.name.starts_with("restic-")
-}
-
 impl WriteRequest {
     /// The name by which a stored case selects this request. A write of the lock is named after the
     /// last step that the lock lists.
@@ -29,10 +26,10 @@ impl WriteRequest {
             Self::CompareAndSwap(key, lease, _) if key.kind == Kind::Lease => lease,
             _ => return self.to_string(),
         };
-        let Some(steps) = lease["metadata"]["annotations"][ANNOTATION_IN_PROGRESS].as_str() else {
+        let Some(lock) = StackLock::from_lease(&LiveObject::new(lease.clone())) else {
             return "release the lock".to_owned();
         };
-        match serde_json::from_str::<Vec<String>>(steps).unwrap_or_default().last() {
+        match lock.in_progress.last() {
             Some(step) => format!("write the lock for {step}"),
             None => "write the lock".to_owned(),
         }

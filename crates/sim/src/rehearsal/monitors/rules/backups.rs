@@ -5,10 +5,10 @@ use serde_json::Value;
 use tsinfra_model::backup::job::LABEL_BACKUP;
 use tsinfra_model::backup::request::{DataOperation, DataRequest};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::names::is_backup_job;
 use tsinfra_model::plan::step::Action;
 
 use super::state::SafetyMonitor;
-use crate::rehearsal::faults::write_request::is_backup_job;
 use crate::sandbox::SimCluster;
 use crate::sandbox::values::{label, text};
 
