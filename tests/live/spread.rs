@@ -205,7 +205,15 @@ fn apply_frees_a_member_that_the_node_constraint_keeps_pending() {
         pods.iter().find(|(_, pod)| pod.label(LABEL_ZONE) == Some("b")).expect("a pod");
     kubernetes::delete(site.stage.kubeconfig(), member);
     site.wait_until(member, LiveObject::is_unschedulable);
+    assert!(site.run(&["plan"], 0).contains("To avoid the restart, add a node to zone b"));
+    site.add_node("b2");
+    site.wait_until(member, LiveObject::is_serving);
+    assert!(site.run(&["plan"], 0).contains("0 to change"));
 
+    let (member, _) =
+        pods.iter().find(|(_, pod)| pod.label(LABEL_ZONE) == Some("c")).expect("a pod");
+    kubernetes::delete(site.stage.kubeconfig(), member);
+    site.wait_until(member, LiveObject::is_unschedulable);
     site.run(&APPLY, 0);
     assert_eq!(site.zones("data"), "aabbcc");
     site.run(&["plan", "--detailed-exitcode"], 0);

@@ -123,7 +123,7 @@ fn zone_policy(input: PoolInput<'_>, manifest: &Value) -> ZonePolicy {
     let is_required = zones.can_be_even() && (was_required || places_members);
     // Once a volume is in a zone, a free node in another zone can keep its member Pending.
     let is_relaxed_now = was_required && !is_required;
-    let justifies_restart = places_members || is_relaxed_now || layout.has_stranded_member();
+    let justifies_restart = places_members || is_relaxed_now || layout.stranded_member().is_some();
     let shares_nodes = justifies_restart && zones.needs_shared_nodes();
     ZonePolicy { is_required, shares_nodes }
 }

@@ -206,13 +206,13 @@ impl<'a> PoolLayout<'a> {
         member.reaches(node) && self.mismatch(node).is_none() && self.broken_rule(node).is_none()
     }
 
-    /// True if a member is Pending because other members fill every node that can mount its
+    /// Returns a member that is Pending because other members fill every node that can mount its
     /// volumes. A new member can take such a node while the member restarts.
-    pub fn has_stranded_member(&self) -> bool {
+    pub fn stranded_member(&self) -> Option<&PlacedMember<'a>> {
         let is_filled = |node: &LiveObject| {
             self.broken_rule(node).is_some_and(|rule| rule.level == Spread::Node)
         };
-        self.members.iter().any(|member| {
+        self.members.iter().find(|member| {
             if member.is_new() || !member.pod.is_some_and(LiveObject::is_unschedulable) {
                 return false;
             }

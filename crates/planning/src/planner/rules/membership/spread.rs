@@ -44,6 +44,9 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     if spread != Spread::Zone {
         return found;
     }
+    if let Some(note) = stranded_note(input, pool) {
+        found.note_for([set], note);
+    }
     let is_changed = grows || pool.live_replicas() != i64::from(pool.replicas());
     if let Some(uneven) = is_changed.then(|| uneven_volumes(&layout)).flatten() {
         let text = format!("Warning: after this apply, {}: {}.", pool.address, uneven.reason);
@@ -74,6 +77,26 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
         );
     }
     found
+}
+
+/// Explains a restart that only frees a Pending member. A cloud may be about to replace a deleted
+/// node, which tsinfra cannot detect.
+fn stranded_note(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<String> {
+    let live = pool.live?;
+    if live.as_set().template().spread_policy() == pool.template().spread_policy() {
+        return None;
+    }
+    let current =
+        PoolLayout::new(input.observed, &pool.cluster.name, &pool.stateful_set, &live.value);
+    let member = current.stranded_member()?;
+    Some(format!(
+        "{} is Pending, because other members use every node that can mount its volume. This plan \
+         lets the members of {} share a node, which restarts them. To avoid the restart, add a \
+         node to zone {}, or wait until its lost node is replaced.",
+        member.key.name,
+        pool.address,
+        current.volume_zone(member)?
+    ))
 }
 
 /// Reports members that share a node or a zone.
