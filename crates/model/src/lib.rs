@@ -9,6 +9,7 @@ pub mod sealed;
 pub mod stack;
 pub mod inventory;
 pub mod observed;
+pub mod diagnosis;
 pub mod lock;
 pub mod backup;
 pub mod plan;

@@ -16,6 +16,7 @@ use std::fmt::Write as _;
 use problems::HealthProblem;
 use tsinfra_execution::apply::pods;
 use tsinfra_model::backup::parse_time;
+use tsinfra_model::diagnosis::pod::{is_crashing, unbound_claim};
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use tsinfra_model::observed::Observed;
@@ -319,7 +320,7 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
     match member.pod {
         Some(pod)
             if pod.is_unschedulable()
-                && pods::unbound_claim(&member.key, pod, &survey.observed).is_none() =>
+                && unbound_claim(&member.key, pod, &survey.observed).is_none() =>
         {
             Advice {
                 why: format!(
@@ -328,7 +329,7 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
                 command: invocation.command("status STACK"),
             }
         }
-        Some(pod) if pods::is_crashing(pod) || pod.is_crash_looping() => {
+        Some(pod) if is_crashing(pod) || pod.is_crash_looping() => {
             let failed_node =
                 member.node.filter(|_| member.live_node().is_some_and(|node| !node.is_ready()));
             Advice {

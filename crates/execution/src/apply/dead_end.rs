@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use db_engine::engine::host;
+use tsinfra_model::diagnosis::pod::{UnboundClaim, is_crashing, unbound_claim, why_pod_not_ready};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::{Action, Step, Until};
 use tsinfra_model::wording::seconds;
 
-use super::pods::{self, UnboundClaim};
+use super::pods;
 
 /// How long a pod may crash or stay unschedulable. The kubelet's back-off grows to 5 minutes, and a
 /// cluster autoscaler needs a few minutes to add a node.
@@ -54,16 +55,16 @@ impl DeadEnd {
     }
 
     fn of_pod(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<Self> {
-        let claim = pods::unbound_claim(key, pod, observed);
+        let claim = unbound_claim(key, pod, observed);
         let is_provisioning = matches!(claim, Some(UnboundClaim::Provisioning { .. }));
         let (patience, is_current) = match pod {
             _ if pod.is_terminating() || is_provisioning => return None,
             _ if pod.as_pod().lacks_image() => (PULL_PATIENCE, true),
-            _ if pod.is_unschedulable() || pods::is_crashing(pod) => (POD_PATIENCE, true),
+            _ if pod.is_unschedulable() || is_crashing(pod) => (POD_PATIENCE, true),
             _ if pod.is_crash_looping() => (POD_PATIENCE, false),
             _ => return None,
         };
-        let (_, why) = pods::why_pod_not_ready(key, pod, observed)?;
+        let why = why_pod_not_ready(key, pod, observed)?.why;
         Some(Self { pod: Some(key.clone()), patience, is_current, why: why + &pods::log_tail(pod) })
     }
 

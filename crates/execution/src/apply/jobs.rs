@@ -2,13 +2,13 @@
 //! how to fix a failure.
 
 use serde_json::Value;
+use tsinfra_model::diagnosis::pod::{PodProblem, why_pod_not_ready};
 use tsinfra_model::k8s::object::{Kind, LABEL_TASK, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed, WarningEvent};
 use tsinfra_model::plan::actions::job::{self, NodeDirectory, TASK_PREPARE};
 use tsinfra_model::world::StepOutput;
 
-use super::pods;
 use super::step_progress::StepProgress;
 
 /// The prefix that Kubernetes adds to an aggregated event.
@@ -45,13 +45,13 @@ fn why(job: &ObjectKey, observed: &Observed) -> Option<String> {
     // Skip terminated pods: they are not ready, but they are not starting either.
 
     let pods = observed.pods_of(job).filter(|(_, pod)| termination(pod).is_none());
-    let mut reasons: Vec<(u8, String)> =
-        pods.filter_map(|(key, pod)| pods::why_pod_not_ready(key, pod, observed)).collect();
+    let mut reasons: Vec<PodProblem> =
+        pods.filter_map(|(key, pod)| why_pod_not_ready(key, pod, observed)).collect();
     reasons.sort();
     let exit_reason = observed
         .pods_of(job)
         .find_map(|(key, pod)| Some(format!("{}: {}", key.name, exit_message(pod)?)));
-    let pod_reason = reasons.into_iter().next().map(|(_, reason)| reason).or(exit_reason);
+    let pod_reason = reasons.into_iter().next().map(|problem| problem.why).or(exit_reason);
     pod_reason.or_else(|| creation_error(job, observed))
 }
 

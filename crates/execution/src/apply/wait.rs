@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::drivers::terms_for_member;
 use db_engine::engine::{Topology, host};
+use tsinfra_model::diagnosis::pod::{PodProblemKind, why_pod_not_ready};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::{DatabaseView, LiveObject, Observed, ReadScope};
@@ -180,9 +181,8 @@ fn pod_deletion_progress(set: &ObjectKey, observed: &Observed) -> StepProgress {
 
 /// The specific reason that a terminating pod has not stopped, if one is known.
 fn why_not_stopped(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<String> {
-    let (rank, why) =
-        pods::why_pod_not_ready(key, pod, observed).filter(|_| pod.is_terminating())?;
-    (rank == 0).then_some(why)
+    let problem = why_pod_not_ready(key, pod, observed).filter(|_| pod.is_terminating())?;
+    (problem.kind == PodProblemKind::Failed).then_some(problem.why)
 }
 
 fn deletion_progress(object: &ObjectKey, observed: &Observed) -> StepProgress {
@@ -291,8 +291,8 @@ fn why_not_replaced(pod: &ObjectKey, uid: &str, observed: &Observed) -> Option<S
         Some(live) if live.uid() == uid => Some(format!("{} is stopping", pod.name)),
         Some(live) if live.is_serving() => None,
         Some(live) => {
-            let why = pods::why_pod_not_ready(pod, live, observed);
-            Some(why.map_or_else(|| format!("{} is starting", pod.name), |(_, why)| why))
+            let why = why_pod_not_ready(pod, live, observed);
+            Some(why.map_or_else(|| format!("{} is starting", pod.name), |problem| problem.why))
         }
         None => Some(format!("{} does not exist yet", pod.name)),
     }
@@ -316,10 +316,10 @@ fn why_unready(addresses: &BTreeSet<String>, observed: &Observed) -> Vec<String>
     let names: BTreeSet<&str> = addresses.iter().map(|address| host(address)).collect();
     let members = observed.of_kind(Kind::Pod).filter(|(key, _)| names.contains(key.name.as_str()));
     let reasons = members.filter_map(|(key, pod)| {
-        let (rank, why) = pods::why_pod_not_ready(key, pod, observed)?;
-        Some((rank, key.name.as_str(), why))
+        let problem = why_pod_not_ready(key, pod, observed)?;
+        Some((problem.kind, key.name.as_str(), problem.why))
     });
-    let mut reasons: Vec<(u8, &str, String)> = reasons.collect();
+    let mut reasons: Vec<_> = reasons.collect();
     reasons.sort();
     pods::merge_reasons(reasons.into_iter().map(|(_, name, why)| (name, why)))
 }
@@ -363,11 +363,12 @@ fn join_progress<'a>(
     // The database reports only that a member is unreachable. Its pod may show the cause.
     let why = |(name, message): (&'a str, String)| {
         let pod_reason =
-            pods.get(name).and_then(|(key, pod)| pods::why_pod_not_ready(key, pod, observed));
-        let (rank, why) = pod_reason.unwrap_or((u8::MAX, message));
-        (rank, name, why)
+            pods.get(name).and_then(|(key, pod)| why_pod_not_ready(key, pod, observed));
+        let kind = pod_reason.as_ref().map(|problem| problem.kind);
+        // A pod's problem sorts before the database's message.
+        ((kind.is_none(), kind), name, pod_reason.map_or(message, |problem| problem.why))
     };
-    let mut missing: Vec<(u8, &str, String)> = down.into_iter().map(why).collect();
+    let mut missing: Vec<_> = down.into_iter().map(why).collect();
     missing.sort();
     // While a member is down, its groups may have no leader until it recovers.
     let all_running = missing.is_empty() && topology.all_running();

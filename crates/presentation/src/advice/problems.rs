@@ -1,7 +1,9 @@
 //! Finds problems with a stack's members and databases in the observed state.
 
 use db_engine::engine::{MemberState, host};
-use tsinfra_execution::apply::pods;
+use tsinfra_model::diagnosis::pod::{
+    PodProblem, PodProblemKind, creation_error, why_pod_not_ready,
+};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::names::NameIndex;
@@ -12,10 +14,6 @@ use tsinfra_planning::model::pool::PoolModel;
 use tsinfra_planning::survey::StackSurvey;
 
 use super::health;
-
-/// The threshold for the ranks of [`pods::why_pod_not_ready`]: from this rank up, an unready pod
-/// shows no error.
-const STARTING_RANK: u8 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct HealthProblem {
@@ -136,16 +134,18 @@ fn volume_problem(member: &MemberModel<'_>, observed: &Observed) -> Option<Healt
 }
 
 fn pod_problems(pool: &PoolModel<'_>, observed: &Observed, now: &str) -> Vec<HealthProblem> {
-    let create_failure = pods::creation_error(&pool.stateful_set, observed);
+    let create_failure = creation_error(&pool.stateful_set, observed);
     let problem = |member: &MemberModel<'_>| {
         let pod = &member.key;
         let is_replica = i64::from(member.ordinal) < pool.live_replicas();
         let (why, is_transient) = match (member.pod, &create_failure) {
             (Some(live), _) => {
-                let (rank, why) = pods::why_pod_not_ready(pod, live, observed)?;
-                match health::stalled_pod(pod, live, now).filter(|_| rank >= STARTING_RANK) {
+                let PodProblem { kind, why } = why_pod_not_ready(pod, live, observed)?;
+                match health::stalled_pod(pod, live, now)
+                    .filter(|_| kind >= PodProblemKind::Starting)
+                {
                     Some(why) => (why, false),
-                    None => (why, rank >= STARTING_RANK),
+                    None => (why, kind >= PodProblemKind::Starting),
                 }
             }
             (None, Some(why)) => (format!("{} does not exist: {why}", pod.name), false),

@@ -1,7 +1,7 @@
 //! The advice for an unfinished upgrade: the way forward and the way back.
 
 use db_engine::cluster::version_numbers;
-use tsinfra_execution::apply::pods;
+use tsinfra_model::diagnosis::pod::{is_crashing, why_pod_not_ready};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::invocation::{Invocation, kubectl};
@@ -59,10 +59,10 @@ fn failing_member(
         if upgrade.is_behind(name) || !has_node {
             return None;
         }
-        let (_, why) = pods::why_pod_not_ready(&member.key, pod, observed)?;
+        let why = why_pod_not_ready(&member.key, pod, observed)?.why;
         let (what, arguments) = match upgrade::started_version(pod) {
             None => ("events", format!("describe pod {name}")),
-            Some(_) if pods::is_crashing(pod) => ("log", format!("logs {name} --previous")),
+            Some(_) if is_crashing(pod) => ("log", format!("logs {name} --previous")),
             Some(_) => ("log", format!("logs {name}")),
         };
         let command = kubectl(&connection(stack), &stack.namespace, &arguments);

@@ -11,7 +11,7 @@ use comfy_table::{Table, presets};
 use db_engine::cluster::VolumeContent;
 use db_engine::engine::{EngineTerms, Topology, host};
 use serde_json::{Value, json};
-use tsinfra_execution::apply::pods;
+use tsinfra_model::diagnosis::pod::{PodProblem, why_pod_not_ready};
 use tsinfra_model::k8s::object::LABEL_STACK;
 use tsinfra_model::lock::StackLock;
 use tsinfra_model::observed::shutdown::Shutdown;
@@ -79,10 +79,10 @@ impl MemberRow {
         let name = member.key.name.clone();
         let entry = member.listed.map(|(_, entry)| entry);
         let title = pool.map(|pool| pool.title).or(entry.map(|entry| entry.kind.as_str()));
-        let pod = match member.pod.map(|pod| pods::why_pod_not_ready(&member.key, pod, observed)) {
+        let pod = match member.pod.map(|pod| why_pod_not_ready(&member.key, pod, observed)) {
             None => NO_POD.to_owned(),
             Some(None) => "ready".to_owned(),
-            Some(Some((_, why))) => {
+            Some(Some(PodProblem { why, .. })) => {
                 why.trim_start_matches(&name).trim_start_matches([':', ' ']).to_owned()
             }
         };

@@ -1,0 +1,4 @@
+//! Classifies observed pods, members and volumes. Each condition carries its evidence, and a state
+//! that no rule recognizes is never healthy.
+
+pub mod pod;
