@@ -4,6 +4,7 @@
 //! The caller supplies the approver and receives events, so a terminal, a test or a daemon can
 //! drive the same loop.
 
+mod after_restart;
 pub mod drill;
 pub mod follow_up;
 pub mod journal;
@@ -185,6 +186,9 @@ impl Reconciler<'_> {
         let mut plan = Box::pin(self.plan_with_lookups(&mut request)).await?;
         plan = self.with_estimate(&request, plan).await;
         let mut end = self.approve_and_execute(&plan, can_replan.then_some(&request)).await;
+        if operation.is_restart() && end == ReconcileEnd::Complete && self.limits.repair.is_none() {
+            return Ok(Box::pin(self.empty_compute_members(&request, plan)).await);
+        }
         for round in 1..=if is_maintenance { MAINTENANCE_PLANS_MAX } else { REPLANS_MAX } {
             if !has_follow_ups || end != ReconcileEnd::Complete || plan.steps.is_empty() {
                 break;

@@ -32,7 +32,7 @@ pub use protocol::{
 };
 pub use releases::{DowngradeSupport, Releases, UpgradeError};
 pub use replication::{LagSource, Replication, Setting, UNCLEAN_STOP};
-pub use settings::{EngineSettings, InvalidSetting};
+pub use settings::{DiskReserve, EngineSettings, InvalidSetting, ReserveSize};
 pub use stack_keys::{CountKey, CountKind, DatabaseKeys, EngineCount, OptionConflict};
 pub use topology_queries::{Outage, OutageCause, ResponseError, TopologyQueries};
 pub use workloads::{RegionBuffers, StopDelay, Workloads};

@@ -4,6 +4,7 @@ mod advice;
 mod arguments;
 mod backups;
 mod confirmation;
+mod diagnosis;
 mod directories;
 mod disks;
 mod documented;

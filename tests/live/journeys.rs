@@ -1,5 +1,6 @@
 //! End-to-end scenarios. Each runs on the sandbox and on Kubernetes, and its function name selects the expected transcript.
 
+mod csi_failures;
 mod kaiwudb;
 mod maintenance;
 mod two_volumes;
@@ -8,6 +9,7 @@ mod tdengine;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use csi_failures::{offline, oversized};
 use kaiwudb::nodes;
 use maintenance::{stopping, vacating};
 use serde_json::json;
@@ -60,7 +62,7 @@ macro_rules! journeys {
 journeys!(
     stopping, vacating, growing, expanding, apart, shrinking, exchanging, replaced, keeping,
     prepared, recycled, returning, dnodes, nodes, freeing, refused, saved, killed, waiting, locked,
-    corrected, moved, elastic, retaining,
+    corrected, moved, elastic, retaining, offline, oversized,
 );
 
 const CLOUD: &str = include_str!("stacks/cloud.toml");

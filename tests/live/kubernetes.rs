@@ -28,7 +28,7 @@ const CONTROLLER_DELAY: Duration = Duration::from_secs(4);
 /// The shared control plane. Creating this value moves the calling thread into its network namespace.
 pub(crate) struct KubernetesEnv {
     folder: TempDir,
-    kubeconfig: PathBuf,
+    pub(crate) kubeconfig: PathBuf,
     /// The user that runs tsinfra, if it differs from the user in `kubeconfig`.
     user: Option<RestrictedUser>,
     twin: &'static Twin,

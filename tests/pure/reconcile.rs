@@ -29,17 +29,17 @@ fn retaining(extra: &str) -> Stack {
 }
 
 /// A caller of `reconcile`.
-struct TestCaller<'a> {
-    world: &'a Sandbox,
-    operation: Operation,
+pub(crate) struct TestCaller<'a> {
+    pub(crate) world: &'a Sandbox,
+    pub(crate) operation: Operation,
     /// The number of plans to approve.
-    approvals: usize,
+    pub(crate) approvals: usize,
     /// Receives each event and the stop flag.
-    on_event: &'a dyn Fn(ReconcileEvent<'_>, &AtomicBool),
+    pub(crate) on_event: &'a dyn Fn(ReconcileEvent<'_>, &AtomicBool),
 }
 
 impl<'a> TestCaller<'a> {
-    fn new(world: &'a Sandbox) -> Self {
+    pub(crate) fn new(world: &'a Sandbox) -> Self {
         Self { world, operation: Operation::Apply, approvals: usize::MAX, on_event: &|_, _| () }
     }
 
@@ -85,7 +85,7 @@ impl<'a> TestCaller<'a> {
         (plan, end, log.take().join(" "))
     }
 
-    fn expect(&self, stack: &Stack, end: ReconcileEnd, events: &str) -> Plan {
+    pub(crate) fn expect(&self, stack: &Stack, end: ReconcileEnd, events: &str) -> Plan {
         let (plan, actual, log) = self.run(stack);
         assert_eq!((actual, log.as_str()), (end, events));
         plan

@@ -2,3 +2,7 @@
 //! that no rule recognizes is never healthy.
 
 pub mod pod;
+pub mod affinity;
+pub mod claim;
+pub mod volume;
+pub mod member;

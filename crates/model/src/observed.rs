@@ -84,8 +84,7 @@ pub struct Observed {
     /// The usage of each requested volume by PVC, or the reason why it is unknown.
     #[serde(skip)]
     pub usage: BTreeMap<ObjectKey, Result<usage::VolumeUsage, String>>,
-    /// The time of the observation in Unix seconds. Set only with `usage`, and for a stack with
-    /// backups, whose ages a plan shows.
+    /// The time of the observation in Unix seconds. Set only by a survey of the whole stack.
     #[serde(skip)]
     pub time: i64,
     /// The stack's state.
@@ -489,7 +488,7 @@ impl Observed {
     }
 
     /// Returns the name of a PVC's volume if that volume is being deleted.
-    pub fn terminating_volume<'a>(&self, claim: &'a LiveObject) -> Option<&'a str> {
+    pub(crate) fn terminating_volume<'a>(&self, claim: &'a LiveObject) -> Option<&'a str> {
         let name = claim.as_claim().volume_name()?;
         let volume = self.objects.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name))?;
         volume.is_terminating().then_some(name)

@@ -5,6 +5,7 @@ pub mod member;
 pub mod pool;
 pub mod cluster;
 pub mod upgrade;
+pub mod concerns;
 
 use std::collections::BTreeMap;
 

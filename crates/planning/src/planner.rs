@@ -29,7 +29,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{backup_changes, releases, replication, setting_changes};
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{
-    capacity, down_members, failed_members, memory, region_memory, restarts,
+    capacity, down_members, failed_members, health, memory, region_memory, restarts,
 };
 use crate::planner::rules::objects::{
     admission, consent, job_images, omissions, renamed, warnings,
@@ -85,6 +85,7 @@ fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
         draft.findings.merge(region_memory::refuse(input, &draft.changes));
         draft.findings.merge(memory::warn(input, draft));
         draft.findings.merge(capacity::warn(input));
+        draft.findings.merge(health::warn(input, draft));
         draft.findings.merge(omissions::warn_forgotten_inputs(input, &draft.changes));
         draft.findings.merge(releases::check(input, &draft.changes));
         for message in interference_warnings(input.stack, input.desired, input.observed) {

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::drivers::driver;
 use db_engine::engine::{Login, Topology};
 use futures_util::{StreamExt, stream};
-use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
 use tsinfra_model::plan::graph::DependencyCycle;
 use tsinfra_model::plan::operation::Operation;
@@ -112,9 +112,7 @@ pub async fn observe(
         observed = read(&stack).await?;
     }
     observed.inherited_names = Some(stack.names.clone()).filter(|names| names != observed.names());
-    if !stack.backups.is_empty() {
-        observed.time = tsinfra_model::backup::unix_seconds(&world.timestamp());
-    }
+    observed.time = world.now();
     let desired = desired::build(&stack, &observed);
     Ok(StackSurvey { stack, naming, desired, observed })
 }
@@ -162,6 +160,12 @@ pub async fn observe_for_plan(
     let backs_up = survey.stack.backups.values().any(|backup| backup.before_risky_steps);
     if purpose == PlanPurpose::Apply || purpose == PlanPurpose::Destroy && backs_up {
         metrics::read(world, &survey.desired, &mut survey.observed).await?;
+    }
+    if operation.is_restart() {
+        let objects = survey.desired.objects.iter_mut();
+        for (set, object) in objects.filter(|(key, _)| key.kind == Kind::StatefulSet) {
+            desired::stateful_set::postpone_new_sizes(object, set, &survey.observed);
+        }
     }
     // Only an apply restores `spread`.
     if *operation != Operation::Apply {

@@ -1,5 +1,6 @@
 //! Suggests the next command for a problem that neither Kubernetes nor a running apply will fix.
 
+pub mod alerts;
 pub mod backups;
 mod certificates;
 pub mod disks;
@@ -27,6 +28,7 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step};
 use tsinfra_model::plan::{Connection, Plan, Refusal};
 use tsinfra_model::stack::Stack;
+use tsinfra_planning::model::concerns::memory_fix;
 use tsinfra_planning::planner::facts::objects::ownership;
 use tsinfra_planning::planner::rules::databases::login;
 use tsinfra_planning::survey::{StackSurvey, connection};
@@ -36,6 +38,20 @@ pub struct Advice {
     /// A description of the problem, in full sentences.
     pub why: String,
     pub command: String,
+}
+
+pub struct StatusAlert {
+    /// Identifies the cause, whatever its current figures.
+    pub key: String,
+    pub advice: Advice,
+    /// False if the cause may resolve automatically.
+    pub is_lasting: bool,
+}
+
+impl StatusAlert {
+    pub fn message(&self) -> String {
+        format!("{} `{}`.", self.advice.why, self.advice.command)
+    }
 }
 
 /// The sentence that precedes the command for a member that may still recover.
@@ -120,10 +136,9 @@ pub fn next(
         return Some(Advice { why: why.to_owned(), command: invocation.command("adopt STACK") });
     }
     let for_problem = upgrade::next(survey, plan, invocation, for_problem);
-    let shortage = || Some(disks::shortages(survey, invocation).into_iter().next()?.advice);
-    let for_problem = for_problem
-        .or_else(shortage)
-        .or_else(|| tolerance::promise::next(survey, plan, invocation));
+    let alert = || Some(alerts::all(survey, invocation).into_iter().next()?.advice);
+    let for_problem =
+        for_problem.or_else(alert).or_else(|| tolerance::promise::next(survey, plan, invocation));
     for_problem.or_else(|| backups::next(survey, invocation))
 }
 
@@ -327,6 +342,15 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
                     "{why}. Add a node that can run the pod, or uncordon one. Then check again:"
                 ),
                 command: invocation.command("status STACK"),
+            }
+        }
+        Some(pod)
+            if !pod.is_ready()
+                && pod.as_pod().main_status().is_some_and(|main| main.was_oom_killed()) =>
+        {
+            Advice {
+                why: format!("{why}. The member ran out of memory. {}", memory_fix(pool)),
+                command: invocation.command("apply STACK"),
             }
         }
         Some(pod) if is_crashing(pod) || pod.is_crash_looping() => {

@@ -439,8 +439,8 @@ impl World for Sandbox {
             Action::DeleteCompletedJob { job, labels } => {
                 requests::delete(cluster, job, |live| job::completed_uid(job, live, labels))
             }
-            Action::Expand { claim, uid, volume, to, .. } => patch_with(cluster, claim, |live| {
-                expansion::expand_patch(claim, live, uid, volume, to)
+            Action::Expand { claim, uid, volume, from, to } => patch_with(cluster, claim, |live| {
+                expansion::expand_patch(claim, live, uid, volume, from, to)
             }),
             Action::Scale { object: key, uid, from, to } => {
                 patch_with(cluster, key, |live| scale::scale_patch(key, live, uid, *from, *to))

@@ -20,6 +20,11 @@ pub trait EngineSettings {
         Ok(())
     }
 
+    /// Returns the free space below which a member rejects writes, if the engine has such a limit.
+    fn disk_reserve(&self, _settings: &BTreeMap<String, String>) -> Option<DiskReserve> {
+        None
+    }
+
     /// Checks that a release can serve TLS to its clients.
     ///
     /// # Errors
@@ -97,6 +102,31 @@ pub trait EngineSettings {
     /// `value`.
     fn has_value(&self, seen: &str, value: &str) -> bool {
         seen == value
+    }
+}
+
+/// The part of a data volume that a database keeps free.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct DiskReserve {
+    /// The setting that controls the reserve.
+    pub setting: &'static str,
+    pub size: ReserveSize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum ReserveSize {
+    Bytes(u64),
+    /// A share of the file system, from 0 to 1.
+    Share(f64),
+}
+
+impl DiskReserve {
+    /// Returns the reserved bytes of a file system of this size.
+    pub fn bytes(self, total_bytes: u64) -> u64 {
+        match self.size {
+            ReserveSize::Bytes(bytes) => bytes,
+            ReserveSize::Share(share) => (total_bytes as f64 * share) as u64,
+        }
     }
 }
 

@@ -25,6 +25,7 @@ use crate::backup::{
 use crate::engine::Topology;
 use crate::placement::layout::RegionKind;
 use crate::statement::Statement;
+use crate::topology::MemberState;
 
 const STAGING: &str = "/iotdb/data/tsinfra/backup";
 const EXPORT: &str = concat!(include_str!("files.sh"), include_str!("backup/export.sh"));
@@ -178,10 +179,18 @@ impl FileExport for Iotdb {
             }
             let holders =
                 map.layout.holders(index).iter().map(|member| &map.members[*member as usize]);
-            let holders: BTreeSet<&String> =
+            let mut holders: BTreeSet<&String> =
                 holders.filter(|member| topology.running(member).is_ok()).collect();
             if holders.is_empty() {
                 return Err(Unexportable::RegionDown { region: *id, database: database.clone() });
+            }
+            // A read-only member rejects replicated writes, so its replica is stale. If all holders
+            // are read-only, any of them may have the latest rows.
+            let is_writable =
+                |member: &&String| topology.members[*member].state == MemberState::Running;
+            let every_replica = every_replica || !holders.iter().any(is_writable);
+            if !every_replica {
+                holders.retain(is_writable);
             }
             // The region's ID selects the holder, which spreads the uploads and does not change
             // with the leader.

@@ -4,7 +4,7 @@ mod online;
 
 use std::collections::BTreeMap;
 
-use crate::engine::{EngineSettings, InvalidSetting, Unsupported};
+use crate::engine::{DiskReserve, EngineSettings, InvalidSetting, ReserveSize, Unsupported};
 use crate::iotdb::Iotdb;
 use crate::iotdb::workload::tls;
 use crate::statement::Statement;
@@ -33,7 +33,14 @@ impl EngineSettings for Iotdb {
 
     fn check_setting_value(&self, setting: &str, value: &str) -> Result<(), InvalidSetting> {
         check_rpc_address(setting, value)?;
+        check_fixed_value(setting, value)?;
         check_persistent_dir(setting, value)
+    }
+
+    fn disk_reserve(&self, settings: &BTreeMap<String, String>) -> Option<DiskReserve> {
+        let setting = "disk_space_warning_threshold";
+        let share = settings.get(setting).and_then(|value| value.parse().ok()).unwrap_or(0.05);
+        Some(DiskReserve { setting, size: ReserveSize::Share(share) })
     }
 
     fn check_tls(&self, version: &str) -> Result<(), Unsupported> {
@@ -64,6 +71,30 @@ fn check_rpc_address(setting: &str, value: &str) -> Result<(), InvalidSetting> {
         "use \"{ALL_INTERFACES}\" for port forwarding, or \"{POD_DNS_NAME}\" for client \
          redirection and subscriptions"
     )))
+}
+
+/// The consensus classes that exist in only one package (`ConsensusFactory` in apache/iotdb).
+const CONSENSUS_CLASSES: [&str; 3] = [
+    "org.apache.iotdb.consensus.ratis.RatisConsensus",
+    "org.apache.iotdb.consensus.iot.IoTConsensus",
+    "org.apache.iotdb.consensus.simple.SimpleConsensus",
+];
+
+/// Rejects a value with which no member can start, because a fixed setting cannot be corrected.
+/// Other editions have more consensus classes, so only a misspelling of a known one is rejected.
+fn check_fixed_value(setting: &str, value: &str) -> Result<(), InvalidSetting> {
+    let value = value.trim();
+    if setting == "timestamp_precision" && !["ms", "us", "ns"].contains(&value) {
+        return Err(InvalidSetting::new("use \"ms\", \"us\" or \"ns\""));
+    }
+    if !setting.ends_with("_consensus_protocol_class") {
+        return Ok(());
+    }
+    let short_name = |class: &str| class.rsplit('.').next().map(str::to_lowercase);
+    match CONSENSUS_CLASSES.into_iter().find(|class| short_name(class) == short_name(value)) {
+        Some(class) if class != value => Err(InvalidSetting::new(format!("use \"{class}\""))),
+        _ => Ok(()),
+    }
 }
 
 const PERSISTENT_DIRS: [&str; 8] = [

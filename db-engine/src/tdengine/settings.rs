@@ -5,7 +5,9 @@
 //! (`source/util/src/tenv.c` of taosdata/TDengine at f06cf229; observed on 3.3.7.5). It silently
 //! ignores unknown names.
 
-use crate::engine::{EngineSettings, InvalidSetting, Unsupported};
+use std::collections::BTreeMap;
+
+use crate::engine::{DiskReserve, EngineSettings, InvalidSetting, ReserveSize, Unsupported};
 use crate::tdengine::{Tdengine, globals, releases};
 
 /// The setting names that `SHOW DNODE 1 VARIABLES` lists in 3.3.7.5, plus their former `s3…` names
@@ -26,6 +28,17 @@ impl EngineSettings for Tdengine {
             } else {
                 rule
             }
+        })
+    }
+
+    /// The default is in `tglobal.c` of taosdata/TDengine.
+    fn disk_reserve(&self, settings: &BTreeMap<String, String>) -> Option<DiskReserve> {
+        let setting = "minimalDataDirGB";
+        let declared = settings.iter().find(|(name, _)| name.eq_ignore_ascii_case(setting));
+        let gibibytes: f64 = declared.and_then(|(_, value)| value.parse().ok()).unwrap_or(2.0);
+        Some(DiskReserve {
+            setting,
+            size: ReserveSize::Bytes((gibibytes * f64::from(1 << 30)) as u64),
         })
     }
 

@@ -41,7 +41,7 @@ Examples:
   tsinfra status stack.toml --without zone-a
 
 The POD column shows `ready`, or the reason that the pod is not ready. The USED column shows how
-full each volume is, and the days until it is 95% full. The DATABASE column shows the member's ID
+full each volume is, and the days until writes can fail. The DATABASE column shows the member's ID
 and state as reported by the database. If the stack needs attention, the last line is the command
 to run next.";
 
@@ -70,6 +70,7 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
     let world = env.open(stack, AccessMode::ReadOnly)?;
     let extend_scope = |scope: &mut ReadScope| {
         scope.events_in = Some(stack.namespace.clone());
+        scope.volume_events = true;
         scope.nodes = !scope.lists.iter().any(|list| list.kind == Kind::Node);
         scope.gets.push(StackLock::key(&stack.namespace, &stack.name));
         scope.gets.extend(advice::unattended::keys(stack));
@@ -115,11 +116,11 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
     let next = next.or_else(|| runs.as_ref()?.next(stack, &source.invocation));
     let warnings = spread::report::warnings(stack, desired, observed).into_iter();
     // A full volume may be the cause of the problem that the advice is about.
-    let shortages = advice::disks::shortages(&survey, &source.invocation).into_iter();
-    let shortages = shortages.filter(|shortage| Some(&shortage.advice) != next.as_ref());
+    let alerts = advice::alerts::all(&survey, &source.invocation).into_iter();
+    let alerts = alerts.filter(|alert| Some(&alert.advice) != next.as_ref());
     let warnings: Vec<String> = warnings
         .map(|warning| warning.text)
-        .chain(shortages.map(|shortage| shortage.message()))
+        .chain(alerts.map(|alert| alert.message()))
         .chain(advice::backups::unfinished_restores(stack, observed))
         .chain(advice::backups::degraded(&survey))
         .chain(other_fixes)

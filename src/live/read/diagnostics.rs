@@ -1,7 +1,7 @@
 //! Reads the diagnostics that explain why a step is still waiting: warning events, and the Nodes of
 //! pods that are not Ready.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -11,7 +11,8 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::k8s::object::ObjectKey;
+use crate::diagnosis::volume::VOLUME_EVENTS_NAMESPACE;
+use crate::k8s::object::{Kind, ObjectKey};
 use crate::k8s::views::EventView;
 use crate::live::client::errors::ApiError;
 use crate::live::client::request::{ApiClient, percent_encode};
@@ -30,6 +31,7 @@ const CACHE_TTL: Duration = Duration::from_secs(2);
 pub(crate) struct DiagnosticsCache {
     events: ResponseCache<Vec<WarningEvent>, ReadError>,
     nodes: ResponseCache<Option<LiveObject>, ApiError>,
+    are_volume_events_unreadable: Cell<bool>,
 }
 
 impl DiagnosticsCache {
@@ -42,6 +44,19 @@ impl DiagnosticsCache {
     ) -> Result<Vec<WarningEvent>, ReadError> {
         let Some(namespace) = namespace else { return Ok(Vec::new()) };
         self.events.read(namespace, may_lag, events(api, namespace)).await
+    }
+
+    /// Returns the warning events of PersistentVolumes. They are outside the stack's namespace, so
+    /// the user may lack the permission. A failed read is not repeated.
+    pub(crate) async fn volume_events(&self, api: &ApiClient, may_lag: bool) -> Vec<WarningEvent> {
+        if self.are_volume_events_unreadable.get() {
+            return Vec::new();
+        }
+        let read = self.events(api, Some(VOLUME_EVENTS_NAMESPACE), may_lag).await;
+        self.are_volume_events_unreadable.set(read.is_err());
+        let mut events = read.unwrap_or_default();
+        events.retain(|event| event.kind == Kind::PersistentVolume.as_str());
+        events
     }
 
     /// Reads the Nodes of pods that are not Ready. Each is read by name, because the cluster may

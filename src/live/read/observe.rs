@@ -107,6 +107,9 @@ impl Observer {
         if scope.nodes && !api.nodes_forbidden.load(Ordering::Relaxed) {
             observed.objects.extend(all_nodes(api).await);
         }
+        if scope.volume_events {
+            observed.events.extend(self.diagnostics.volume_events(api, scope.allow_cached).await);
+        }
         if scope.has_pods() {
             observed.suspect_nodes =
                 self.diagnostics.nodes(api, &observed, scope.allow_cached).await;

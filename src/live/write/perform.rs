@@ -84,8 +84,9 @@ pub(crate) async fn perform(
             merge_patch(api, "starting", key, IfMissing::Stale, &compute_patch).await
         }
         Action::DeleteCompletedJob { job, labels } => delete_finished_job(api, job, labels).await,
-        Action::Expand { claim: key, uid, volume, to, .. } => {
-            let compute_patch = |live: &Value| expansion::expand_patch(key, live, uid, volume, to);
+        Action::Expand { claim: key, uid, volume, from, to } => {
+            let compute_patch =
+                |live: &Value| expansion::expand_patch(key, live, uid, volume, from, to);
             merge_patch(api, "expanding", key, IfMissing::Stale, &compute_patch).await
         }
         Action::Scale { object: key, uid, from, to } => {

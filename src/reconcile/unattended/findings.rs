@@ -8,6 +8,7 @@ use super::members;
 use super::situation::{Situation, Skip};
 use crate::advice::{self, Advice};
 use crate::backup::format_time;
+use crate::diagnosis::member::MemberCondition;
 use crate::inventory::control::{Attention, Control};
 use crate::k8s::fields::hex;
 use crate::model::cluster::ClusterModel;
@@ -139,9 +140,9 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     let Situation { survey, plan, now, .. } = situation;
     let advice = advice::next(survey, Some(plan), &Invocation::default(), &format_time(*now));
     let backups = advice::backups::problems(survey, &Invocation::default());
-    let shortages = advice::disks::shortages(survey, &Invocation::default());
+    let alerts = advice::alerts::all(survey, &Invocation::default());
     let advice = advice.filter(|advice| {
-        !backups.contains(advice) && shortages.iter().all(|shortage| shortage.advice != *advice)
+        !backups.contains(advice) && alerts.iter().all(|alert| alert.advice != *advice)
     });
     let is_covered =
         |command: &str| ["tsinfra apply STACK", "tsinfra plan STACK"].contains(&command);
@@ -169,7 +170,10 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     causes.extend(running.filter_map(|cluster| outage(cluster, &known)));
     causes.extend(failed_schedules(situation));
     causes.extend(incomplete_backups(situation));
-    causes.extend(shortages.iter().map(|disks| Cause::transient(&disks.key, disks.message())));
+    causes.extend(alerts.iter().map(|alert| Cause {
+        is_lasting: alert.is_lasting,
+        ..Cause::transient(&alert.key, alert.message())
+    }));
     causes.extend(unmeasured_volumes(situation));
     causes
 }
@@ -179,6 +183,9 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
 fn outage(cluster: &ClusterModel<'_>, known: &str) -> Option<Cause> {
     // A member that the stack only declares is not down.
     let existing = members::down(cluster).into_iter().filter(|member| member.pod.is_some());
+    // A read-only member has its own alert.
+    let existing =
+        existing.filter(|member| !matches!(member.condition(), MemberCondition::ReadOnly { .. }));
     let down: Vec<&str> = existing.map(|member| member.key.name.as_str()).collect();
     let key = format!("down {}", digest(down.iter().copied()));
     let message = format!(

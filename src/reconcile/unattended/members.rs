@@ -3,10 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::desired::{DesiredCluster, storage};
+use db_engine::engine::DiskReserve;
+
+use crate::desired::DesiredCluster;
+use crate::diagnosis::member::MemberCondition;
 use crate::inventory::control::Control;
 use crate::inventory::history::{CommandKind, History};
-use crate::k8s::object::{Kind, ObjectKey};
+use crate::k8s::object::ObjectKey;
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::observed::{LiveObject, Observed};
@@ -47,21 +50,16 @@ pub(super) fn failed(survey: &StackSurvey) -> Vec<FailedMember<'_>> {
     let responding = model.clusters.iter().filter(|cluster| cluster.topology.is_some());
     let failed = responding.filter_map(|cluster| {
         let [member] = down(cluster)[..] else { return None };
-        let lost = member.claims.iter().find(|(claim, _)| is_node_deleted(&survey.observed, claim));
-        let (fault, uid) = match lost {
-            Some((_, claim)) => (MemberFault::Lost, claim.uid()),
-            None => (MemberFault::Stuck, member.pod.filter(|pod| is_stuck(member, pod))?.uid()),
+        let (fault, uid) = match member.condition() {
+            MemberCondition::NodeLost { claim, is_deleted: true, .. } => {
+                (MemberFault::Lost, survey.observed.objects.get(claim)?.uid())
+            }
+            _ => (MemberFault::Stuck, member.pod.filter(|pod| is_stuck(member, pod))?.uid()),
         };
         let name = member.key.name.clone();
         Some(FailedMember { fault, cluster: cluster.desired, key: format!("{name}/{uid}"), name })
     });
     failed.collect()
-}
-
-fn is_node_deleted(observed: &Observed, claim: &ObjectKey) -> bool {
-    let are_nodes_known = observed.of_kind(Kind::Node).next().is_some();
-    storage::node_of_claim(observed, claim)
-        .is_some_and(|node| are_nodes_known && observed.objects.nodes_named(node).next().is_none())
 }
 
 /// A member that is starting may be replaying its log, and the kubelet already restarts one that
@@ -111,6 +109,7 @@ pub(super) struct ExpandableClaim<'a> {
     pub(super) key: &'a ObjectKey,
     pub(super) live: &'a LiveObject,
     pub(super) max_size: Quantity,
+    pub(super) reserve: Option<DiskReserve>,
 }
 
 pub(super) fn expandable_claims(survey: &StackSurvey) -> Vec<ExpandableClaim<'_>> {
@@ -122,7 +121,7 @@ pub(super) fn expandable_claims(survey: &StackSurvey) -> Vec<ExpandableClaim<'_>
             let members = pool.members.iter().take(pool.declared.nodes as usize);
             claims.extend(members.filter_map(|member| {
                 let (key, live) = member.pod.and(member.claim(content))?;
-                Some(ExpandableClaim { key, live, max_size })
+                Some(ExpandableClaim { key, live, max_size, reserve: pool.disk_reserve(content) })
             }));
         }
     }

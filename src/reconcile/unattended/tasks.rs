@@ -9,6 +9,7 @@ use crate::advice::backups::has_abandoned_drill;
 use crate::advice::disks::EXPANSION_PERCENT;
 use crate::backup::cache::KnownBackups;
 use crate::backup::summary::CLOCK_SKEW_SECONDS;
+use crate::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use crate::inventory::control::Control;
 use crate::k8s::object::ObjectKey;
 use crate::plan::actions::expansion::bytes;
@@ -175,21 +176,17 @@ fn replacement(situation: &Situation, member: &members::FailedMember<'_>) -> Wor
 }
 
 /// Returns the size for a volume that is filling up: 50% more in whole GiB, up to `max_size`. An
-/// expansion in progress keeps its size.
+/// unfinished expansion is reported, because waiting for it again would delay the backups.
 fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) -> Option<Quantity> {
-    situation
-        .survey
-        .observed
-        .usage
-        .get(claim.key)?
-        .as_ref()
-        .ok()
-        .filter(|usage| usage.percent() >= EXPANSION_PERCENT)?;
-    let (request, capacity) =
-        (claim.live.as_claim().request()?, bytes(claim.live.as_claim().capacity()?));
-    if bytes(request) > capacity {
-        return request.parse().ok();
+    let observed = &situation.survey.observed;
+    let usage = observed.usage.get(claim.key)?.as_ref().ok()?;
+    let diagnosis = ClaimDiagnosis::new(observed, claim.key, claim.live);
+    if diagnosis.condition != ClaimCondition::Settled
+        || usage.effective_percent(claim.reserve) < EXPANSION_PERCENT
+    {
+        return None;
     }
+    let capacity = bytes(diagnosis.capacity?);
     let gibibytes = capacity.saturating_add(capacity / 2).div_ceil(GIB);
     let larger: Quantity = format!("{gibibytes}Gi").parse().ok()?;
     Some(larger.min(claim.max_size)).filter(|size| size.bytes() > capacity)

@@ -28,7 +28,7 @@ import (
 	"sigs.k8s.io/kwok/pkg/utils/signals"
 )
 
-const usage = "usage: bed up --dir DIR [--machines N --images DIR] | etcd | apiserver | controller-manager | scheduler | kubelet | proxy | kwok [flags of that component]"
+const usage = "usage: bed up --dir DIR [--machines N --images DIR] | etcd | apiserver | controller-manager | scheduler | kubelet | proxy | csi-provisioner | kwok [flags of that component]"
 
 func main() {
 	if len(os.Args) < 2 {
@@ -61,6 +61,8 @@ func main() {
 		runCommand(kubelet.NewKubeletCommand(context.Background()))
 	case "proxy":
 		runCommand(proxy.NewProxyCommand())
+	case "csi-provisioner":
+		exitOn(runStorage(os.Args[1:]))
 	case "kwok":
 		exitOn(runKwok())
 	default:

@@ -69,7 +69,7 @@ func (p *plane) start(ctx context.Context, nodes, machines int, images string) e
 	if err := serveKubelet(client, pki); err != nil {
 		return fmt.Errorf("starting the fake kubelet: %w", err)
 	}
-	if err := errors.Join(p.startControllers(), p.startKwok()); err != nil {
+	if err := errors.Join(p.startControllers(), p.startKwok(), p.startStorage()); err != nil {
 		return err
 	}
 	return p.populate(ctx, client, nodes)
@@ -162,6 +162,10 @@ func (p *plane) startControllers() error {
 		p.children.start("controller-manager", p.controllerManagerFlags()),
 		p.children.start("scheduler", p.schedulerFlags()),
 	)
+}
+
+func (p *plane) startStorage() error {
+	return p.children.start("csi-provisioner", []string{p.file("kubeconfig"), p.file("volumes")})
 }
 
 func (p *plane) startKwok() error {

@@ -55,7 +55,11 @@ pub(super) fn exchanging(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
 }
 
 /// Runs tsinfra, and sends SIGINT at the first output line that matches `until`.
-fn run_and_interrupt(stage: &dyn TestEnv, arguments: &[&str], until: impl Fn(&str) -> bool) {
+pub(super) fn run_and_interrupt(
+    stage: &dyn TestEnv,
+    arguments: &[&str],
+    until: impl Fn(&str) -> bool,
+) {
     let mut program = stage.program(arguments);
     program.args(stage.target()).stdout(std::process::Stdio::piped());
     let mut program = program.spawn().expect("the binary starts");
@@ -231,7 +235,7 @@ pub(super) fn freeing(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     let seen = std::cell::RefCell::new(String::new());
     run_and_interrupt(stage, &["destroy", "--auto-approve"], |line| {
         seen.borrow_mut().extend([" ", line.trim()]);
-        seen.borrow().contains("is Failed") && line.contains(reason)
+        seen.borrow().contains("still holds its data") && line.contains(reason)
     });
     let exists = |volume: &ObjectKey| {
         let seen = stage.observe(&ReadScope { gets: vec![volume.clone()], ..ReadScope::default() });

@@ -4,10 +4,13 @@ use db_engine::engine::{Topology, host};
 use db_engine::placement::replica_map::Load;
 use db_engine::statement::{Answer, Statement};
 use tsinfra::plan::step::Step;
+use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent};
+use tsinfra::survey::requested;
 
 use super::missing_volumes::changed;
 use super::vgroup_migration::topology;
 use super::*;
+use crate::reconcile::TestCaller;
 
 const ELASTIC: &str = include_str!("../../../stacks/iotdb-elastic.toml");
 const QUERY: &str = "history-query-0";
@@ -37,6 +40,23 @@ fn send_statement(world: &Sandbox, observed: &Topology, member: &str, text: &str
         database.answer(address, &resolved, now)
     });
     assert_eq!(answer, Some(Answer::Accepted));
+}
+
+fn give_region_to_compute_member(world: &Sandbox, observed: &Topology, stays_writable: bool) {
+    let (region, holders) = observed.groups.last_key_value().unwrap();
+    let query = observed.members.keys().find(|it| host(it) == QUERY).unwrap();
+    send_statement(world, observed, QUERY, "SET SYSTEM TO RUNNING ON LOCAL");
+    let from = holders.first().unwrap();
+    send_statement(
+        world,
+        observed,
+        QUERY,
+        &format!("MIGRATE REGION {region} FROM <{from}> TO <{query}>"),
+    );
+    world.modify_cluster(|cluster| cluster.advance(Duration::from_secs(60)));
+    if !stays_writable {
+        send_statement(world, observed, QUERY, "SET SYSTEM TO READONLY ON LOCAL");
+    }
 }
 
 fn status<'a>(observed: &'a Topology, member: &str) -> (&'a str, u64) {
@@ -76,21 +96,7 @@ fn compute_and_storage_scale_independently() {
 fn regions_move_off_compute_nodes() {
     for is_reverted in [true, false] {
         let (world, elastic) = (loaded(), stack(ELASTIC));
-        let observed = topology(&world, &elastic);
-        let (region, holders) = observed.groups.last_key_value().unwrap();
-        let query = observed.members.keys().find(|it| host(it) == QUERY).unwrap();
-        send_statement(&world, &observed, QUERY, "SET SYSTEM TO RUNNING ON LOCAL");
-        let from = holders.first().unwrap();
-        send_statement(
-            &world,
-            &observed,
-            QUERY,
-            &format!("MIGRATE REGION {region} FROM <{from}> TO <{query}>"),
-        );
-        rest(&world, 60);
-        if !is_reverted {
-            send_statement(&world, &observed, QUERY, "SET SYSTEM TO READONLY ON LOCAL");
-        }
+        give_region_to_compute_member(&world, &topology(&world, &elastic), is_reverted);
         let expected_status = if is_reverted { "Running" } else { "ReadOnly" };
         assert_eq!(status(&topology(&world, &elastic), QUERY), (expected_status, 1));
         let plan = apply_all(&world, &elastic);
@@ -109,7 +115,7 @@ fn regions_move_off_compute_nodes() {
 #[test]
 fn single_replica_drain_sets_running_first() {
     let single = |nodes: &str| {
-        let text = changed(ELASTIC, "schema_replication = 2", "schema_replication = 1");
+        let text = changed(ELASTIC, "schema_replication = 3", "schema_replication = 1");
         let text = changed(&text, "data_replication   = 2", "data_replication = 1");
         stack(&changed(&text, "nodes     = 2", nodes))
     };
@@ -119,4 +125,30 @@ fn single_replica_drain_sets_running_first() {
     let is_set = |step: &Step| step.title.contains("`SET SYSTEM TO RUNNING ON LOCAL`");
     assert!(plan.steps.values().any(is_set), "{plan:#?}");
     assert_settled(&world, &single("nodes = 1"));
+}
+
+#[test]
+fn restart_moves_regions_off_a_compute_member_but_applies_nothing_else() {
+    let with_new_tier = format!(
+        "{ELASTIC}\n[storage.spare]\nkind = \"csi\"\nprovisioner = \"sandbox.tsinfra.dev\"\nreclaim = \"delete\"\n"
+    );
+    for (text, regions, events) in [
+        (ELASTIC, 0, "planned approve? applied follow-up planned approve? applied"),
+        (&with_new_tier, 1, "planned approve? applied"),
+    ] {
+        let (world, wanted) = (loaded(), stack(text));
+        let (before, once) = (topology(&world, &wanted), std::sync::Once::new());
+        let operation = block_on(requested::restart(&world, &wanted, Some(QUERY))).unwrap();
+        let caller = TestCaller {
+            operation,
+            on_event: &|event, _| {
+                if matches!(event, ReconcileEvent::Applied { .. }) {
+                    once.call_once(|| give_region_to_compute_member(&world, &before, false));
+                }
+            },
+            ..TestCaller::new(&world)
+        };
+        caller.expect(&wanted, ReconcileEnd::Complete, events);
+        assert_eq!(status(&topology(&world, &wanted), QUERY), ("ReadOnly", regions));
+    }
 }

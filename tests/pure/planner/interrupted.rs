@@ -95,6 +95,7 @@ fn exchange_pool(stops: &[usize], downtime: u64) {
 
 /// The next plan sees pods that do not exist yet, PVCs that are terminating, and volumes that are not released yet.
 #[test]
+#[ignore = ".ci/run fast"]
 fn pool_exchange_resumes_before_the_controllers_react() {
     for stop in 0..70 {
         println!("interrupted after {stop} events");

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use db_engine::engine::host;
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
 use tsinfra_model::diagnosis::pod::{UnboundClaim, is_crashing, unbound_claim, why_pod_not_ready};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
@@ -15,6 +16,10 @@ use super::pods;
 /// How long a pod may crash or stay unschedulable. The kubelet's back-off grows to 5 minutes, and a
 /// cluster autoscaler needs a few minutes to add a node.
 const POD_PATIENCE: Duration = Duration::from_secs(300);
+
+/// How long an expansion may fail, or wait for its node. external-resizer's back-off grows to 5
+/// minutes.
+const EXPANSION_PATIENCE: Duration = Duration::from_secs(600);
 
 /// How long an image pull may fail. The kubelet tries four times in this period.
 const PULL_PATIENCE: Duration = Duration::from_secs(120);
@@ -32,8 +37,8 @@ pub(super) const LOGIN_PAUSE: Duration = Duration::from_secs(15);
 
 /// A problem that Kubernetes and the database do not resolve automatically.
 pub(super) struct DeadEnd {
-    /// The pod with the problem, or `None` for a rejected login.
-    pod: Option<ObjectKey>,
+    /// The pod or PVC with the problem, or `None` for a rejected login.
+    object: Option<ObjectKey>,
     patience: Duration,
     /// False while a crashing container runs, because this start may succeed.
     is_current: bool,
@@ -43,6 +48,9 @@ pub(super) struct DeadEnd {
 impl DeadEnd {
     /// Returns the first problem that keeps a waiting step from completing.
     pub(super) fn find(plan: &Plan, step: &Step, observed: &Observed) -> Option<Self> {
+        if let Until::Expanded { claim, .. } = &step.until {
+            return Self::of_expansion(claim, observed);
+        }
         let pods = observed.of_kind(Kind::Pod).filter(|(key, _)| is_awaited(&step.until, key));
         let pods = Vec::from_iter(pods);
         let Some(found) = pods.iter().find_map(|(key, pod)| Self::of_pod(key, pod, observed))
@@ -65,7 +73,30 @@ impl DeadEnd {
             _ => return None,
         };
         let why = why_pod_not_ready(key, pod, observed)?.why;
-        Some(Self { pod: Some(key.clone()), patience, is_current, why: why + &pods::log_tail(pod) })
+        Some(Self {
+            object: Some(key.clone()),
+            patience,
+            is_current,
+            why: why + &pods::log_tail(pod),
+        })
+    }
+
+    fn of_expansion(claim: &ObjectKey, observed: &Observed) -> Option<Self> {
+        let diagnosis = ClaimDiagnosis::new(observed, claim, observed.objects.get(claim)?);
+        let ClaimCondition::Expanding(state) = diagnosis.condition else { return None };
+        let why = match state {
+            ExpansionState::Growing => return None,
+            ExpansionState::Failing { .. } | ExpansionState::Rejected { .. } => state.to_string(),
+            ExpansionState::AwaitingNode => {
+                format!("{state}. The CSI driver may require a restart of the member")
+            }
+        };
+        Some(Self {
+            object: Some(claim.clone()),
+            patience: EXPANSION_PATIENCE,
+            is_current: true,
+            why,
+        })
     }
 
     fn of_login(plan: &Plan, step: &Step, observed: &Observed) -> Option<Self> {
@@ -84,11 +115,11 @@ impl DeadEnd {
             (false, true) => LOGIN_PATIENCE,
             (false, false) => Duration::ZERO,
         };
-        Some(Self { pod: None, patience, is_current: true, why })
+        Some(Self { object: None, patience, is_current: true, why })
     }
 
     pub(super) fn is_rejected_login(&self) -> bool {
-        self.pod.is_none()
+        self.object.is_none()
     }
 }
 
@@ -108,19 +139,20 @@ fn is_awaited(until: &Until, pod: &ObjectKey) -> bool {
     }
 }
 
-/// Measures how long the same pod, or the login, has had a problem.
+/// Measures how long the same object, or the login, has had a problem.
 #[derive(Default)]
 pub(super) struct DeadEndTimer {
-    pod: Option<ObjectKey>,
+    object: Option<ObjectKey>,
     since: Option<Duration>,
 }
 
 impl DeadEndTimer {
     /// Records the result of one poll. Returns the reason to end the wait, if it is time.
     pub(super) fn observe(&mut self, found: Option<&DeadEnd>, now: Duration) -> Option<String> {
-        let since = self.since.take().filter(|_| found.is_some_and(|found| found.pod == self.pod));
+        let since =
+            self.since.take().filter(|_| found.is_some_and(|found| found.object == self.object));
         let (found, since) = (found?, since.unwrap_or(now));
-        *self = Self { pod: found.pod.clone(), since: Some(since) };
+        *self = Self { object: found.object.clone(), since: Some(since) };
         let waited = seconds(found.patience.as_secs());
         (found.is_current && now >= since + found.patience).then(|| match found.patience {
             Duration::ZERO => found.why.clone(),

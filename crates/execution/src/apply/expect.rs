@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::engine::{MemberState, Topology, host};
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::observed::{
@@ -182,6 +183,7 @@ pub fn is_transient(step: &Step, observed: &Observed) -> bool {
             | Expect::ReplicasSeparated { .. }
             | Expect::DatabaseUnreachable { .. }
             | Expect::Unchanged { .. }
+            | Expect::NeverBound { .. }
             | Expect::BelongsTo { .. }
             | Expect::Gone { .. }
             | Expect::ReplicasAtMost { .. }
@@ -202,7 +204,7 @@ fn first_violation<'a>(
 fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<String> {
     if let Some(cluster) = expect.cluster() {
         let peer = || stopping_peer(expect, observed).filter(|_| is_pod_restart(action));
-        return database_violation(expect, cluster, observed).or_else(peer);
+        return database_violation(expect, action, cluster, observed).or_else(peer);
     }
     let live = observed.objects.get(expect.object());
     match (expect, live) {
@@ -239,6 +241,11 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
                 None
             }
         }
+        (Expect::NeverBound { object }, Some(live)) => {
+            let condition = ClaimDiagnosis::new(observed, object, live).condition;
+            (condition != ClaimCondition::NeverBound)
+                .then(|| format!("{object} is no longer Pending"))
+        }
         (Expect::Present { object }, live) => live
             .is_none_or(LiveObject::is_terminating)
             .then(|| format!("{object} was deleted, so a restarted member would not recover")),
@@ -265,6 +272,7 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
         (
             Expect::Unchanged { object, .. }
             | Expect::Ready { object }
+            | Expect::NeverBound { object }
             | Expect::ReplicasAtMost { object, .. }
             | Expect::BelongsTo { object, .. },
             None,
@@ -290,7 +298,12 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
 
 /// Describes how a database violates a precondition. An unreachable database violates all except
 /// `DatabaseUnreachable`.
-fn database_violation(expect: &Expect, cluster: &str, observed: &Observed) -> Option<String> {
+fn database_violation(
+    expect: &Expect,
+    action: &Action,
+    cluster: &str,
+    observed: &Observed,
+) -> Option<String> {
     let topology = match observed.databases.get(cluster) {
         Some(DatabaseView::Available(topology)) => topology,
         _ if matches!(expect, Expect::DatabaseUnreachable { .. }) => return None,
@@ -317,7 +330,14 @@ fn database_violation(expect: &Expect, cluster: &str, observed: &Observed) -> Op
                 .members
                 .iter()
                 .filter(|(other, one)| *other != address && one.kind == member.kind);
-            let down = others.find(|(_, member)| member.state != MemberState::Running);
+            let down = others.find(|(_, other)| match other.state {
+                MemberState::Running => false,
+                // A restart makes a member writable, so read-only members must not block each other.
+                MemberState::ReadOnly => {
+                    !(is_pod_restart(action) && member.state == MemberState::ReadOnly)
+                }
+                MemberState::Leaving | MemberState::Unknown => true,
+            });
             let down = down.map(|(address, member)| {
                 format!(
                     "{} is {}, so no other member can be restarted or removed now",

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::fields;
-use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
+use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::observed::{ListRequest, Observed, ReadScope};
 use tsinfra_model::plan::step::{Action, StepName};
 use tsinfra_model::plan::upgrade::UpgradeBackup;
@@ -139,6 +139,8 @@ async fn observe_inventory(
     for (key, item) in &mut inventory.items {
         if let Some(live) = observed.objects.get(key) {
             item.update_from_live(live.uid(), live.is_terminating());
+            // A PVC with a member ID belongs to a member that has joined.
+            item.recreated &= live.annotation(ANNOTATION_MEMBER).is_none();
         }
     }
     mark_applied(plan, outcome, &observed, &mut inventory);

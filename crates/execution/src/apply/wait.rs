@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::drivers::terms_for_member;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::diagnosis::pod::{PodProblemKind, why_pod_not_ready};
+use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::{DatabaseView, LiveObject, Observed, ReadScope};
@@ -47,6 +48,7 @@ pub fn scope(until: &Until, plan: &Plan) -> ReadScope {
             gets: vec![object.clone()],
             // The node that must confirm the pod's termination may be down.
             events_in: events_in.filter(|_| object.kind == Kind::Pod),
+            volume_events: object.kind == Kind::PersistentVolume,
             ..ReadScope::default()
         },
         Until::ControllerSynced { object } | Until::UidGone { object, .. } => {
@@ -187,20 +189,20 @@ fn why_not_stopped(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Op
 
 fn deletion_progress(object: &ObjectKey, observed: &Observed) -> StepProgress {
     let Some(live) = observed.objects.get(object) else { return StepProgress::Done };
-    let why = match live.as_volume().phase() {
-        Some(phase) if object.kind == Kind::PersistentVolume => {
-            match (live.as_volume().message(), live.as_volume().csi_driver()) {
-                (Some(message), _) => format!("{object} is {phase}: {message}"),
-                (None, Some(_)) => {
-                    format!("{object} is {phase}: the CSI driver has not deleted it yet")
-                }
-                (None, None) => format!("{object} still exists (phase {phase})"),
+    let why = match object.kind {
+        Kind::PersistentVolume => match VolumeCondition::new(observed, object, live) {
+            VolumeCondition::Deleting(deletion) => {
+                Some(format!("{object} still holds its data: {deletion}"))
             }
-        }
-        _ if object.kind == Kind::Pod => why_not_stopped(object, live, observed)
-            .unwrap_or_else(|| format!("{object} still exists")),
-        _ => format!("{object} still exists"),
+            VolumeCondition::Bound => Some(format!("{object} is still bound to a PVC")),
+            VolumeCondition::Available
+            | VolumeCondition::ReleasedWithData
+            | VolumeCondition::Unknown { .. } => None,
+        },
+        Kind::Pod => why_not_stopped(object, live, observed),
+        _ => None,
     };
+    let why = why.unwrap_or_else(|| format!("{object} still exists"));
     pending(0, 1, vec![why])
 }
 

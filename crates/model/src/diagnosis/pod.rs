@@ -28,7 +28,7 @@ pub enum PodProblemKind {
 }
 
 impl PodProblem {
-    fn new(kind: PodProblemKind, why: &str) -> Self {
+    pub(super) fn new(kind: PodProblemKind, why: &str) -> Self {
         // Kubernetes messages end with a period, but callers continue the sentence.
         Self { kind, why: why.trim_end_matches('.').to_owned() }
     }
@@ -153,9 +153,10 @@ fn waiting_container(pod: &LiveObject) -> Option<String> {
             return None;
         }
         let message = status.waiting_message().unwrap_or_default();
+        let cause = if status.was_oom_killed() { ", OOMKilled" } else { "" };
         let last = status
             .last_exit_code()
-            .map_or(String::new(), |code| format!(" (last exit code {code})"));
+            .map_or(String::new(), |code| format!(" (last exit code {code}{cause})"));
         Some(match message {
             "" => format!("{reason}{last}"),
             message => format!("{reason}: {message}{last}"),

@@ -188,6 +188,13 @@ pub fn with_prefix<V>(
     all.range(&prefix..).take_while(move |(key, _)| key.starts_with(&prefix))
 }
 
+/// True if a label's name indicates that it identifies a single node, such as
+/// `topology.topolvm.io/node` or `openebs.io/nodeid`.
+pub fn is_node_label(label: &str) -> bool {
+    let name = label.rsplit('/').next().unwrap_or_default().replace(['-', '_'], "");
+    ["host", "hostname", "node", "nodeid", "nodename"].contains(&name.to_lowercase().as_str())
+}
+
 pub fn annotation<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
     object.get("metadata")?.get("annotations")?.get(name)?.as_str()
 }

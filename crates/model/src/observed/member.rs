@@ -1,7 +1,7 @@
 //! A combined view of one member: its pod, PVCs and volumes, and its entry in the database's
 //! topology.
 
-use db_engine::engine::{Engine, MemberState, StopDelay, TopologyMember};
+use db_engine::engine::{Engine, MemberState, StopDelay, Topology, TopologyMember};
 use serde_json::Value;
 
 use super::{LiveObject, Observed};
@@ -22,7 +22,8 @@ pub struct Member<'a> {
     pub has_topology: bool,
     /// The member's address and status in the database's topology, if it is listed there.
     pub listed: Option<(&'a String, &'a TopologyMember)>,
-    observed: &'a Observed,
+    pub topology: Option<&'a Topology>,
+    pub(crate) observed: &'a Observed,
 }
 
 impl Observed {
@@ -35,7 +36,7 @@ impl Observed {
         let topology = self.topology(cluster);
         let listed = topology.and_then(|topology| topology.on_host(&key.name));
         let (pod, has_topology) = (self.objects.get(&key), topology.is_some());
-        Member { ordinal, key, pod, claims, has_topology, listed, observed: self }
+        Member { ordinal, key, pod, claims, has_topology, listed, topology, observed: self }
     }
 }
 

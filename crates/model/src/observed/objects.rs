@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use serde::{Deserialize, Serialize};
 
 use super::LiveObject;
-use crate::k8s::object::{Kind, LABEL_CLUSTER, LABEL_HOSTNAME, ObjectKey};
+use crate::k8s::object::{Kind, LABEL_CLUSTER, LABEL_HOSTNAME, ObjectKey, is_node_label, of_kind};
 
 /// Kubernetes objects by key, with a lookup index that is built on first use and discarded on any
 /// mutation.
@@ -19,6 +19,9 @@ pub struct Objects {
     index: OnceLock<ObjectIndex>,
 }
 
+/// The names of the Nodes that have each value of one label.
+type NodesById = BTreeMap<String, Vec<String>>;
+
 /// Objects, sorted by key.
 type Entries = Vec<(ObjectKey, LiveObject)>;
 
@@ -28,6 +31,8 @@ struct ObjectIndex {
     volumes_by_claim: BTreeMap<ObjectKey, Entries>,
     claimed: BTreeSet<String>,
     nodes_by_name: BTreeMap<String, Entries>,
+    /// The labels that identify single nodes.
+    node_ids: BTreeMap<String, NodesById>,
 }
 
 impl Objects {
@@ -60,10 +65,22 @@ impl Objects {
         iter_entries(self.index().nodes_by_name.get(name))
     }
 
+    /// Returns the Nodes by their value of a label, if that label identifies single nodes.
+    pub(crate) fn nodes_by_id(&self, label: &str) -> Option<&NodesById> {
+        self.index().node_ids.get(label)
+    }
+
     fn index(&self) -> &ObjectIndex {
         self.index.get_or_init(|| {
             let mut index = ObjectIndex::default();
             self.by_key.iter().for_each(|(key, live)| index.add(key, live));
+            for (label, nodes) in &mut index.node_ids {
+                for (key, node) in of_kind(&self.by_key, Kind::Node) {
+                    if let Some(id) = node.label(label) {
+                        nodes.entry(id.to_owned()).or_default().push(key.name.clone());
+                    }
+                }
+            }
             index
         })
     }
@@ -84,6 +101,14 @@ impl ObjectIndex {
             self.claimed.extend(live.as_claim().volume_name().map(str::to_owned));
         }
         if key.kind == Kind::Node {
+            let labels = live.metadata().labels().and_then(serde_json::Value::as_object);
+            for (label, value) in labels.into_iter().flatten() {
+                // A small site may name each zone after its only node.
+                let is_named_after_node = *value == key.name && !label.ends_with("zone");
+                if label != LABEL_HOSTNAME && (is_named_after_node || is_node_label(label)) {
+                    self.node_ids.entry(label.clone()).or_default();
+                }
+            }
             let host = live.label(LABEL_HOSTNAME).filter(|host| *host != key.name);
             for name in host.into_iter().chain([key.name.as_str()]) {
                 self.nodes_by_name.entry(name.to_owned()).or_default().push(entry());

@@ -31,6 +31,8 @@ pub struct ReadScope {
     pub names: NameIndex,
     /// The namespace whose Warning events to read, to explain a slow step.
     pub events_in: Option<String>,
+    /// Whether to read the Warning events of PersistentVolumes too, if permitted.
+    pub volume_events: bool,
     /// The databases to query for their topology.
     pub databases: Vec<DatabaseScope>,
     /// The databases to query for replica locations, each with the topology that it reported.

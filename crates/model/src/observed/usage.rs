@@ -1,8 +1,19 @@
 //! How full a volume is. tsinfra runs `df` in the member's container, because the kubelet's
 //! statistics need `nodes/proxy`, which also allows commands in every pod.
 
+use db_engine::engine::DiskReserve;
+
 use super::LiveObject;
 use crate::k8s::object::ObjectKey;
+
+/// The usage at which a volume counts as full, unless its database reserves more.
+pub const STOP_PERCENT: u64 = 95;
+
+/// Returns how much of a file system can be in use before writes can fail.
+pub fn writable_bytes(total_bytes: u64, reserve: Option<DiskReserve>) -> u64 {
+    let reserved = reserve.map_or(0, |reserve| reserve.bytes(total_bytes));
+    (total_bytes / 100 * STOP_PERCENT).min(total_bytes.saturating_sub(reserved))
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeMount {
@@ -50,6 +61,17 @@ impl VolumeUsage {
 
     pub fn total_bytes(self) -> u64 {
         self.used_bytes.saturating_add(self.free_bytes)
+    }
+
+    /// Returns the usage on a scale on which writes can fail at [`STOP_PERCENT`], so that the same
+    /// thresholds apply to every reserve.
+    pub fn effective_percent(self, reserve: Option<DiskReserve>) -> u64 {
+        if self.total_bytes() == 0 {
+            return 0;
+        }
+        let used = u128::from(self.used_bytes) * u128::from(STOP_PERCENT);
+        let percent = used.checked_div(writable_bytes(self.total_bytes(), reserve).into());
+        percent.map_or(100, |percent| percent.min(100) as u64)
     }
 
     pub fn percent(self) -> u64 {

@@ -2,7 +2,7 @@
 //! versions, fields of other managers and pods are ignored.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +12,7 @@ use crate::k8s::kinds::{KindLifecycle, KindListing};
 use crate::k8s::object::{FIELD_MANAGER, Kind, ObjectKey};
 use crate::names::NameIndex;
 use crate::observed::{ListRequest, LiveObject, Observed, ReadScope};
+use crate::plan::step::Action;
 
 /// A plan depends on a volume's reclaim policy regardless of its field manager, because the policy
 /// decides whether the data outlives the PVC.
@@ -102,7 +103,9 @@ pub fn unlisted_scope(
 /// Describes the objects that were created, changed or deleted since planning, if there are any.
 pub fn describe_changes(plan: &Plan, now: &Observed) -> Option<String> {
     let snapshots = &plan.basis.objects;
-    let changed = snapshots.iter().filter_map(|(key, snapshot)| match now.objects.get(key) {
+    let reclaimed = reclaimed_volumes(plan);
+    let relied_on = snapshots.iter().filter(|(key, _)| !reclaimed.contains(key));
+    let changed = relied_on.filter_map(|(key, snapshot)| match now.objects.get(key) {
         None => Some(format!("{key} was deleted")),
         Some(live) => {
             snapshot.difference(&ObjectSnapshot::new(key, live)).map(|what| format!("{key} {what}"))
@@ -121,6 +124,20 @@ pub fn describe_changes(plan: &Plan, now: &Observed) -> Option<String> {
         0 => Some(named),
         more => Some(format!("{named}; and {more} more")),
     }
+}
+
+/// Returns the volumes that their driver was already deleting. Their steps do not expect them to
+/// exist.
+fn reclaimed_volumes(plan: &Plan) -> BTreeSet<&ObjectKey> {
+    let mut volumes = BTreeSet::new();
+    for step in plan.steps.values() {
+        if let Action::Purge { volume, .. } = &step.action
+            && step.expects.iter().all(|expect| expect.object() != volume)
+        {
+            volumes.insert(volume);
+        }
+    }
+    volumes
 }
 
 /// Returns whether a StatefulSet in the snapshot created this PVC for one of its replicas. Such

@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::backup::cache;
+use tsinfra_model::diagnosis::affinity::node_of_claim;
 use tsinfra_model::k8s::kinds::KindListing;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, Labels, ObjectKey};
+use tsinfra_model::k8s::scheduling::{is_restricted, zone_of_volume};
 use tsinfra_model::observed::{ListRequest, LiveObject, Observed, ReadScope};
 use tsinfra_model::stack::{Stack, Tier};
 
 use super::model::Desired;
 use super::services::{metrics, network_policy};
-use super::{certificates, members, storage, unattended};
+use super::{certificates, members, unattended};
 
 /// Returns the objects and databases to read before planning a stack, with one LIST request per
 /// kind.
@@ -65,10 +67,15 @@ pub fn needs_nodes(stack: &Stack, observed: &Observed) -> bool {
     let is_ours = |key: &ObjectKey, claim: &LiveObject| {
         claim.label(LABEL_STACK) == Some(&stack.name) || is_inherited(key)
     };
-    let claims =
+    let mut claims =
         observed.of_kind(Kind::PersistentVolumeClaim).filter(|(key, claim)| is_ours(key, claim));
-    let mut nodes = claims.filter_map(|(key, _)| storage::node_of_claim(observed, key));
-    !stack.storage.values().any(Tier::is_local) && nodes.next().is_some()
+    // Only the Nodes show whether an unfamiliar label identifies a single node.
+    let may_be_local = |(key, _): (&ObjectKey, &LiveObject)| {
+        let mut volumes = observed.objects.volumes_for(key).map(|(_, volume)| &volume.value);
+        node_of_claim(observed, key).is_some()
+            || volumes.any(|volume| is_restricted(volume) && zone_of_volume(volume).is_none())
+    };
+    !stack.storage.values().any(Tier::is_local) && claims.any(may_be_local)
 }
 
 /// Returns the extra objects to read before a destroy or scale-in: the volumes and StorageClasses

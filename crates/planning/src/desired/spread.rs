@@ -8,6 +8,7 @@ pub mod report;
 
 use std::collections::BTreeMap;
 
+use tsinfra_model::diagnosis::affinity::node_of_claim;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{Pool, Stack, Tier, TierKind};
@@ -64,8 +65,7 @@ fn volumes_violate_spread(observed: &Observed, pool: &Pool, set: &ObjectKey) -> 
     for ordinal in 0..pool.nodes.max(live.unwrap_or(0)) {
         let claims =
             pool.storage().map(|(content, _)| observed.names().claim(set, content, ordinal));
-        let volume_node =
-            claims.filter_map(|claim| storage::node_of_claim(observed, &claim)).next();
+        let volume_node = claims.filter_map(|claim| node_of_claim(observed, &claim)).next();
         let host =
             volume_node.and_then(|volume_node| storage::resolve_hostname(observed, volume_node));
         if let Some(host) = host.filter(is_eligible) {

@@ -5,10 +5,15 @@ use std::collections::BTreeMap;
 use db_engine::cluster::{ClusterSpec, VolumeContent};
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
+use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::k8s::object::{
-    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, tier_address_annotation,
+    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, ObjectKey, claim_templates,
+    tier_address_annotation,
 };
-use tsinfra_model::k8s::views::ClaimView;
+use tsinfra_model::k8s::views::{ClaimView, claim_requests_mut};
+use tsinfra_model::observed::{Memo, Observed};
+use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::stack::Storage;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::quantity::Quantity;
@@ -135,16 +140,25 @@ fn claims(input: PoolInput<'_>) -> Vec<Value> {
 /// Returns the size of new PVCs. Unattended runs expand single PVCs up to `max_size`. A pool that
 /// gains a member takes the size of its largest PVC, and then keeps that size.
 fn claim_size(input: PoolInput<'_>, content: VolumeContent, storage: &Storage) -> Quantity {
-    let PoolInput { stack, observed, pool, set, .. } = input;
+    let PoolInput { stack, observed, cluster, pool, set, .. } = input;
     let Some(max_size) = storage.max_size else { return storage.size };
     let request = |claim: ClaimView<'_>| claim.request()?.parse::<Quantity>().ok();
     let claims = (0..pool.nodes).filter_map(|ordinal| {
-        request(observed.objects.get(&stack.names.claim(set, content, ordinal))?.as_claim())
+        let (key, live) =
+            observed.objects.get_key_value(&stack.names.claim(set, content, ordinal))?;
+        ClaimDiagnosis::new(observed, key, live).attainable_size()
     });
     let sizes = Vec::from_iter(claims);
     let live = observed.objects.get(set);
     let replicas = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
-    let gains_member = replicas < i64::from(pool.nodes) && sizes.len() < pool.nodes as usize;
+    let scales_out = replicas < i64::from(pool.nodes) && sizes.len() < pool.nodes as usize;
+    // The successor of a lost member must hold as much as its peers.
+    let starts_empty = |ordinal| {
+        let member = observed.member(&cluster.name, set, ordinal);
+        member.has_replaced_volumes()
+            || matches!(member.condition(), MemberCondition::NodeLost { .. })
+    };
+    let gains_member = scales_out || (0..pool.nodes).any(starts_empty);
     let current = match live {
         Some(live) => {
             stack.names.claim_template(&live.value, content).map(ClaimView).and_then(request)
@@ -153,4 +167,27 @@ fn claim_size(input: PoolInput<'_>, content: VolumeContent, storage: &Storage) -
     };
     let largest = sizes.into_iter().max().filter(|_| gains_member);
     current.max(largest).map_or(storage.size, |size| size.min(max_size).max(storage.size))
+}
+
+/// Gives a StatefulSet its live volume sizes, if one of its file systems has yet to grow. A restart
+/// applies no changes, but may be the only way to finish that expansion.
+pub fn postpone_new_sizes(object: &mut DesiredObject, set: &ObjectKey, observed: &Observed) {
+    let awaits_node = observed.claims_of(set).any(|(key, live)| {
+        ClaimDiagnosis::new(observed, key, live).condition
+            == ClaimCondition::Expanding(ExpansionState::AwaitingNode)
+    });
+    let Some(live) = observed.objects.get(set).filter(|_| awaits_node) else { return };
+    copy_claim_sizes(&live.value, &mut object.manifest);
+    object.changed_fields = Memo::default();
+}
+
+/// Copies the sizes of the PVC templates from one StatefulSet to another.
+pub fn copy_claim_sizes(other: &Value, manifest: &mut Value) {
+    for (size, other) in claim_requests_mut(manifest).zip(claim_templates(other)) {
+        if let (Some(size), Some(other)) = (size, ClaimView(other).request())
+            && size.as_str().map(bytes) != Some(bytes(other))
+        {
+            *size = other.into();
+        }
+    }
 }

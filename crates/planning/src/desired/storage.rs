@@ -8,7 +8,6 @@ use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, Kind, LABEL_HOSTNAME, NO_PROVISIONER, ObjectKey,
 };
-use tsinfra_model::k8s::views::VolumeView;
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{LocalVolume, Reclaim, Stack, Tier, TierKind, VolumeBindingMode};
@@ -100,40 +99,6 @@ pub fn hostname(key: &ObjectKey, node: &LiveObject) -> String {
 pub fn resolve_hostname(observed: &Observed, name: &str) -> Option<String> {
     let hosts = observed.objects.nodes_named(name).map(|(key, node)| hostname(key, node));
     hosts.min_by_key(|host| host != name)
-}
-
-/// Returns the node that a PVC's volume is tied to.
-pub fn node_of_claim<'a>(observed: &'a Observed, claim: &ObjectKey) -> Option<&'a str> {
-    let volume = observed.objects.get(claim)?.as_claim().volume_name()?;
-    node_of_volume(
-        &observed.objects.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, volume))?.value,
-    )
-}
-
-/// Returns the single node that a volume's node affinity allows, whether a stack, an administrator
-/// or a local-disk driver created the volume. Returns `None` for a zonal volume.
-pub fn node_of_volume(volume: &Value) -> Option<&str> {
-    let mut terms = VolumeView(volume).node_terms();
-    let (Some(term), None) = (terms.next(), terms.next()) else { return None };
-    let expressions = |field: &str| term.get(field).and_then(Value::as_array).into_iter().flatten();
-    let labels =
-        expressions("matchExpressions").filter(|expression| is_node_label(&expression["key"]));
-    let fields =
-        expressions("matchFields").filter(|expression| expression["key"] == "metadata.name");
-    let mut values = labels.chain(fields).filter(|expression| expression["operator"] == "In");
-    match values.next()?["values"].as_array()?.as_slice() {
-        [node_name] => node_name.as_str(),
-        _ => None,
-    }
-}
-
-/// Returns whether a label identifies a single node: `kubernetes.io/hostname`, or a local-disk
-/// driver's label such as `topology.topolvm.io/node`, `openebs.io/nodename` or
-/// `directpv.min.io/node`.
-fn is_node_label(label: &Value) -> bool {
-    let label = label.as_str().unwrap_or_default();
-    let name = label.rsplit('/').next().unwrap_or_default();
-    ["hostname", "node", "nodename"].contains(&name)
 }
 
 pub fn policy(reclaim: Reclaim) -> &'static str {

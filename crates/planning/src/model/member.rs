@@ -3,7 +3,8 @@
 use std::ops::Deref;
 
 use db_engine::cluster::VolumeContent;
-use db_engine::engine::{Topology, TopologyMember, host};
+use db_engine::engine::{TopologyMember, host};
+use tsinfra_model::diagnosis::member::MemberAvailability;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling::zone_of_volume;
 use tsinfra_model::names;
@@ -24,7 +25,6 @@ pub struct MemberModel<'a> {
     pub node: Option<&'a str>,
     /// The volumes that the member should have, with the data volume first.
     pub storage: Vec<VolumeModel<'a>>,
-    topology: Option<&'a Topology>,
     observed: &'a Observed,
 }
 
@@ -89,7 +89,6 @@ impl<'a> MemberModel<'a> {
             node: live.pod.and_then(|pod| pod.as_pod().node_name()),
             storage: Vec::new(),
             live,
-            topology,
             observed,
         }
     }
@@ -123,10 +122,7 @@ impl<'a> MemberModel<'a> {
 
     /// True if the pod serves, and the database reports the member as running and reachable.
     pub fn is_healthy(&self) -> bool {
-        let listing = self.topology.zip(self.listed);
-        self.is_serving()
-            && !self.is_unreachable()
-            && listing.is_some_and(|(topology, (address, _))| topology.running(address).is_ok())
+        self.condition().availability() == MemberAvailability::Available && !self.is_unreachable()
     }
 }
 

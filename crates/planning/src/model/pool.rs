@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::Deref;
 
+use db_engine::cluster::VolumeContent;
 use db_engine::drivers::driver;
-use db_engine::engine::{Engine, Topology};
+use db_engine::engine::{DiskReserve, Engine, Topology};
 use tsinfra_model::inventory::InventoryItem;
 use tsinfra_model::k8s::views::{PodView, StatefulSetView};
 use tsinfra_model::observed::{LiveObject, Observed};
@@ -68,6 +69,16 @@ impl<'a> PoolModel<'a> {
     /// The desired pod template.
     pub fn template(&self) -> PodView<'a> {
         StatefulSetView(self.manifest).template()
+    }
+
+    /// Returns the space that the database keeps free on the volumes with this content.
+    pub fn disk_reserve(&self, content: VolumeContent) -> Option<DiskReserve> {
+        if content != VolumeContent::Data || !self.role.stores_data() {
+            return None;
+        }
+        let mut settings = self.cluster.settings.clone();
+        settings.extend(self.declared.settings.clone());
+        self.engine().disk_reserve(&settings)
     }
 
     pub fn engine(&self) -> &'static dyn Engine {

@@ -88,6 +88,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::AfterChanges(tiers::warn_shared_nodes),
     Check::Stack(membership::spread::warn_crowded),
     Check::Cluster(membership::zone_quorum::warn),
+    Check::Cluster(membership::declared_layout::warn),
 ];
 
 /// Computes the object changes of an apply, and the refusals and notes that do not depend on its

@@ -295,13 +295,16 @@ fn refresh_items(
     entries
 }
 
-/// True if a PVC's member has new, empty volumes, and this plan does not replace the member.
+/// True if a PVC's member has new, empty volumes, and its database may still expect the old ones.
+/// A planned replacement can fail, and a database that does not respond proves nothing.
 fn awaits_replacement(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     let owner = input.stack.names.owner_of_claim(claim);
-    let member =
+    let lost =
         owner.and_then(|(set, ordinal)| DeadMember::from_pod(input, names::pod(&set, ordinal)));
-    member
-        .is_some_and(|member| member.has_new_volumes(input) && !input.is_declared_lost(&member.pod))
+    lost.is_some_and(|lost| match lost.cluster.topology {
+        Some(_) => lost.has_new_volumes(input),
+        None => lost.member.has_replaced_volumes(),
+    })
 }
 
 /// True if an object that `forget` released still has the stack's label. The saved state then

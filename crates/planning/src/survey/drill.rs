@@ -3,6 +3,7 @@
 use db_engine::cluster::VolumeContent;
 use db_engine::drivers::driver;
 use tsinfra_model::backup::scratch::{self, NoDrillPath};
+use tsinfra_model::diagnosis::claim::ClaimDiagnosis;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, NO_PROVISIONER, ObjectKey};
 use tsinfra_model::stack::{BackupAt, BackupSpec, Cluster, LocalVolume, Stack, TierKind};
 
@@ -57,7 +58,7 @@ fn with_real_sizes(
                 content => content.and_then(|content| pool.separate_volumes.get_mut(&content)),
             };
             if let Some((storage, size)) =
-                storage.zip(claim.as_claim().request().and_then(|size| size.parse().ok()))
+                storage.zip(ClaimDiagnosis::new(observed, key, claim).attainable_size())
             {
                 storage.size = storage.size.max(size);
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tsinfra_model::diagnosis::affinity::node_of_volume;
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::operation::{Maintenance, Operation};
 use tsinfra_model::plan::selection::{Address, ObjectOwner, Selection, UnknownAddress};
@@ -11,7 +12,6 @@ use tsinfra_model::stack::nearest::nearest;
 use tsinfra_model::world::World;
 
 use super::{PlanError, StackSurvey, observe};
-use crate::desired::storage::node_of_volume;
 use crate::planner::facts::objects::parts;
 use crate::survey::member_name::{self, NamedMember};
 
@@ -129,7 +129,9 @@ pub async fn vacate(world: &dyn World, stack: &Stack, name: &str) -> Result<Oper
     // The volumes of a deleted Node still refer to it.
     let volumes = observed.of_kind(Kind::PersistentVolume);
     let deleted = || {
-        volumes.filter_map(|(_, volume)| node_of_volume(&volume.value)).find(|node| *node == given)
+        volumes
+            .filter_map(|(_, volume)| node_of_volume(&observed, &volume.value))
+            .find(|node| *node == given)
     };
     let Some(node) = nodes().find(|node| *node == given).or_else(labeled).or_else(deleted) else {
         let near = nearest(given, nodes()).map(str::to_owned);

@@ -5,14 +5,16 @@ pub mod forecast;
 use std::cmp::Reverse;
 
 use db_engine::cluster::{ScaleOut, VolumeContent};
-use forecast::{ClusterDisks, Disk, STOP_PERCENT, StackSamples};
+use db_engine::engine::ReserveSize;
+use forecast::{ClusterDisks, Disk, StackSamples};
+use tsinfra_model::observed::usage::STOP_PERCENT;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::stack::{Stack, Storage, TierKind};
 use tsinfra_model::wording::count;
 use tsinfra_planning::model::pool::PoolModel;
 use tsinfra_planning::survey::StackSurvey;
 
-use super::Advice;
+use super::{Advice, StatusAlert};
 
 /// A volume needs attention from this usage, or with fewer days left.
 const ATTENTION_PERCENT: u64 = 85;
@@ -26,20 +28,9 @@ const OVERDUE_PERCENT: u64 = 90;
 
 const GIB: f64 = (1 << 30) as f64;
 
-/// The volumes with the same content in one pool, if any of them needs attention.
-pub struct DiskShortage {
-    /// Identifies the volumes, whatever their usage.
-    pub key: String,
-    pub advice: Advice,
-}
-
-impl DiskShortage {
-    pub fn message(&self) -> String {
-        format!("{} `{}`.", self.advice.why, self.advice.command)
-    }
-}
-
-pub fn shortages(survey: &StackSurvey, invocation: &Invocation) -> Vec<DiskShortage> {
+/// Returns one alert for the volumes with the same content in a pool, if any of them is short of
+/// space.
+pub fn shortages(survey: &StackSurvey, invocation: &Invocation) -> Vec<StatusAlert> {
     let StackSurvey { stack, observed, .. } = survey;
     let (samples, mut found) = (StackSamples::read(stack, observed), Vec::new());
     for cluster in &survey.model().clusters {
@@ -47,12 +38,16 @@ pub fn shortages(survey: &StackSurvey, invocation: &Invocation) -> Vec<DiskShort
         for pool in &cluster.pools {
             for (content, storage) in pool.declared.storage() {
                 let disks = pool.members.iter().filter_map(|member| {
-                    let disk = all.of(member).into_iter().find(|disk| disk.content == content)?;
+                    let disk = all
+                        .of(Some(pool), member)
+                        .into_iter()
+                        .find(|disk| disk.content == content)?;
                     Some(MemberDisk { member: &member.key.name, disk })
                 });
                 let volumes = PoolVolumes { stack, pool, content, storage, disks: disks.collect() };
-                found.extend(volumes.problem().map(|problem| DiskShortage {
+                found.extend(volumes.problem().map(|problem| StatusAlert {
                     key: format!("volume {} {}", pool.stateful_set.name, content.as_str()),
+                    is_lasting: false,
                     advice: Advice {
                         why: format!("{problem} {} Then run:", volumes.fix()),
                         command: invocation.command("apply STACK"),
@@ -81,7 +76,7 @@ impl PoolVolumes<'_> {
     /// Returns the size to which a volume's file system will grow automatically, if any.
     fn expanded_bytes(&self, disk: &Disk) -> Option<u64> {
         let max_size = self.storage.max_size?.bytes();
-        (max_size > disk.capacity_bytes && disk.usage.percent() < OVERDUE_PERCENT)
+        (max_size > disk.capacity_bytes && disk.effective_percent() < OVERDUE_PERCENT)
             .then(|| (max_size as f64 * disk.usable_share()) as u64)
     }
 
@@ -95,7 +90,7 @@ impl PoolVolumes<'_> {
             Some(_) => EXPANSION_PERCENT,
             None => ATTENTION_PERCENT,
         };
-        disk.usage.percent() >= threshold
+        disk.effective_percent() >= threshold
             || disk.days_left(self.limit(disk)).is_some_and(|days| days < ATTENTION_DAYS)
     }
 
@@ -110,7 +105,7 @@ impl PoolVolumes<'_> {
             other => format!("The {} volume of {member}", other.title()),
         };
         let end = match days_left(disk) {
-            _ if disk.usage.percent() >= STOP_PERCENT => String::new(),
+            _ if disk.effective_percent() >= STOP_PERCENT => String::new(),
             Some(0) => ", and has less than a day left".to_owned(),
             Some(days @ ..=365) => format!(", and has about {} left", count(days as usize, "day")),
             _ => String::new(),
@@ -121,8 +116,9 @@ impl PoolVolumes<'_> {
             others => format!(" {others} other members are short of space too."),
         };
         Some(format!(
-            "{volume} is {}% full{end}.{others} Writes can fail from {STOP_PERCENT}%.",
-            disk.usage.percent()
+            "{volume} is {}% full{end}.{others} Writes can fail from {}%.",
+            disk.usage.percent(),
+            disk.stop_percent()
         ))
     }
 
@@ -142,8 +138,18 @@ impl PoolVolumes<'_> {
 
     /// Returns the size that each file system needs in a year, if all rates are known.
     fn bytes_needed(&self) -> Option<Vec<f64>> {
-        let needed = |one: &MemberDisk<'_>| one.disk.bytes_in_a_year();
-        self.disks.iter().map(|one| Some(needed(one)? * 100.0 / EXPANSION_PERCENT as f64)).collect()
+        let needed = |MemberDisk { disk, .. }: &MemberDisk<'_>| {
+            let total = disk.bytes_in_a_year()? * 100.0 / EXPANSION_PERCENT as f64;
+            let writable = total * STOP_PERCENT as f64 / 100.0;
+            Some(match disk.reserve.map(|reserve| reserve.size) {
+                Some(ReserveSize::Bytes(reserved)) => total.max(writable + reserved as f64),
+                Some(ReserveSize::Share(share)) if share < 1.0 => {
+                    total.max(writable / (1.0 - share))
+                }
+                Some(ReserveSize::Share(_)) | None => total,
+            })
+        };
+        self.disks.iter().map(needed).collect()
     }
 
     /// Describes the setting that enlarges the volumes. A local volume has none.

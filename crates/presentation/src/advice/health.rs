@@ -2,17 +2,12 @@
 //! sync.
 
 use tsinfra_model::backup::parse_time;
-use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::shutdown::Shutdown;
 use tsinfra_model::observed::{DatabaseView, LiveObject};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::wording::summarize_names;
 use tsinfra_planning::model::cluster::ClusterModel;
 use tsinfra_planning::survey::StackSurvey;
-
-/// How long a pod may take to become Ready before `status` reports it, in seconds. Measured starts
-/// took less than a minute, unless the database had a long log to replay.
-const START_SECONDS: i64 = 300;
 
 /// How long replicas may be out of sync after a pod became Ready, in seconds. TDengine took up to
 /// 49 s.
@@ -64,34 +59,10 @@ pub(super) fn partly_stopped(survey: &StackSurvey) -> Option<ResourceAddress> {
     Some(stack.cluster_address(name))
 }
 
-/// Describes why an unready pod is stalled rather than starting, although Kubernetes reports no
-/// error.
-pub(super) fn stalled_pod(key: &ObjectKey, pod: &LiveObject, now: &str) -> Option<String> {
-    let name = &key.name;
-    if pod.is_terminating() || pod.is_ready() {
-        return None;
-    }
-    if pod.is_crash_looping() {
-        return Some(format!("{name} keeps restarting after an error"));
-    }
-    let unready = readiness_changed(pod)?;
-    if pod.has_lost_readiness() {
-        return Some(format!("{name} is running, but its readiness probe fails"));
-    }
-    let waited = parse_time(now)? - unready;
-    (waited > START_SECONDS)
-        .then(|| format!("{name} has not been ready for {} minutes", waited / 60))
-}
-
 /// Describes a problem in a responding database that Kubernetes does not show, as a sentence
 /// without its full stop.
 pub(super) fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> {
     let (topology, address) = (cluster.topology?, &cluster.address);
-    let mut unlisted =
-        cluster.members().filter(|member| member.is_serving() && member.listed.is_none());
-    if let Some(member) = unlisted.find(|member| member.claim_with_member_id().is_some()) {
-        return Some(format!("{} is ready, but the database no longer lists it", member.key.name));
-    }
     // A move takes a group out of sync for a while.
     if !topology.busy.is_empty() || !topology.moving.is_empty() {
         return None;

@@ -1,12 +1,12 @@
 //! The advice for a member that lacks a Kubernetes node.
 
+use tsinfra_model::diagnosis::affinity::node_of_volume;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Connection;
 use tsinfra_model::plan::invocation::{Invocation, kubectl, quoted};
 use tsinfra_model::stack::Spread;
-use tsinfra_planning::desired::storage::node_of_volume;
 use tsinfra_planning::model::Model;
 use tsinfra_planning::survey::{StackSurvey, connection};
 
@@ -25,7 +25,7 @@ pub(super) fn next(
     let (pool, member) = model.member(pod)?;
     let volumes: Vec<_> =
         member.storage.iter().map(|storage| storage.volume).collect::<Option<_>>()?;
-    if volumes.into_iter().any(is_on_node_disk) {
+    if volumes.into_iter().any(|volume| is_on_node_disk(survey, volume)) {
         return None;
     }
     let has_node = |zone: &&str| {
@@ -78,7 +78,7 @@ pub(super) fn spare_zone(
 ) -> Option<String> {
     let (pool, member) = model.member(pod)?;
     let mut volumes = member.storage.iter().filter_map(|storage| storage.volume);
-    let name = volumes.find_map(|volume| node_of_volume(&volume.value))?;
+    let name = volumes.find_map(|volume| node_of_volume(&survey.observed, &volume.value))?;
     let node = survey.observed.node(name).flatten();
     let zone = node.and_then(|node| node.label(LABEL_ZONE)).unwrap_or("the failed node's zone");
     (pool.cluster.spread == Some(Spread::Zone) && node.is_none_or(|node| !node.is_ready()))
@@ -86,6 +86,7 @@ pub(super) fn spare_zone(
 }
 
 /// True if a volume's data cannot follow its pod to another node.
-fn is_on_node_disk(volume: &LiveObject) -> bool {
-    node_of_volume(&volume.value).is_some() || volume.as_volume().host_path().is_some()
+fn is_on_node_disk(survey: &StackSurvey, volume: &LiveObject) -> bool {
+    node_of_volume(&survey.observed, &volume.value).is_some()
+        || volume.as_volume().host_path().is_some()
 }

@@ -1,13 +1,10 @@
 //! Finds problems with a stack's members and databases in the observed state.
 
 use db_engine::engine::{MemberState, host};
-use tsinfra_model::diagnosis::pod::{
-    PodProblem, PodProblemKind, creation_error, why_pod_not_ready,
-};
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
+use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
-use tsinfra_model::names::NameIndex;
-use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_planning::model::cluster::ClusterModel;
 use tsinfra_planning::model::member::MemberModel;
 use tsinfra_planning::model::pool::PoolModel;
@@ -63,8 +60,7 @@ fn cluster_problems(
         );
         return vec![HealthProblem::lasting(None, why)];
     }
-    let mut found: Vec<HealthProblem> =
-        cluster.pools.iter().flat_map(|pool| pod_problems(pool, observed, now)).collect();
+    let mut found: Vec<HealthProblem> = cluster.members().filter_map(member_problem).collect();
     let exists = |pool: &PoolModel<'_>| {
         pool.live.is_some() || observed.pods_of(&pool.stateful_set).next().is_some()
     };
@@ -78,85 +74,84 @@ fn cluster_problems(
         let seed = cluster.seed_pool().map(|pool| names::pod(&pool.stateful_set, 0));
         found.push(HealthProblem::lasting(seed, why));
     }
-    for (address, entry) in topology.iter().flat_map(|topology| &topology.members) {
-        let pod = ObjectKey::namespaced(Kind::Pod, &survey.stack.namespace, host(address));
-        let is_reported = found.iter().any(|problem| problem.member.as_ref() == Some(&pod));
-        let is_unhealthy = match entry.state {
-            MemberState::Unknown => true,
-            MemberState::ReadOnly => cluster
-                .pools
-                .iter()
-                .any(|pool| pool.role.stores_data() && pool.addresses.contains(address)),
-            MemberState::Leaving => {
-                topology.is_some_and(|topology| topology.blocked_removals.contains(address))
-            }
-            MemberState::Running => false,
-        };
-        if is_unhealthy && !is_reported {
+    let listed = topology.iter().flat_map(|topology| &topology.members);
+    for (address, entry) in listed.filter(|(address, _)| !cluster.declares(address)) {
+        let is_blocked =
+            topology.is_some_and(|topology| topology.blocked_removals.contains(address));
+        if entry.state == MemberState::Unknown || is_blocked {
+            let pod = ObjectKey::namespaced(Kind::Pod, &survey.stack.namespace, host(address));
             let why = format!("The database reports {} as {}", pod.name, entry.status);
             found.push(HealthProblem::lasting(Some(pod), why));
         }
     }
     found.extend(health::degraded(cluster, now).map(|why| HealthProblem::without_fix(None, why)));
     // These have no immediate fix, so all other problems come first.
-    found.extend(
-        cluster.members().filter_map(|member| claim_problem(member, &survey.desired.names)),
-    );
-    found.extend(cluster.members().filter_map(|member| volume_problem(member, observed)));
+    found.extend(cluster.members().filter_map(|member| deletion_problem(member, survey)));
     found
 }
 
-/// Reports a PVC that is being deleted while a pod uses it. The data loss shows only when the pod
-/// next restarts.
-fn claim_problem(member: &MemberModel<'_>, names: &NameIndex) -> Option<HealthProblem> {
-    let terminating = member.storage.iter().find(|volume| {
-        volume.claim.is_some_and(LiveObject::is_terminating) && !names.is_log_claim(&volume.key)
+/// Reports a PVC or a volume that is being deleted while a pod uses it. The data loss shows only
+/// when the pod next restarts.
+fn deletion_problem(member: &MemberModel<'_>, survey: &StackSurvey) -> Option<HealthProblem> {
+    let pod = &member.key.name;
+    let why = member.storage.iter().find_map(|storage| {
+        let claim = &storage.key.name;
+        match ClaimDiagnosis::new(&survey.observed, &storage.key, storage.claim?).condition {
+            ClaimCondition::Deleting
+                if member.is_serving() && !survey.desired.names.is_log_claim(&storage.key) =>
+            {
+                Some(format!(
+                    "Risk of data loss: PVC {claim} is being deleted while pod {pod} uses it. The \
+                 member will start with an empty volume after its next restart"
+                ))
+            }
+            ClaimCondition::VolumeDeleting { volume } => Some(format!(
+                "Risk of data loss: PersistentVolume {volume} is being deleted while pod {pod} \
+                 uses it. The volume remains only as long as PVC {claim} exists"
+            )),
+            ClaimCondition::Deleting
+            | ClaimCondition::NeverBound
+            | ClaimCondition::Unbound { .. }
+            | ClaimCondition::Settled
+            | ClaimCondition::Expanding(_) => None,
+        }
     })?;
-    let why = format!(
-        "Risk of data loss: PVC {} is being deleted while pod {} uses it. The member will start \
-         with an empty volume after its next restart",
-        terminating.key.name, member.key.name
-    );
-    member.is_serving().then(|| HealthProblem::without_fix(Some(member.key.clone()), why))
+    Some(HealthProblem::without_fix(Some(member.key.clone()), why))
 }
 
-/// Reports a volume that is being deleted while it is bound to a member's PVC.
-fn volume_problem(member: &MemberModel<'_>, observed: &Observed) -> Option<HealthProblem> {
-    member.storage.iter().find_map(|volume| {
-        let name = observed.terminating_volume(volume.claim?)?;
-        let why = format!(
-            "Risk of data loss: PersistentVolume {name} is being deleted while pod {} uses it. \
-             The volume remains only as long as PVC {} exists",
-            member.key.name, volume.key.name
-        );
-        Some(HealthProblem::without_fix(Some(member.key.clone()), why))
-    })
-}
-
-fn pod_problems(pool: &PoolModel<'_>, observed: &Observed, now: &str) -> Vec<HealthProblem> {
-    let create_failure = creation_error(&pool.stateful_set, observed);
-    let problem = |member: &MemberModel<'_>| {
-        let pod = &member.key;
-        let is_replica = i64::from(member.ordinal) < pool.live_replicas();
-        let (why, is_transient) = match (member.pod, &create_failure) {
-            (Some(live), _) => {
-                let PodProblem { kind, why } = why_pod_not_ready(pod, live, observed)?;
-                match health::stalled_pod(pod, live, now)
-                    .filter(|_| kind >= PodProblemKind::Starting)
-                {
-                    Some(why) => (why, false),
-                    None => (why, kind >= PodProblemKind::Starting),
-                }
-            }
-            (None, Some(why)) => (format!("{} does not exist: {why}", pod.name), false),
-            // A member that the stack newly declares is a pending change, not a problem.
-            (None, None) if !is_replica && member.has_topology && member.listed.is_none() => {
-                return None;
-            }
-            // The StatefulSet has not created the pod yet.
-            (None, None) => (format!("{} does not exist", pod.name), is_replica),
-        };
-        Some(HealthProblem { is_transient, ..HealthProblem::lasting(Some(pod.clone()), why) })
-    };
-    pool.members.iter().filter_map(problem).collect()
+fn member_problem(member: &MemberModel<'_>) -> Option<HealthProblem> {
+    let name = &member.key.name;
+    let lasting = |why: String| HealthProblem::lasting(Some(member.key.clone()), why);
+    match member.condition() {
+        MemberCondition::Serving
+        | MemberCondition::Joining
+        | MemberCondition::NotCreated
+        | MemberCondition::Leaving { is_blocked: false, .. } => None,
+        // The concerns, the drift and the outage of the database report these.
+        MemberCondition::RestartingOften(_)
+        | MemberCondition::ReadOnly { .. }
+        | MemberCondition::Orphaned
+        | MemberCondition::Unknown => None,
+        MemberCondition::VolumeLost => Some(lasting(format!(
+            "{name} has a new, empty volume, but the database still expects the member that used \
+             the old volume"
+        ))),
+        MemberCondition::Starting { why } => {
+            Some(HealthProblem { is_transient: true, ..lasting(why) })
+        }
+        MemberCondition::Failing { why } | MemberCondition::NodeLost { why, .. } => {
+            Some(lasting(why))
+        }
+        MemberCondition::Stopped | MemberCondition::ScaledAway => {
+            Some(lasting(format!("{name} does not exist")))
+        }
+        MemberCondition::Unreachable { status }
+        | MemberCondition::Leaving { status, is_blocked: true } => {
+            Some(lasting(format!("The database reports {name} as {status}")))
+        }
+        MemberCondition::Removed => {
+            let why = format!("{name} is ready, but the database no longer lists it");
+            Some(HealthProblem::without_fix(None, why))
+        }
+    }
 }

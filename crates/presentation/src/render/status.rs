@@ -11,11 +11,13 @@ use comfy_table::{Table, presets};
 use db_engine::cluster::VolumeContent;
 use db_engine::engine::{EngineTerms, Topology, host};
 use serde_json::{Value, json};
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
+use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::diagnosis::pod::{PodProblem, why_pod_not_ready};
 use tsinfra_model::k8s::object::LABEL_STACK;
 use tsinfra_model::lock::StackLock;
 use tsinfra_model::observed::shutdown::Shutdown;
-use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
+use tsinfra_model::observed::{DatabaseView, Observed};
 use tsinfra_model::plan::colocation;
 use tsinfra_model::plan::region_impact::leaders::LeaderCounts;
 use tsinfra_model::plan::upgrade::UpgradeProgress;
@@ -97,9 +99,9 @@ impl MemberRow {
             pod,
             node: member.node.unwrap_or("-").to_owned(),
             zone: member.zone().or_else(|| member.volume_zone()).map(str::to_owned),
-            is_healthy: member.is_healthy(),
+            is_healthy: member.is_healthy() && member.condition() == MemberCondition::Serving,
             claim: claims(member, observed),
-            disks: disks.of(member),
+            disks: disks.of(pool, member),
             database,
             regions,
             version: member
@@ -122,18 +124,29 @@ fn member_rows(
 /// Formats the phase and size of a member's PVCs. The phase of an additional PVC is shown only if
 /// it differs from the data PVC's.
 fn claims(member: &MemberModel<'_>, observed: &Observed) -> String {
-    let phase = |claim: &LiveObject| {
-        if claim.is_terminating() || observed.terminating_volume(claim).is_some() {
+    let diagnose = |content| {
+        let (key, live) = member.claim(content)?;
+        Some(ClaimDiagnosis::new(observed, key, live))
+    };
+    let phase = |claim: ClaimDiagnosis<'_>| match claim.condition {
+        ClaimCondition::NeverBound => "Pending".to_owned(),
+        ClaimCondition::Unbound { phase } => phase.to_owned(),
+        ClaimCondition::Settled | ClaimCondition::Expanding(_) => "Bound".to_owned(),
+        ClaimCondition::Deleting | ClaimCondition::VolumeDeleting { .. } => {
             "Terminating".to_owned()
-        } else {
-            claim.as_claim().phase().unwrap_or("?").to_owned()
         }
     };
-    let size = |claim: &LiveObject| claim.as_claim().request().unwrap_or("?").to_owned();
-    let data = member.claim(VolumeContent::Data).map(|(_, claim)| claim);
+    // A static volume may be larger than the request, but never smaller.
+    let size = |claim: ClaimDiagnosis<'_>| match claim.condition {
+        ClaimCondition::Expanding(_) => {
+            format!("{} ({} requested)", claim.capacity.unwrap_or("?"), claim.request)
+        }
+        _ => claim.request.to_owned(),
+    };
+    let data = diagnose(VolumeContent::Data);
     let mut cell = data.map_or("-".to_owned(), |claim| format!("{} {}", phase(claim), size(claim)));
     for content in VolumeContent::SEPARABLE {
-        let Some((_, claim)) = member.claim(content) else { continue };
+        let Some(claim) = diagnose(content) else { continue };
         cell += &if data.map(phase) == Some(phase(claim)) {
             format!(", {} {}", content.as_str(), size(claim))
         } else {

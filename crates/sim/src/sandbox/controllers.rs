@@ -9,3 +9,4 @@ pub(crate) mod scheduler;
 pub(crate) mod jobs;
 pub(crate) mod nodes;
 pub(crate) mod ticks;
+mod resizer;

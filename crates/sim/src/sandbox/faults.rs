@@ -11,7 +11,7 @@ use super::controllers::nodes;
 use super::databases;
 use super::databases::SimMember;
 use super::fault_state::{DatabaseFault, FaultTarget, InjectedFaults};
-use super::values::node_name;
+use super::values::{items_mut, node_name};
 
 impl SimCluster {
     pub(super) fn end_time_ms(&self, duration: Duration) -> u64 {
@@ -23,6 +23,19 @@ impl SimCluster {
         let until = self.end_time_ms(duration);
         self.faults.crashing.insert(pod.clone(), until);
         self.kill_pod(pod);
+    }
+
+    /// Kills a pod's containers as the kernel does when they exceed their memory limit. They fail to
+    /// start during `duration`.
+    pub fn exhaust_memory(&mut self, pod: &ObjectKey, duration: Duration) {
+        self.crash(pod, duration);
+        self.modify("kubelet", pod, |pod| {
+            for container in items_mut(pod, "/status/containerStatuses") {
+                container["lastState"]["terminated"]["reason"] = "OOMKilled".into();
+                container["restartCount"] =
+                    (container["restartCount"].as_i64().unwrap_or(0) + 1).into();
+            }
+        });
     }
 
     /// Restores the databases from an earlier snapshot, and restarts their members.

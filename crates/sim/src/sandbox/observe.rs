@@ -50,6 +50,10 @@ pub(super) fn observe(
     if let Some(namespace) = &scope.events_in {
         observed.events = events(cluster, namespace);
     }
+    if scope.volume_events {
+        // The sandbox stores the events of cluster-scoped objects without a namespace.
+        observed.events.extend(events(cluster, ""));
+    }
     if scope.has_pods() {
         let nodes = observed.suspect_node_keys().into_iter();
         observed.suspect_nodes = nodes

@@ -2,6 +2,7 @@
 
 mod archive;
 mod failures;
+mod read_only;
 mod recovery;
 mod speed;
 pub(super) mod store;

@@ -16,7 +16,7 @@ use crate::process::pause;
 
 const WEEK_MS: u64 = 604_800_000;
 
-const COMPUTE_POOL: &str = r#"
+pub(super) const COMPUTE_POOL: &str = r#"
 [cluster.db.pool.query]
 role = "compute"
 nodes = 1

@@ -38,11 +38,14 @@ pub(super) async fn run(
         }
     };
     let cut = async |run: TaskRun<'_>| {
-        let is_in_sync = await_replicas(run).await?;
+        let ReplicaCheck { is_in_sync, read_only } = await_replicas(run).await?;
         manifest.has_every_replica = every_replica || !is_in_sync;
-        export(run, engine, manifest).await
+        export(run, engine, manifest, &read_only).await
     };
+    let mut regions = BTreeSet::new();
     for unit in run.locked(cut).await? {
+        // A region without a writable replica is exported from each of its holders.
+        manifest.has_every_replica |= !regions.insert(unit.directory.clone());
         manifest.members.entry(unit.member.clone()).or_default().units.push(unit);
     }
     Ok(backup)
@@ -52,8 +55,18 @@ async fn export(
     run: TaskRun<'_>,
     engine: &dyn FileExport,
     manifest: &BackupManifest,
+    unchecked: &BTreeSet<String>,
 ) -> Result<Vec<ExportUnit>, StepOutcome> {
     let (topology, units) = read_units(run, engine, manifest).await?;
+    let is_writable = |address: &&String| {
+        topology.members.get(*address).is_some_and(|member| member.state == MemberState::Running)
+    };
+    if let Some(address) = unchecked.iter().find(is_writable) {
+        return Err(failed(format!(
+            "{} became writable during the cut, and may lack rows",
+            host(address)
+        )));
+    }
     let mut by_member: BTreeMap<&str, Vec<ExportUnit>> = BTreeMap::new();
     for unit in &units {
         by_member.entry(host(&unit.member)).or_default().push(unit.clone());
@@ -128,18 +141,28 @@ async fn read_units(
     Ok((topology, units.map_err(failed)?))
 }
 
+struct ReplicaCheck {
+    /// False if replication is stalled, blocked or too slow.
+    is_in_sync: bool,
+    /// The addresses of the members that reject replicated writes, and so were not awaited.
+    read_only: BTreeSet<String>,
+}
+
 /// Waits until every replica has the rows that were acknowledged before now, so that any one of
-/// them can be exported. Returns false if replication is stalled, blocked or too slow.
-async fn await_replicas(run: TaskRun<'_>) -> Result<bool, StepOutcome> {
+/// them can be exported.
+async fn await_replicas(run: TaskRun<'_>) -> Result<ReplicaCheck, StepOutcome> {
     let all =
         GroupSelection { cluster: &run.action.database.cluster, selector: GroupSelector::All };
     let mut replicas = CatchUp::default();
     let poll = async |is_last: bool| {
-        let (_, observed) = databases::observe(run).await?;
+        let (topology, observed) = databases::observe(run).await?;
+        let mut members = topology.members;
+        members.retain(|_, member| member.state == MemberState::ReadOnly);
+        let read_only = members.into_keys().collect();
         Ok(match catch_up::check_lag(run.context, Some(all), &observed, &mut replicas).await {
-            Ok(None) => Polled::Ready(true),
+            Ok(None) => Polled::Ready(ReplicaCheck { is_in_sync: true, read_only }),
             Ok(Some(why)) if !is_last => Polled::Pending { why, interval: catch_up::POLL_INTERVAL },
-            Ok(Some(_)) | Err(_) => Polled::Ready(false),
+            Ok(Some(_)) | Err(_) => Polled::Ready(ReplicaCheck { is_in_sync: false, read_only }),
         })
     };
     wait_loop::until(run.context, catch_up::TIMEOUT, &ReadScope::default(), poll).await

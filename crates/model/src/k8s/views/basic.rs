@@ -24,6 +24,7 @@ view! {
         deleted_at: Option<&'a Value> = "/metadata/deletionTimestamp",
         labels: Option<&'a Value> = "/metadata/labels",
         annotations: Option<&'a Value> = "/metadata/annotations",
+        finalizers: ListItems<'a, &'a Value> = "/metadata/finalizers",
         owners: ListItems<'a, &'a Value> = "/metadata/ownerReferences",
         conditions: ListItems<'a, &'a Value> = "/status/conditions",
         /// Returns the entries of a Secret or a ConfigMap.

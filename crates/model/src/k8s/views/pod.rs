@@ -229,3 +229,10 @@ view! {
         last_exit_code: Option<i64> = "/lastState/terminated/exitCode",
     }
 }
+
+impl ContainerStatusView<'_> {
+    /// True if the container's previous run ended because it ran out of memory.
+    pub fn was_oom_killed(self) -> bool {
+        self.last_termination().is_some_and(|end| end["reason"] == "OOMKilled")
+    }
+}

@@ -16,6 +16,8 @@ view! {
         request: Option<&'a str> = REQUEST,
         phase: Option<&'a str> = "/status/phase",
         capacity: Option<&'a str> = "/status/capacity/storage",
+        /// Returns the size that the resizer last attempted.
+        allocated: Option<&'a str> = "/status/allocatedResources/storage",
         resize_status: Option<&'a str> = "/status/allocatedResourceStatuses/storage",
     }
 }

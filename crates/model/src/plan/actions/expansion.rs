@@ -8,20 +8,25 @@ use crate::k8s::object::ObjectKey;
 use crate::k8s::views::{ClaimView, ObjectView};
 use crate::stack::quantity::Quantity;
 
-/// Returns the merge patch that requests a larger volume, or `None` if the PVC already requests
-/// that much. Fails if the PVC was replaced or is bound to a different volume.
+/// Returns the merge patch that changes a PVC's request, or `None` if the PVC already requests
+/// enough. Lowers only the unfulfilled request `from`, which the plan has shown. Fails if the PVC
+/// was replaced or is bound to a different volume.
 pub fn expand_patch(
     key: &ObjectKey,
     live: &Value,
     uid: &str,
     volume: &str,
+    from: &str,
     to: &str,
 ) -> Result<Option<Value>, ObjectChanged> {
     check_uid(key, live, uid)?;
     if ClaimView(live).volume_name().unwrap_or_default() != volume {
         return Err(ObjectChanged::new(key, "is now bound to a different volume"));
     }
-    if bytes(ClaimView(live).request().unwrap_or_default()) >= bytes(to) {
+    let request = ClaimView(live).request().map_or(0, bytes);
+    let capacity = ClaimView(live).capacity().map_or(0, bytes);
+    let is_correction = request == bytes(from) && capacity < bytes(to) && bytes(to) < request;
+    if request >= bytes(to) && !is_correction {
         return Ok(None);
     }
     Ok(Some(json!({ "spec": { "resources": { "requests": { "storage": to } } } })))

@@ -4,14 +4,26 @@
 //!
 //! The phase, the PVC's UID and the reclaim policy are all in the PersistentVolume, so the check
 //! and the patch are atomic. A provisioner deletes a released volume as soon as its policy is
-//! `Delete`, even if the policy was `Retain` when the PVC was deleted (from reading `shouldDelete`
-//! in sig-storage-lib-external-provisioner v13.1.0; the live tests simulate this).
+//! `Delete`, even if the policy was `Retain` when the PVC was deleted (`shouldDelete` in
+//! sig-storage-lib-external-provisioner, which the control-plane tests run).
 
 use serde_json::{Value, json};
 
 use super::{ObjectChanged, check_uid};
-use crate::k8s::object::{ANNOTATION_PURGE_WITH, Labels, ObjectKey};
+use crate::k8s::object::{ANNOTATION_PURGE_WITH, Labels, ObjectKey, annotation};
 use crate::k8s::views::{ObjectView, VolumeView};
+
+/// Keeps a deleted PersistentVolume until its data is deleted too. The provisioner removes this
+/// finalizer from a retained volume, and adds it only to a bound one.
+pub const PROVISIONER_FINALIZER: &str = "external-provisioner.volume.kubernetes.io/finalizer";
+
+/// Marks a retained volume that had [`PROVISIONER_FINALIZER`]. A provisioner that does not use the
+/// finalizer might never remove it, so other volumes must not get it.
+const ANNOTATION_HAD_FINALIZER: &str = "tsinfra.dev/had-provisioner-finalizer";
+
+pub fn has_provisioner_finalizer(volume: &Value) -> bool {
+    ObjectView(volume).finalizers().any(|name| name == PROVISIONER_FINALIZER)
+}
 
 /// Returns the merge patch that sets a volume to `Retain` and marks it for deletion after its PVC,
 /// or `None` if that is already done. Fails if the volume was replaced or belongs to a different
@@ -27,8 +39,12 @@ pub fn hold_patch(
     if is_held(live, claim) {
         return Ok(None);
     }
+    let mut annotations = json!({ ANNOTATION_PURGE_WITH: claim });
+    if has_provisioner_finalizer(live) {
+        annotations[ANNOTATION_HAD_FINALIZER] = json!("true");
+    }
     Ok(Some(json!({
-        "metadata": { "labels": labels, "annotations": { ANNOTATION_PURGE_WITH: claim } },
+        "metadata": { "labels": labels, "annotations": annotations },
         "spec": { "persistentVolumeReclaimPolicy": "Retain" },
     })))
 }
@@ -51,7 +67,15 @@ pub fn purge_patch(
     }
     match VolumeView(live).phase() {
         Some("Released") => {
-            Ok(Some(json!({ "spec": { "persistentVolumeReclaimPolicy": "Delete" } })))
+            let mut patch = json!({ "spec": { "persistentVolumeReclaimPolicy": "Delete" } });
+            if annotation(live, ANNOTATION_HAD_FINALIZER).is_some()
+                && !has_provisioner_finalizer(live)
+            {
+                let others = ObjectView(live).finalizers().cloned();
+                patch["metadata"]["finalizers"] =
+                    others.chain([json!(PROVISIONER_FINALIZER)]).collect();
+            }
+            Ok(Some(patch))
         }
         phase => Err(ObjectChanged::new(
             key,

@@ -29,6 +29,10 @@ pub enum Expect {
     Ready {
         object: ObjectKey,
     },
+    /// The PVC has never been bound to a volume.
+    NeverBound {
+        object: ObjectKey,
+    },
     /// A PersistentVolume is bound to a specific PVC, or was released by that PVC.
     BelongsTo {
         /// The volume.
@@ -163,6 +167,7 @@ impl Expect {
             Self::Absent { object }
             | Self::Unchanged { object, .. }
             | Self::Ready { object }
+            | Self::NeverBound { object }
             | Self::BelongsTo { object, .. }
             | Self::Gone { object }
             | Self::ReplicasAtMost { object, .. }

@@ -5,13 +5,12 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use tsinfra_model::diagnosis::affinity::node_of_volume;
 use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling::{self, NodeMismatch};
 use tsinfra_model::k8s::views::{PodView, StatefulSetView};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Spread;
-
-use crate::desired::storage::node_of_volume;
 
 /// Returns the node label that names the failure domains of this level.
 pub fn topology_key(level: Spread) -> &'static str {
@@ -63,6 +62,7 @@ pub struct PlacedMember<'a> {
     /// The Node of the member's pod. `None` if the pod is missing, unscheduled or terminating.
     pub node: Option<&'a LiveObject>,
     pub volumes: Vec<&'a Value>,
+    observed: &'a Observed,
 }
 
 impl PlacedMember<'_> {
@@ -74,7 +74,7 @@ impl PlacedMember<'_> {
 
     /// Returns the name of the only node that can mount the member's volumes.
     pub fn volume_node(&self) -> Option<&str> {
-        self.volumes.iter().find_map(|volume| node_of_volume(volume))
+        self.volumes.iter().find_map(|volume| node_of_volume(self.observed, volume))
     }
 
     pub fn reaches(&self, node: &LiveObject) -> bool {
@@ -115,7 +115,7 @@ impl<'a> PoolLayout<'a> {
             let running = member.pod.filter(|pod| !pod.is_terminating());
             let node = running.and_then(|pod| observed.node(pod.as_pod().node_name()?)?);
             let volumes = member.volumes().map(|(_, volume)| &*volume.value).collect();
-            PlacedMember { key: member.key, pod: member.pod, node, volumes }
+            PlacedMember { key: member.key, pod: member.pod, node, volumes, observed }
         };
         let mut layout = Self {
             observed,

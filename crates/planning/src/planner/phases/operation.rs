@@ -19,7 +19,9 @@ use crate::planner::steps::backup::{commands, wipe_scratch};
 use crate::planner::steps::databases::{repair_replicas, unblock_database};
 use crate::planner::steps::ownership::{adopt, forget, take_over};
 use crate::planner::steps::repairs;
-use crate::planner::steps::storage::{expand_storage, helper_job, label_claims, rebind};
+use crate::planner::steps::storage::{
+    expand_storage, helper_job, label_claims, rebind, unprovisioned,
+};
 use crate::planner::steps::teardown::delete_objects;
 use crate::planner::{rules, state};
 
@@ -64,7 +66,10 @@ fn has_prerequisite(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Sel
         return true;
     }
     plan.findings.merge(shape::check_identity(input));
-    input.purpose() == PlanPurpose::Apply && rebind::steps(input, plan, selection)
+    if input.purpose() == PlanPurpose::Apply && rebind::steps(input, plan, selection) {
+        return true;
+    }
+    *input.operation == Operation::Apply && unprovisioned::steps(input, plan, selection)
 }
 
 fn converge(input: &PlanInput<'_>, plan: &mut PlanDraft) {

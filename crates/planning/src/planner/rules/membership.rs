@@ -18,3 +18,5 @@ pub mod failed_members;
 pub mod down_members;
 pub mod restarts;
 pub mod zone_quorum;
+pub mod health;
+pub mod declared_layout;

@@ -45,7 +45,8 @@ pub fn add_step(
         }
         // The pool does not become ready before the replacement, which follows this step unless the
         // pool shrinks.
-        if id == update_id(&failed.pool.stateful_set)
+        if *set == failed.pool.stateful_set
+            && [update_id(set), create_id(set)].contains(&id)
             && pool.live_replicas() <= i64::from(pool.replicas())
         {
             step.until = Until::ControllerSynced { object: set.clone() };

@@ -7,3 +7,4 @@ pub mod recycle_volume;
 pub mod label_claims;
 pub mod reclaim_policy;
 pub mod rebind;
+pub mod unprovisioned;

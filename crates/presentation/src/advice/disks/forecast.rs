@@ -3,20 +3,19 @@
 use std::collections::BTreeMap;
 
 use db_engine::cluster::VolumeContent;
+use db_engine::engine::DiskReserve;
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::placement::slots::{self, SlotTable};
 use tsinfra_model::backup::parse_time;
 use tsinfra_model::inventory::control::{Control, UsageSample};
 use tsinfra_model::inventory::record::ClusterRecord as _;
-use tsinfra_model::observed::usage::VolumeUsage;
+use tsinfra_model::observed::usage::{VolumeUsage, writable_bytes};
 use tsinfra_model::observed::{LiveObject, Observed, ReplicaMapView};
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::stack::Stack;
 use tsinfra_planning::model::cluster::ClusterModel;
 use tsinfra_planning::model::member::MemberModel;
-
-/// The usage at which IoTDB stops writes, and so the end of every forecast.
-pub const STOP_PERCENT: u64 = 95;
+use tsinfra_planning::model::pool::PoolModel;
 
 const DAY: f64 = 86_400.0;
 
@@ -40,6 +39,7 @@ pub struct Disk {
     /// True if `df` could not run, so that the usage is only the size of the member's regions.
     pub is_from_regions: bool,
     pub growth: Option<DiskGrowth>,
+    pub reserve: Option<DiskReserve>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -69,6 +69,16 @@ impl GrowthBasis {
 }
 
 impl Disk {
+    pub fn effective_percent(&self) -> u64 {
+        self.usage.effective_percent(self.reserve)
+    }
+
+    /// Returns the usage from which writes can fail, in percent.
+    pub fn stop_percent(&self) -> u64 {
+        let total = self.usage.total_bytes();
+        (100.0 * writable_bytes(total, self.reserve) as f64 / total.max(1) as f64).round() as u64
+    }
+
     /// Returns the part of the PVC's size that the file system can store.
     pub fn usable_share(&self) -> f64 {
         self.usage.total_bytes().max(1) as f64 / self.capacity_bytes.max(1) as f64
@@ -77,7 +87,7 @@ impl Disk {
     /// Returns the days until a volume of `total_bytes` is full, or `None` if it never will be or
     /// the rate is unknown.
     pub fn days_left(&self, total_bytes: u64) -> Option<u64> {
-        let limit = total_bytes as f64 * STOP_PERCENT as f64 / 100.0;
+        let limit = writable_bytes(total_bytes, self.reserve) as f64;
         let room = (limit - self.usage.used_bytes as f64).max(0.0);
         if room == 0.0 && self.usage.used_bytes > 0 {
             return Some(0);
@@ -148,12 +158,17 @@ impl<'a> ClusterDisks<'a> {
     }
 
     /// Returns those of a member's volumes whose usage is known, the data volume first.
-    pub fn of(&self, member: &MemberModel<'_>) -> Vec<Disk> {
+    pub fn of(&self, pool: Option<&PoolModel<'_>>, member: &MemberModel<'_>) -> Vec<Disk> {
         let contents = [VolumeContent::Data].into_iter().chain(VolumeContent::SEPARABLE);
-        contents.filter_map(|content| self.disk(member, content)).collect()
+        contents.filter_map(|content| self.disk(pool, member, content)).collect()
     }
 
-    fn disk(&self, member: &MemberModel<'_>, content: VolumeContent) -> Option<Disk> {
+    fn disk(
+        &self,
+        pool: Option<&PoolModel<'_>>,
+        member: &MemberModel<'_>,
+        content: VolumeContent,
+    ) -> Option<Disk> {
         let (key, claim) = member.claim(content)?;
         let is_data = content == VolumeContent::Data;
         let regions = self.regions.get(member.address.as_str()).filter(|_| is_data);
@@ -179,7 +194,15 @@ impl<'a> ClusterDisks<'a> {
             _ => growth,
         });
         let growth = sampled.or(partitioned).or(average);
-        Some(Disk { content, usage, capacity_bytes, is_from_regions: measured.is_none(), growth })
+        let reserve = pool.and_then(|pool| pool.disk_reserve(content));
+        Some(Disk {
+            content,
+            usage,
+            capacity_bytes,
+            is_from_regions: measured.is_none(),
+            growth,
+            reserve,
+        })
     }
 
     fn since_sample(&self, claim: &LiveObject, usage: VolumeUsage) -> Option<DiskGrowth> {

@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::drivers::driver;
-use db_engine::engine::{EngineTerms, MemberState, Topology, host};
+use db_engine::engine::{EngineTerms, Topology, host};
 use db_engine::placement::layout::RegionKind;
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::replication::{Gauges, LinkState, links};
+use tsinfra_model::diagnosis::member::{MemberAvailability, MemberCondition};
 use tsinfra_model::k8s::object::{Kind, LABEL_SERVES, ObjectKey};
 use tsinfra_model::observed::replication::holders;
 use tsinfra_model::observed::{DatabaseScope, Observed, ReplicaMapView};
@@ -91,9 +92,7 @@ impl<'a> Deployment<'a> {
             let member = MemberModel::named(observed, database, address);
             let absent = DeployedMember {
                 name,
-                is_read_only: member
-                    .entry
-                    .is_some_and(|entry| entry.state == MemberState::ReadOnly),
+                is_read_only: matches!(member.condition(), MemberCondition::ReadOnly { .. }),
                 may_lack_rows: damaged.contains(&member.key.name),
                 ..DeployedMember::default()
             };
@@ -172,9 +171,8 @@ fn placement<'a>(
 /// True if the pod serves, and neither its Node's status nor the database contradicts that.
 fn is_up(member: &MemberModel<'_>) -> bool {
     let node_ready = member.live_node().and_then(|node| node.condition("Ready"));
-    member.is_serving()
+    member.condition().availability() != MemberAvailability::Down
         && node_ready.is_none_or(|ready| ready["status"] == "True")
-        && (member.listed.is_some() || !member.has_topology)
         && !member.is_unreachable()
 }
 

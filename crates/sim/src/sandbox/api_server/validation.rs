@@ -227,7 +227,7 @@ fn invalid_claim_change(old: &Value, new: &Value) -> Option<String> {
         );
     }
     if requested(new) < requested(old)
-        && requested(new) < parse_milli(text(old, "/status/capacity/storage"))
+        && requested(new) <= parse_milli(text(old, "/status/capacity/storage"))
     {
         return Some(
             "spec.resources.requests.storage: Forbidden: field can not be less than \

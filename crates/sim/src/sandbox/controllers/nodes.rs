@@ -428,6 +428,7 @@ fn write_status(
         let last = at(pod, "/status/containerStatuses/0/lastState");
         if !last.is_null() {
             put(&mut status, &["lastState"], last.clone());
+            status["restartCount"] = at(pod, "/status/containerStatuses/0/restartCount").clone();
         }
         if running {
             let since = text(pod, "/status/containerStatuses/0/state/running/startedAt");

@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, NO_PROVISIONER, ObjectKey};
+use tsinfra_model::plan::actions::volume::{PROVISIONER_FINALIZER, has_provisioner_finalizer};
 use tsinfra_model::stack::quantity::parse_milli;
 
 use crate::sandbox::api_server::selectors::{matches_node_selector, topology_domain};
 use crate::sandbox::cluster::SimCluster;
 use crate::sandbox::controllers::nodes::zone_of;
+use crate::sandbox::controllers::resizer;
 use crate::sandbox::controllers::stateful_sets::CONTROLLER_MANAGER;
 use crate::sandbox::values::{at, is_terminating, list, node_name, pod_claims, put, text, uid};
 
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+const PV_PROTECTION: &str = "kubernetes.io/pv-protection";
 const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
 /// The volume that an unbound PVC would get if its pod were scheduled on a given node.
@@ -42,6 +45,9 @@ pub(crate) fn find_bindings(
                 return Err("node(s) didn't match PersistentVolume's node affinity");
             }
             continue;
+        }
+        if resizer::exceeds_limit(cluster, claim) {
+            return Err("node(s) did not have enough free storage");
         }
         let provisioned = cluster
             .storage_class(claim)
@@ -191,7 +197,7 @@ fn provision(
         "metadata": {
             "name": name,
             "annotations": { PROVISIONED_BY: provisioner },
-            "finalizers": ["kubernetes.io/pv-protection"],
+            "finalizers": [PV_PROTECTION],
         },
         "spec": {
             "accessModes": at(&claim, "/spec/accessModes"),
@@ -203,6 +209,9 @@ fn provision(
         },
         "status": { "phase": "Pending" },
     });
+    if text(class, "/reclaimPolicy") == "Delete" {
+        value["metadata"]["finalizers"] = json!([PROVISIONER_FINALIZER, PV_PROTECTION]);
+    }
     if let Some(zone) = zone {
         // A cloud's CSI driver provisions the volume in one zone.
         let in_zone = json!({ "key": LABEL_ZONE, "operator": "In", "values": [zone] });
@@ -311,43 +320,8 @@ fn reconcile_claim(cluster: &mut SimCluster, key: &ObjectKey, users: &ClaimUsers
     }
     // A static volume is never expanded, although the API server accepts the request.
     if !is_static {
-        expand(cluster, key, claim, users);
+        resizer::expand(cluster, key, claim, users.nodes(cluster, key));
     }
-}
-
-/// Expands a PVC's volume, and then its file system once a pod mounts it, as external-resizer and
-/// the kubelet do. The volume does not grow during an injected storage stall.
-fn expand(cluster: &mut SimCluster, key: &ObjectKey, claim: &Value, users: &ClaimUsers) {
-    let requested_size = at(claim, "/spec/resources/requests/storage").clone();
-    let requested = parse_milli(requested_size.as_str().unwrap_or_default());
-    if requested <= parse_milli(text(claim, "/status/capacity/storage")) {
-        return;
-    }
-    let name = ObjectKey::cluster_scoped(Kind::PersistentVolume, text(claim, "/spec/volumeName"));
-    let Some(volume) = cluster.get(&name) else { return };
-    if capacity(volume) < requested {
-        if cluster.faults.storage_stalls(cluster.clock_ms) {
-            cluster.warn(key, "VolumeResizeFailed", "the storage has no room to grow a volume");
-            return;
-        }
-        cluster.modify("csi-resizer", &name, |volume| {
-            put(volume, &["spec", "capacity", "storage"], requested_size);
-        });
-        let pending = json!([{
-            "type": "FileSystemResizePending", "status": "True",
-            "message": "Waiting for user to (re-)start a pod to finish file system resize of \
-                 volume on node.",
-        }]);
-        cluster.set_status(key, &["conditions"], pending);
-    } else if is_mounted(cluster, users.nodes(cluster, key)) {
-        cluster.set_status(key, &["capacity", "storage"], requested_size);
-        cluster.set_status(key, &["conditions"], json!([]));
-    }
-}
-
-/// Returns whether any of the nodes that mount a volume is reachable.
-fn is_mounted(cluster: &SimCluster, nodes: &[String]) -> bool {
-    nodes.iter().any(|node| !cluster.faults.is_unreachable(node, cluster.clock_ms))
 }
 
 fn reconcile_volume(cluster: &mut SimCluster, key: &ObjectKey) {
@@ -359,7 +333,14 @@ fn reconcile_volume(cluster: &mut SimCluster, key: &ObjectKey) {
         (text(volume, "/spec/claimRef/namespace"), text(volume, "/spec/claimRef/name"));
     let claim = cluster.get(&ObjectKey::namespaced(Kind::PersistentVolumeClaim, namespace, name));
     let claim_exists = !owner.is_empty() && claim.is_some_and(|claim| uid(claim) == owner);
-    if is_terminating(volume) && !claim_exists {
+    let is_retained = text(volume, "/spec/persistentVolumeReclaimPolicy") == "Retain";
+    let awaits_driver = has_provisioner_finalizer(volume) && !is_retained;
+    if is_retained && has_provisioner_finalizer(volume) {
+        cluster.modify("csi-provisioner", key, |volume| {
+            put(volume, &["metadata", "finalizers"], json!([PV_PROTECTION]));
+        });
+    }
+    if is_terminating(volume) && !claim_exists && !awaits_driver {
         // pv-protection: a volume stays as long as a claim is bound to it.
         cluster.remove(key);
         return;
@@ -380,10 +361,8 @@ fn reconcile_volume(cluster: &mut SimCluster, key: &ObjectKey) {
             let blocker = cluster.faults.deletion_blocker(key, cluster.clock_ms);
             match blocker.map(|message| message.map(str::to_owned)) {
                 None => cluster.remove(key),
-                Some(Some(message)) if phase == "Released" => {
-                    cluster.set_status(key, &[], json!({ "phase": "Failed", "message": message }));
-                }
-                Some(_) => {}
+                Some(Some(message)) => cluster.warn(key, "VolumeFailedDelete", &message),
+                Some(None) => {}
             }
         }
         "Released" if text(volume, "/spec/persistentVolumeReclaimPolicy") == "Delete" => {

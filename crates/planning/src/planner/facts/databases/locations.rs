@@ -10,17 +10,17 @@ use db_engine::cluster::VolumeContent;
 use db_engine::engine::host;
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::placement::separation_loss::FailureDomain;
+use tsinfra_model::diagnosis::affinity::node_of_claim;
 use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::{Pool, TierKind};
 
-use crate::desired::{DesiredPool, storage};
+use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::members;
-use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,12 +124,11 @@ fn listed_member_sites<'a>(input: &PlanInput<'a>, cluster: &str, address: &str) 
     let pool = names::set_of_pod(&pod)
         .and_then(|set| input.desired.pool_of(&set))
         .map(|(_, _, pool)| pool);
-    let has_new_volumes = || {
-        let topology = input.observed.topology(cluster)?;
-        let (ordinal, member) = (names::ordinal(&pod)?, topology.members.get(address)?);
-        Some(claims::has_new_volumes(input.observed, pool?, ordinal, member))
-    };
-    let node = node_of(input, &pod).filter(|_| has_new_volumes() != Some(true));
+    let member = pool.zip(names::ordinal(&pod));
+    let member =
+        member.map(|(pool, ordinal)| input.observed.member(cluster, &pool.stateful_set, ordinal));
+    let node =
+        node_of(input, &pod).filter(|_| !member.is_some_and(|member| member.has_lost_volumes()));
     let found = node.map(|node| on_node(input, node));
     if let Some(sites) = found.filter(|[_, zone]| *zone != Site::Unknown) {
         return sites;
@@ -272,7 +271,7 @@ fn node_of<'a>(input: &PlanInput<'a>, pod: &ObjectKey) -> Option<&'a str> {
             VolumeContent::Data,
             names::ordinal(pod)?,
         );
-        let name = storage::node_of_claim(input.observed, &claim)?;
+        let name = node_of_claim(input.observed, &claim)?;
         let node = input.observed.objects.nodes_named(name).next();
         Some(node.map_or(name, |(key, _)| &key.name))
     })

@@ -17,7 +17,7 @@ use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::nodes::{
     PodNodeState, has_node_local_volumes, is_lost_with_node, is_volume_on_down_node, node_state,
 };
-use crate::planner::facts::storage::claims;
+use crate::planner::facts::storage::expansion::is_size_field;
 use crate::planner::input::PlanInput;
 
 /// A member that the user has declared permanently lost.
@@ -135,13 +135,14 @@ impl<'a> DeadMember<'a> {
     /// True if a member has new, empty volumes while the database still expects the member that
     /// used the old volumes.
     pub fn has_new_volumes(&self, input: &PlanInput<'_>) -> bool {
-        let Some(member) = self.member.entry else { return false };
+        if self.member.entry.is_none() || !self.member.has_lost_volumes() {
+            return false;
+        }
         // If the engine adds members by address, an empty member takes over the existing entry. An
         // empty seed node bootstraps a second cluster.
-        let gets_new_entry = self.cluster.engine.admit_member(&self.address).is_none()
+        self.cluster.engine.admit_member(&self.address).is_none()
             && !seed::can_rejoin_via_peer(input, self.pool.cluster, &self.address)
-            || seed::empty_members_wait(input, self.pool);
-        gets_new_entry && claims::has_new_volumes(input.observed, self.pool, self.ordinal, member)
+            || seed::empty_members_wait(input, self.pool)
     }
 
     /// Returns the member's bound PVCs, with the data PVC last. Unbound PVCs and new, unused
@@ -283,15 +284,16 @@ pub fn member_being_replaced(input: &PlanInput<'_>, cluster: &str) -> Option<Obj
     replaced.next().map(|lost| lost.pod)
 }
 
-/// True if a member has new, empty volumes, and the only change to its pool is a scale-out. The
-/// replacement of that member may need the new members, so the scale-out runs first and does not
-/// wait for it.
+/// True if a member has new, empty volumes, and its pool only gains members or storage. The
+/// replacement of that member may need either, so the change runs first and does not wait for it.
 pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: u32) -> bool {
     let only_grows = |pool: &&PoolModel<'_>| {
         let both = input.desired.objects.get(set).zip(pool.live);
+        let fields = both.map(|(object, live)| object.changed_fields(live)).unwrap_or_default();
         pool.role.stores_data()
-            && pool.live_replicas() < i64::from(pool.replicas())
-            && both.is_some_and(|(object, live)| object.changed_fields(live) == [".spec.replicas"])
+            && pool.live_replicas() <= i64::from(pool.replicas())
+            && !fields.is_empty()
+            && fields.iter().all(|path| path == ".spec.replicas" || is_size_field(path))
     };
     let lost = || DeadMember::from_pod(input, names::pod(set, ordinal));
     input.model.pool(set).filter(only_grows).is_some()

@@ -35,7 +35,9 @@ pub fn members_to_restore(
     let Some(topology) = input.observed.topology(cluster) else { return BTreeSet::new() };
     let live = input.observed.objects.get(&pool.stateful_set);
     let replicas = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
-    let scaled_down = pool.addresses.iter().skip(usize::try_from(replicas).unwrap_or(0));
+    let scaled_down = pool.addresses.iter().filter(|address| {
+        names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) >= replicas)
+    });
     let is_down = |address: &&String| {
         topology.members.get(*address).is_some_and(|member| member.state != MemberState::Running)
     };

@@ -1,9 +1,10 @@
 //! The members that `tsinfra vacate` must move off a Kubernetes node.
 
+use tsinfra_model::diagnosis::affinity::node_of_volume;
 use tsinfra_model::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
-use tsinfra_model::observed::LiveObject;
+use tsinfra_model::observed::{LiveObject, Observed};
 
-use crate::desired::storage::{hostname, node_of_volume};
+use crate::desired::storage::hostname;
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
@@ -16,6 +17,7 @@ pub const VACATING: &str = "vacating";
 /// The node that the user asked to vacate.
 #[derive(Clone, Copy)]
 pub struct VacatedNode<'a> {
+    observed: &'a Observed,
     pub name: &'a str,
     /// The Node object, or `None` if it was deleted.
     pub live: Option<&'a LiveObject>,
@@ -36,6 +38,7 @@ impl<'a> VacatedNode<'a> {
     pub fn requested(input: &PlanInput<'a>) -> Option<Self> {
         let name = input.operation.vacated_node()?;
         Some(Self {
+            observed: input.observed,
             name,
             live: input.observed.objects.get(&ObjectKey::cluster_scoped(Kind::Node, name)),
         })
@@ -47,7 +50,7 @@ impl<'a> VacatedNode<'a> {
 
     pub fn has_volume(&self, volume: &LiveObject) -> bool {
         let key = ObjectKey::cluster_scoped(Kind::Node, self.name);
-        node_of_volume(&volume.value).is_some_and(|node| {
+        node_of_volume(self.observed, &volume.value).is_some_and(|node| {
             node == self.name || self.live.is_some_and(|live| hostname(&key, live) == node)
         })
     }

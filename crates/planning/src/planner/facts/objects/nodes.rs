@@ -2,12 +2,13 @@
 
 use db_engine::cluster::Role;
 use serde_json::Value;
+use tsinfra_model::diagnosis::affinity::{node_of_claim, node_of_volume};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::Tier;
 
-use crate::desired::{DesiredPool, storage};
+use crate::desired::DesiredPool;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
@@ -44,7 +45,7 @@ pub fn is_claim_on_down_node(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
 
 /// Returns whether a volume is tied to a node that is `NotReady` or deleted.
 pub fn is_volume_on_down_node(input: &PlanInput<'_>, volume: &Value) -> bool {
-    let node_name = storage::node_of_volume(volume);
+    let node_name = node_of_volume(input.observed, volume);
     node_name.is_some_and(|node_name| is_node_down(input, node_name))
 }
 
@@ -55,7 +56,7 @@ pub fn is_lost_with_node(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32
     if claims.iter().any(|(claim, _)| is_claim_on_down_node(input, claim)) {
         return true;
     }
-    let is_bound = |claim| storage::node_of_claim(input.observed, claim).is_some();
+    let is_bound = |claim| node_of_claim(input.observed, claim).is_some();
     let pod = input.observed.objects.get(&names::pod(&pool.stateful_set, ordinal));
     pod.is_some_and(|pod| node_state(input, pod) == PodNodeState::Down)
         && (claims.iter().any(|(claim, _)| is_bound(claim))
@@ -67,7 +68,7 @@ pub fn is_lost_with_node(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32
 pub fn has_node_local_volumes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     let mut claims = pool.members.iter().flat_map(|member| &member.claims);
     has_local_tier(input, pool)
-        || claims.any(|(claim, _)| storage::node_of_claim(input.observed, claim).is_some())
+        || claims.any(|(claim, _)| node_of_claim(input.observed, claim).is_some())
 }
 
 /// Returns whether a control pool has a running majority, and its other members are down only

@@ -3,13 +3,11 @@
 
 use serde_json::Value;
 use tsinfra_model::k8s::fields::path::covers;
-use tsinfra_model::k8s::object::{Kind, ObjectKey, claim_templates};
-use tsinfra_model::k8s::views::{
-    ClaimView, StatefulSetView, claim_requests_mut, copy_immutable_policies,
-};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::views::{StatefulSetView, copy_immutable_policies};
 use tsinfra_model::plan::FieldChange;
-use tsinfra_model::plan::actions::expansion::bytes;
 
+use crate::desired::stateful_set::copy_claim_sizes;
 use crate::planner::facts::storage::expansion::{self, SizeChange, is_size_field};
 
 pub const POD_MANAGEMENT_POLICY_FIELD: &str = ".spec.podManagementPolicy";
@@ -57,12 +55,6 @@ pub fn with_immutable_fields_from(other: &Value, manifest: &Value) -> Value {
     if has_rolling_update(&manifest) != has_rolling_update(other) {
         manifest["spec"]["updateStrategy"] = other["spec"]["updateStrategy"].clone();
     }
-    for (size, other) in claim_requests_mut(&mut manifest).zip(claim_templates(other)) {
-        if let (Some(size), Some(other)) = (size, ClaimView(other).request())
-            && size.as_str().map(bytes) != Some(bytes(other))
-        {
-            *size = other.into();
-        }
-    }
+    copy_claim_sizes(other, &mut manifest);
     manifest
 }

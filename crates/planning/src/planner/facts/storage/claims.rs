@@ -1,9 +1,7 @@
 //! The PVCs of members, their volumes, and what deleting a PVC does to its data.
 
-use db_engine::cluster::VolumeContent;
-use db_engine::engine::{MemberState, TopologyMember};
-use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_TIER, ObjectKey};
-use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::k8s::object::{Kind, LABEL_TIER, ObjectKey};
+use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::volume::{held_claim_uid, is_held};
 use tsinfra_model::stack::Reclaim;
 use tsinfra_model::stack::quantity::Quantity;
@@ -126,43 +124,4 @@ pub fn released_claim(volume: &LiveObject) -> Option<(ObjectKey, &str)> {
 /// the PVC, not to a tier.
 pub fn is_held_for_claim(key: &ObjectKey, live: &LiveObject) -> bool {
     key.kind == Kind::PersistentVolume && held_claim_uid(&live.value).is_some()
-}
-
-/// True if a member has new, empty volumes while the database still expects the member that used
-/// the old ones. The new PVCs carry no member ID, and the state has a different UID for at least
-/// one of them.
-pub fn has_new_volumes(
-    observed: &Observed,
-    pool: &DesiredPool,
-    ordinal: u32,
-    member: &TopologyMember,
-) -> bool {
-    let claims = VolumeContent::ESSENTIAL
-        .map(|content| pool.names.claim(&pool.stateful_set, content, ordinal));
-    let existing: Vec<(&ObjectKey, &LiveObject)> =
-        claims.iter().filter_map(|claim| Some((claim, observed.objects.get(claim)?))).collect();
-    let is_without_id =
-        |(_, claim): &(&ObjectKey, &LiveObject)| claim.annotation(ANNOTATION_MEMBER).is_none();
-    let items = observed.inventory.as_ref().map(|inventory| &inventory.items);
-    let has_new_uid = |(key, claim): &(&ObjectKey, &LiveObject)| {
-        let item = items.and_then(|items| items.get(*key));
-        item.is_some_and(|item| item.is_expected() && (item.recreated || item.uid != claim.uid()))
-    };
-    member.state == MemberState::Unknown
-        && !existing.is_empty()
-        && existing.iter().all(|(key, claim)| has_different_volume(observed, key, claim))
-        && existing.iter().all(is_without_id)
-        && existing.iter().any(has_new_uid)
-}
-
-/// True if a re-created PVC has a different volume than its predecessor: the volume is newer than
-/// the PVC, or the old volume also exists. False for a manually rebound volume, which is older than
-/// the PVC and is its only volume.
-fn has_different_volume(observed: &Observed, key: &ObjectKey, claim: &LiveObject) -> bool {
-    let Some(name) = claim.as_claim().volume_name() else { return false };
-    let created_at = |live: &LiveObject| live.metadata().created_at().map(str::to_owned);
-    let volume = observed.objects.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name));
-    let mut volumes = observed.objects.volumes_for(key);
-    volume.is_some_and(|volume| created_at(volume) >= created_at(claim))
-        || volumes.any(|(other, _)| other.name != name)
 }

@@ -1,13 +1,14 @@
 //! The directories of local volumes, and their nodes.
 
 use serde_json::Value;
+use tsinfra_model::diagnosis::affinity::node_of_volume;
 use tsinfra_model::k8s::object::LABEL_HOSTNAME;
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::k8s::views::{PodView, VolumeView};
 use tsinfra_model::observed::{LiveObject, Member, Observed};
 use tsinfra_model::stack::is_within;
 
-use crate::desired::{preparation, storage};
+use crate::desired::preparation;
 use crate::planner::facts::objects::nodes::{self};
 use crate::planner::input::PlanInput;
 
@@ -19,7 +20,7 @@ pub fn unschedulable_node(
     member: &Member<'_>,
 ) -> Option<(String, bool)> {
     member.volumes().find_map(|(_, volume)| {
-        let node_name = storage::node_of_volume(&volume.value)?;
+        let node_name = node_of_volume(input.observed, &volume.value)?;
         if nodes::is_volume_on_down_node(input, &volume.value) {
             return Some((node_name.to_owned(), true));
         }

@@ -2,6 +2,7 @@
 
 use db_engine::cluster::VolumeContent;
 use serde_json::Value;
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::views::ClaimView;
 use tsinfra_model::names;
@@ -11,7 +12,7 @@ use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::plan::step::{StepId, StepName};
 
 use crate::desired::DesiredPool;
-use crate::planner::facts::objects::ownership;
+use crate::planner::facts::objects::{nodes, ownership};
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 
@@ -27,6 +28,7 @@ pub fn data_bytes(input: &PlanInput<'_>, set: &Value) -> u64 {
 pub struct ClaimExpansion<'a> {
     pub(crate) key: &'a ObjectKey,
     pub(crate) live: &'a LiveObject,
+    pub(crate) condition: ClaimCondition<'a>,
     pub(crate) from: &'a str,
     pub(crate) to: &'a str,
 }
@@ -34,17 +36,29 @@ pub struct ClaimExpansion<'a> {
 impl ClaimExpansion<'_> {
     fn is_undersized(&self) -> bool {
         let capacity = self.live.as_claim().capacity().map(bytes);
-        self.needs_larger_request() || capacity.is_some_and(|capacity| capacity < bytes(self.to))
+        bytes(self.from) < bytes(self.to)
+            || capacity.is_some_and(|capacity| capacity < bytes(self.to))
     }
 
-    pub fn needs_larger_request(&self) -> bool {
-        bytes(self.from) < bytes(self.to)
+    /// True if the request is too small, or is a larger one that the driver has failed to fulfill.
+    pub fn changes_request(&self) -> bool {
+        match self.condition {
+            ClaimCondition::Expanding(state) if state.has_failed() => {
+                bytes(self.from) != bytes(self.to)
+            }
+            _ => bytes(self.from) < bytes(self.to),
+        }
     }
 }
 
 /// Returns the PVCs of a pool whose request or capacity is below the desired size.
 pub fn expansions<'a>(input: &PlanInput<'a>, pool: &DesiredPool) -> Vec<ClaimExpansion<'a>> {
-    claim_sizes(input, pool).filter(ClaimExpansion::is_undersized).collect()
+    let mut claims = Vec::from_iter(claim_sizes(input, pool).filter(ClaimExpansion::is_undersized));
+    // A restart must not wait for an expansion, because the expansion may be waiting for it.
+    claims.retain(|claim| !input.operation.is_restart() || claim.changes_request());
+    // Only its own node can expand a node-local volume.
+    claims.retain(|claim| !nodes::is_claim_on_down_node(input, claim.key));
+    claims
 }
 
 /// Returns the PVCs of a pool's desired members, each with its desired size.
@@ -64,6 +78,7 @@ pub fn claim_sizes<'a>(
             Some(ClaimExpansion {
                 key,
                 live,
+                condition: ClaimDiagnosis::new(observed, key, live).condition,
                 from: live.as_claim().request().unwrap_or_default(),
                 to,
             })
@@ -74,7 +89,7 @@ pub fn claim_sizes<'a>(
 /// the request is already raised.
 pub fn fields(claim: &ClaimExpansion<'_>) -> Vec<FieldChange> {
     let capacity = claim.live.as_claim().capacity().unwrap_or_default();
-    let (path, before) = if claim.needs_larger_request() {
+    let (path, before) = if claim.changes_request() {
         (REQUEST_FIELD, claim.from)
     } else {
         (".status.capacity.storage", capacity)

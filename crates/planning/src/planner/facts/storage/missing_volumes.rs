@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::VolumeContent;
 use serde_json::Value;
+use tsinfra_model::diagnosis::affinity::{node_of_claim, node_of_volume};
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 
-use crate::desired::{DesiredPool, storage};
+use crate::desired::DesiredPool;
 use crate::planner::facts::membership::dead_member;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::retained_data;
@@ -160,11 +161,12 @@ impl IncompleteMember {
         &'a self,
         input: &'a PlanInput<'_>,
     ) -> impl Fn(&Value) -> bool + use<'a> {
-        let node_of = |claim| storage::node_of_claim(input.observed, claim);
+        let node_of = |claim| node_of_claim(input.observed, claim);
         let nodes: BTreeSet<&str> = self.kept.iter().filter_map(node_of).collect();
+        let observed = input.observed;
         move |manifest| {
             self.kept.is_empty()
-                || storage::node_of_volume(manifest).is_some_and(|node| nodes.contains(node))
+                || node_of_volume(observed, manifest).is_some_and(|node| nodes.contains(node))
         }
     }
 }

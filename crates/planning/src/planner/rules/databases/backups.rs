@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use db_engine::engine::{Topology, TopologyPart, host};
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::summary::BackupSummary;
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::observed::LiveObject;
+use tsinfra_model::diagnosis::member::MemberAvailability;
+use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::BackupSpec;
 use tsinfra_model::wording::approximate_duration;
 
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
@@ -40,6 +41,8 @@ pub(super) const SEE_STATUS: &str = "run `tsinfra status STACK` for the next ste
 #[derive(Default)]
 pub struct StorageMembers {
     pub running: Vec<String>,
+    /// Those running members that reject writes.
+    pub read_only: Vec<String>,
     pub down: BTreeSet<String>,
 }
 
@@ -54,13 +57,21 @@ pub(super) fn storage_members(
         if member.regions > 0
             || cluster.storage_pools().any(|pool| pool.addresses.contains(address))
         {
-            let pod = ObjectKey::namespaced(Kind::Pod, &input.stack.namespace, host(address));
-            if topology.running(address).is_ok()
-                && input.observed.objects.get(&pod).is_some_and(LiveObject::is_serving)
-            {
-                members.running.push(pod.name);
-            } else {
-                members.down.insert(pod.name);
+            let name = host(address).to_owned();
+            let condition =
+                MemberModel::named(input.observed, &cluster.database, address).condition();
+            match condition.availability() {
+                MemberAvailability::Available => members.running.push(name),
+                // A member with a full disk, or one that is being drained, cannot export.
+                MemberAvailability::Limited if topology.running(address).is_ok() => {
+                    members.read_only.push(name.clone());
+                    members.running.push(name);
+                }
+                MemberAvailability::Limited
+                | MemberAvailability::Unconfirmed
+                | MemberAvailability::Down => {
+                    members.down.insert(name);
+                }
             }
         }
     }

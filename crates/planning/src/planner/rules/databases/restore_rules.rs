@@ -375,6 +375,9 @@ fn loaders(
     if let Some(pod) = members.down.first() {
         return Err(RefusalDraft::new(format!("{pod} is not running"), SEE_STATUS));
     }
+    if let Some(pod) = members.read_only.first() {
+        return Err(RefusalDraft::new(format!("{pod} is read-only"), SEE_STATUS));
+    }
     let is_declared = |pod: &String| {
         cluster.pools.iter().flat_map(|pool| &pool.addresses).any(|address| host(address) == *pod)
     };

@@ -27,6 +27,7 @@ use crate::planner::facts::objects::nodes::{
     PodNodeState, has_node_local_volumes, is_lost_with_node, node_state,
 };
 use crate::planner::facts::objects::{nodes, ownership};
+use crate::planner::facts::storage::expansion::{SizeChange, size_change};
 use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
@@ -173,7 +174,10 @@ pub fn refuse_concurrent_changes(
     let mut found = Findings::default();
     let is_disruptive = |pool: &&PoolModel<'_>| {
         changes.get(&pool.stateful_set).is_some_and(|change| {
-            change.operation == ChangeOperation::Replace
+            // The successor needs its own pool's new size, so the replacement applies that first.
+            let is_needed = pool.stateful_set == lost.pool.stateful_set
+                && size_change(&pool.stateful_set, &change.fields) == SizeChange::Increase;
+            change.operation == ChangeOperation::Replace && !is_needed
                 || any_restarts_members(input, &pool.stateful_set, &change.fields)
         })
     };
@@ -266,7 +270,7 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
                 found.note_remedy(
                     name,
                     MemberFix::Replace,
-                    format!("{reason}. After this scale-out, {help}."),
+                    format!("{reason}. After this apply, {help}."),
                 );
                 continue;
             }

@@ -23,7 +23,7 @@ use crate::planner::facts::storage::directories::find_node;
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::node_volumes::describe_rejection;
-use crate::planner::rules::membership::{node_fit, replacements};
+use crate::planner::rules::membership::{health, node_fit, replacements};
 use crate::planner::rules::storage::terminating_claims;
 
 /// Refuses to re-create a StatefulSet with too few replicas for its orphaned pods, which would stop
@@ -130,8 +130,12 @@ pub fn restart_blocker(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<St
 
 /// The refusals behind [`restart_blocker`], for a restart that the user has requested.
 pub fn restart_refusals(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
-    let found = terminating_claims::refuse_restart(input, pool);
-    if found.is_refused() { found } else { refuse_unschedulable(input, pool) }
+    let checks = [
+        terminating_claims::refuse_restart(input, pool),
+        refuse_unschedulable(input, pool),
+        health::refuse_restart(input, pool),
+    ];
+    checks.into_iter().find(Findings::is_refused).unwrap_or_default()
 }
 
 /// Refuses a restart that would interrupt a member's decommissioning (safety rules 2 and 3).

@@ -46,6 +46,10 @@ pub fn is_claim_template_field(kind: Kind, path: &str) -> bool {
     kind == Kind::StatefulSet && covers(".spec.volumeClaimTemplates", path)
 }
 
+pub fn is_immutable(kind: Kind, path: &str) -> bool {
+    why_immutable(kind, path).is_some()
+}
+
 /// Returns the reason and the fix if a field is immutable.
 fn why_immutable(kind: Kind, path: &str) -> Option<(&'static str, &'static str)> {
     let within = |field: &str| covers(field, path);

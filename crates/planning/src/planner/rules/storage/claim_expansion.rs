@@ -1,6 +1,7 @@
 //! Plans PVC expansions, and refuses those that are impossible.
 
 use serde_json::Value;
+use tsinfra_model::diagnosis::claim::ClaimCondition;
 use tsinfra_model::k8s::object::{Kind, NO_PROVISIONER, ObjectKey};
 use tsinfra_model::k8s::views::ClaimView;
 use tsinfra_model::plan::actions::expansion::bytes;
@@ -10,6 +11,8 @@ use tsinfra_model::stack::Storage;
 use tsinfra_model::stack::quantity::Quantity;
 
 use crate::model::pool::PoolModel;
+use crate::planner::facts::storage::claims;
+use crate::planner::facts::storage::directories::VolumeDirectory;
 use crate::planner::facts::storage::expansion::{self, ClaimExpansion};
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
@@ -32,7 +35,9 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
         }
         for claim in expanding {
             let is_declared = |(_, storage): (_, &Storage)| storage.size.bytes() == bytes(claim.to);
-            let reason = if pool.declared.storage().any(is_declared) {
+            let reason = if bytes(claim.from) > bytes(claim.to) {
+                "its expansion to a larger size has not succeeded"
+            } else if pool.declared.storage().any(is_declared) {
                 "the stack requests more storage for its pool"
             } else {
                 "a pool that gains a member takes the size of its largest volume"
@@ -55,7 +60,7 @@ pub fn change(claim: &ClaimExpansion<'_>, reason: &str) -> Change {
     Change {
         operation: ChangeOperation::Update,
         reason: reason.to_owned(),
-        summary: if claim.needs_larger_request() {
+        summary: if claim.changes_request() {
             format!("expands to {size} while its member keeps running")
         } else {
             format!("expansion to {size} has not finished yet")
@@ -78,13 +83,14 @@ fn report_oversized(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolMode
             .declared
             .storage()
             .find(|(declared, _)| Some(*declared) == content)
-            .and_then(|(_, storage)| storage.max_size);
+            .map(|(_, storage)| storage.max_size.unwrap_or(storage.size));
         ceiling.map_or(bytes(claim.to), Quantity::bytes)
     };
     for claim in
         expansion::claim_sizes(input, pool).filter(|claim| bytes(claim.from) > allowed(claim))
     {
-        if template_size(&claim).is_none_or(|size| size <= bytes(claim.to)) {
+        let is_fulfilled = !matches!(claim.condition, ClaimCondition::Expanding(_));
+        if is_fulfilled && template_size(&claim).is_none_or(|size| size <= bytes(claim.to)) {
             found.note(format!(
                 "{} requests {}, which is more than the {} in the stack. The PVC is left \
                  unchanged.",
@@ -131,6 +137,14 @@ fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(S
             format!("StorageClass `{name}` has no provisioner, so its volumes cannot be expanded");
         return Some((why, format!("revert `size`, or {instead}")));
     }
+    let volume = claims::volume_of(input, claim.live);
+    if volume.is_some_and(|(_, volume)| VolumeDirectory::from_volume(&volume.value).is_some()) {
+        let why = format!(
+            "the volume of {} is a directory on a node, which cannot be expanded",
+            claim.key
+        );
+        return Some((why, format!("revert `size`, or {instead}")));
+    }
     if class.get("allowVolumeExpansion") != Some(&Value::Bool(true)) {
         let allow = match desired_class {
             Some(_) => {
@@ -144,7 +158,7 @@ fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(S
         let why = format!("StorageClass `{name}` does not allow volume expansion");
         return Some((why, format!("{allow}. Otherwise, {instead}")));
     }
-    if claim.live.as_claim().phase() != Some("Bound") {
+    if matches!(claim.condition, ClaimCondition::NeverBound | ClaimCondition::Unbound { .. }) {
         let why = format!("{} cannot be expanded because it is not bound", claim.key);
         let help = "get its pod running first. Run `tsinfra status STACK` to see what the pod is \
                     waiting for";

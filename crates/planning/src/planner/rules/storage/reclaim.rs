@@ -7,6 +7,7 @@ use tsinfra_model::plan::actions::volume::held_claim_uid;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Reclaim;
 
+use crate::planner::facts::membership::dead_member::is_volume_discarded;
 use crate::planner::facts::storage::claims;
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
@@ -43,7 +44,7 @@ pub fn check_kept_volume(
     let is_patched = input.purpose() == PlanPurpose::Apply
         && held_claim_uid(&volume_live.value).is_none()
         && tier.is_some_and(|tier| {
-            tier.reclaim == Reclaim::Retain
+            (tier.reclaim == Reclaim::Retain || is_volume_discarded(input, claim))
                 && !tier.is_local()
                 && live.as_volume().class_name() == Some(&input.stack.storage_class(tier))
         });

@@ -24,7 +24,7 @@ pub fn steps(
     plan: &mut PlanDraft,
     backup: &BackupSpec,
     cluster: &ClusterModel<'_>,
-    StorageMembers { running, down }: StorageMembers,
+    StorageMembers { running, read_only, down }: StorageMembers,
     after: BTreeSet<StepId>,
 ) -> StepId {
     let (address, suspect) = (&cluster.address, unrepaired(input.observed, &cluster.database));
@@ -52,6 +52,12 @@ pub fn steps(
         plan.findings.note(format!(
             "Warning: the new backup is degraded. It copies no replica of {names}, and so lacks \
              any rows that were not replicated before the failure."
+        ));
+    }
+    for name in read_only {
+        plan.findings.note(format!(
+            "{name} is read-only, so its replicas may be stale. The backup copies a writable \
+             replica of each region that has one."
         ));
     }
     let cut = BackupTask::Cut { every_replica: may_differ || !suspect.is_empty(), down };

@@ -18,12 +18,13 @@ use crate::planner::facts::membership::dead_member;
 use crate::planner::facts::membership::dead_member::lost_members;
 use crate::planner::facts::membership::durations::ready_seconds;
 use crate::planner::facts::objects::nodes;
+use crate::planner::facts::storage::expansion::is_size_field;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::failed_members;
 use crate::planner::steps::waits;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
-/// True if a change re-creates a pool or only scales it out, while some members are on failed nodes
+/// True if a change re-creates a pool or only enlarges it, while some members are on failed nodes
 /// and none is being replaced. To re-create a control pool, a majority of its voting members must
 /// also be on healthy nodes.
 pub fn is_partial_start(input: &PlanInput<'_>, pool: &PoolModel<'_>, change: &Change) -> bool {
@@ -35,6 +36,9 @@ pub fn is_partial_start(input: &PlanInput<'_>, pool: &PoolModel<'_>, change: &Ch
     let is_starting = match change.operation {
         ChangeOperation::Create => pool.role != Role::Control || 2 * lost < pool.addresses.len(),
         ChangeOperation::Update => change.fields.iter().all(grows),
+        ChangeOperation::Replace => {
+            change.fields.iter().all(|field| grows(field) || is_size_field(&field.path))
+        }
         _ => false,
     };
     is_starting

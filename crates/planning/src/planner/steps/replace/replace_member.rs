@@ -17,7 +17,9 @@ use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, Step
 use tsinfra_model::{names, wording};
 
 use crate::desired::seed;
-use crate::planner::draft::{PlanDraft, after_reconcile, delete_id, join_id, ready_id, update_id};
+use crate::planner::draft::{
+    PlanDraft, after_reconcile, create_id, delete_id, join_id, ready_id, update_id,
+};
 use crate::planner::facts::membership::dead_member::{
     DeadMember, ReplacementStatus, ReplacementWork,
 };
@@ -67,7 +69,9 @@ impl<'a> MemberReplacement<'a> {
         let waits =
             pools.flat_map(|pool| [ready_id(&pool.stateful_set), join_id(name, &pool.name)]);
         let change = plan.changes.get(&pool.stateful_set);
-        let update = change.filter(|change| change.operation == ChangeOperation::Update);
+        let update = change.filter(|change| {
+            matches!(change.operation, ChangeOperation::Update | ChangeOperation::Replace)
+        });
         let new_members =
             update.map(|_| StepName::Join(name, &pool.name, MemberFilter::New).into());
         waits.chain(new_members).chain(self.pod_to_delete.map(|_| delete_id(pod))).collect()
@@ -179,11 +183,12 @@ fn prerequisite_steps(
         .flatten()
         .chain(&failed.pool.dependencies)
         .filter(|need| !wanted.contains(*need));
+    let mut before = BTreeSet::from([update_id(set), create_id(set)]);
+    before.retain(|id| plan.steps.contains(id));
     // A scale-in happens after the replacement.
-    if !plan.steps.contains(&update_id(set)) || live_replicas > i64::from(failed.pool.replicas()) {
+    if before.is_empty() || live_replicas > i64::from(failed.pool.replicas()) {
         return needs.flat_map(after_reconcile).collect();
     }
-    let mut before: BTreeSet<StepId> = [update_id(set)].into();
     let new = failed.pool.addresses_from(live_replicas);
     if !new.is_empty() {
         plan.findings.merge(replacements::check_capacity(input, failed, wanted, new.len()));

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
+use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::plan::step::{
@@ -157,7 +158,14 @@ impl<'a> RollingRestart<'a> {
         let is_leader = |key: &ObjectKey| {
             topology.voters.get(&address(input, key)).is_some_and(|voter| voter.is_leader)
         };
-        ready.sort_by_key(|(key, _)| (is_leader(key), Reverse(names::ordinal(key))));
+        // No other member may stop while the replicas of a read-only member are stale.
+        let is_read_only = |key: &ObjectKey| {
+            let condition = input.model.member(key).map(|(_, member)| member.condition());
+            matches!(condition, Some(MemberCondition::ReadOnly { .. }))
+        };
+        ready.sort_by_key(|(key, _)| {
+            (!is_read_only(key), is_leader(key), Reverse(names::ordinal(key)))
+        });
         for (key, pod) in ready {
             let address = address(input, key);
             let Some(entry) = topology.members.get(&address) else { continue };

@@ -69,7 +69,7 @@ fn add_step(
     because: &str,
     after: BTreeSet<StepId>,
 ) {
-    let ClaimExpansion { key, live, from, to: size } = *claim;
+    let ClaimExpansion { key, live, from, to: size, .. } = *claim;
     let action = Action::Expand {
         claim: key.clone(),
         uid: live.uid().to_owned(),
@@ -77,7 +77,7 @@ fn add_step(
         from: from.to_owned(),
         to: size.to_owned(),
     };
-    let title = if claim.needs_larger_request() {
+    let title = if claim.changes_request() {
         format!("expand {key} to {size}")
     } else {
         format!("wait for the pending expansion of {key} to {size}")

@@ -16,6 +16,7 @@ use tsinfra_model::stack::{Reclaim, Tier};
 
 use crate::desired::storage::policy;
 use crate::planner::draft::{PlanDraft, create_id, delete_id};
+use crate::planner::facts::membership::dead_member::is_volume_discarded;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
@@ -44,21 +45,29 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
             .changes
             .get(&class)
             .is_some_and(|change| change.operation == ChangeOperation::Replace);
-        // A volume that an administrator set to `Retain` changes only together with its class.
-        if tier.reclaim == Reclaim::Delete && !is_recreated {
-            continue;
-        }
         let address = input.stack.tier_address(&tier.name);
         let is_in_tier =
             |(_, claim): &&KeyedObject<'_>| claim.label(LABEL_TIER) == Some(&tier.name);
         let claims = by_class.get(class.name.as_str()).into_iter().flatten().filter(is_in_tier);
-        let patched: Vec<_> = claims
-            .filter_map(|&(key, claim)| Some((key, patch_volume(input, plan, tier, key, claim)?)))
-            .collect();
+        // A volume that an administrator set to `Retain` changes only together with its class.
+        let follows_tier = tier.reclaim == Reclaim::Retain || is_recreated;
+        let mut patched = Vec::new();
+        for &(key, claim) in claims {
+            let reclaim = match tier.reclaim {
+                _ if plan.replaces.is_some() && is_volume_discarded(input, key) => Reclaim::Retain,
+                declared if follows_tier => declared,
+                _ => continue,
+            };
+            patched
+                .extend(patch_volume(input, plan, tier, reclaim, key, claim).map(|id| (key, id)));
+        }
         if is_recreated {
             recreated.insert(class.clone(), patched.iter().map(|(_, id)| id.clone()).collect());
         }
         patches.extend(patched);
+        if !follows_tier {
+            continue;
+        }
         if tier.reclaim == Reclaim::Delete {
             plan.findings.merge(reclaim::check_change_to_delete(input, &address.to_string()));
         }
@@ -78,17 +87,17 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
     patches
 }
 
-/// Adds a step that sets the reclaim policy of a PVC's volume to that of its storage tier, if that
-/// is needed and safe.
+/// Adds a step that sets the reclaim policy of a PVC's volume, if that is needed and safe.
 fn patch_volume(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     tier: &Tier,
+    reclaim: Reclaim,
     key: &ObjectKey,
     claim: &LiveObject,
 ) -> Option<StepId> {
     let (volume, live) = claims::volume_of(input, claim)?;
-    let (from, to) = (live.as_volume().reclaim_policy()?, policy(tier.reclaim));
+    let (from, to) = (live.as_volume().reclaim_policy()?, policy(reclaim));
     let is_bound = live.as_volume().claim_uid() == Some(claim.uid());
     // With `Delete`, the data of a PVC that is about to be deleted would be lost without a step
     // that shows it.
@@ -97,7 +106,7 @@ fn patch_volume(
         && !input.desired.is_surplus_claim(key, cluster)
         && !claim.is_terminating()
         && !plan.steps.contains(&delete_id(key));
-    let is_safe = stays || tier.reclaim == Reclaim::Retain;
+    let is_safe = stays || reclaim == Reclaim::Retain;
     if from == to || !is_bound || !is_safe || held_claim_uid(&live.value).is_some() {
         return None;
     }
@@ -106,13 +115,17 @@ fn patch_volume(
         vec![Expect::BelongsTo { object: volume.clone(), uid: uid.clone(), claim: claim.clone() }];
     let action = Action::SetReclaim { volume: volume.clone(), uid, claim, policy: to.to_owned() };
     let title = format!("set the reclaim policy of the volume of {key} to {to}");
-    let because = format!(
-        "{} sets `reclaim = \"{}\"`",
-        input.stack.tier_address(&tier.name),
-        to.to_lowercase()
-    );
+    let because = if reclaim == tier.reclaim {
+        format!(
+            "{} sets `reclaim = \"{}\"`",
+            input.stack.tier_address(&tier.name),
+            to.to_lowercase()
+        )
+    } else {
+        "a failed member's volume may hold the only copy of some rows".to_owned()
+    };
     // The replacement of a member needs its volume to be kept.
-    let owner = input.stack.names.owner_of_claim(key).filter(|_| tier.reclaim == Reclaim::Retain);
+    let owner = input.stack.names.owner_of_claim(key).filter(|_| reclaim == Reclaim::Retain);
     let repair = owner.and_then(|(set, ordinal)| {
         repairs::of_replacement(input, plan, &names::pod(&set, ordinal))
     });

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_POOL, LABEL_TIER, Labels, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::ChangeOperation;
@@ -68,6 +69,8 @@ enum ClaimDeletion {
     Pending,
     /// An interrupted run deleted the PVC, and the volume is released.
     Finished,
+    /// An interrupted run has also started the deletion of the volume.
+    Reclaiming,
 }
 
 impl Purge {
@@ -113,7 +116,10 @@ impl Purge {
         } else {
             format!("delete {volume}, left over from {claim}")
         };
-        let expects = [vec![belongs, Expect::Gone { object: claim }], expects].concat();
+        // The driver can finish at any moment. The action still checks the UIDs.
+        let belongs =
+            Vec::from_iter((claim_deletion != ClaimDeletion::Reclaiming).then_some(belongs));
+        let expects = [belongs, vec![Expect::Gone { object: claim }], expects].concat();
         let until = Until::Gone { object: volume.clone() };
         let action = Action::Purge { volume, uid, claim: claim_uid };
         let step = Step::immediate(action, title, DELETED, after, VOLUME_DELETE_TIMEOUT_SECONDS);
@@ -135,8 +141,13 @@ pub fn leftover_purge(
         Some(_) if plan.changes.contains_key(&claim) => return None,
         Some(claim_live) if claim_live.is_terminating() => ClaimDeletion::Pending,
         Some(_) => return None,
-        None if live.as_volume().phase() == Some("Bound") => ClaimDeletion::Pending,
-        None => ClaimDeletion::Finished,
+        None => match VolumeCondition::new(input.observed, key, live) {
+            VolumeCondition::Bound => ClaimDeletion::Pending,
+            VolumeCondition::Deleting(_) => ClaimDeletion::Reclaiming,
+            VolumeCondition::ReleasedWithData
+            | VolumeCondition::Available
+            | VolumeCondition::Unknown { .. } => ClaimDeletion::Finished,
+        },
     };
     let summary = live.as_volume().capacity().unwrap_or_default().to_owned();
     let because = format!("an earlier run deleted its PVC {}", claim.name);

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use tsinfra_model::diagnosis::affinity::node_of_claim;
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::stack::Spread;
@@ -33,9 +34,7 @@ impl PoolSpread {
             let with_volume =
                 member_claims.filter(|claim| !free_volumes::is_without_volume(input, claim));
             // All volumes of a member are on one node.
-            let node = with_volume
-                .filter_map(|claim| storage::node_of_claim(input.observed, claim))
-                .next();
+            let node = with_volume.filter_map(|claim| node_of_claim(input.observed, claim)).next();
             if let Some(node) = node {
                 let node = storage::resolve_hostname(input.observed, node)
                     .unwrap_or_else(|| node.to_owned());

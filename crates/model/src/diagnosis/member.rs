@@ -1,0 +1,300 @@
+//! Diagnoses a member from its pod, StatefulSet, node, volumes and entry in the database.
+
+use db_engine::cluster::VolumeContent;
+use db_engine::engine::{MemberState, Topology};
+use serde_json::Value;
+
+use super::affinity::node_of_claim;
+use super::pod::{PodProblem, PodProblemKind, creation_error, why_pod_not_ready};
+use crate::k8s::object::{ANNOTATION_MEMBER, Kind, ObjectKey};
+use crate::names;
+use crate::observed::{LiveObject, Member, Observed};
+
+/// How long a pod may take to become Ready, in seconds. Measured starts took less than a minute,
+/// unless the database had a long log to replay.
+const START_SECONDS: i64 = 300;
+
+/// How long a crash counts against a member that serves again, in seconds.
+const RECENT_CRASH_SECONDS: i64 = 3600;
+
+/// The restart count from which any crash counts. An OOM kill counts from the first.
+const FREQUENT_RESTARTS: i64 = 3;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberCondition<'a> {
+    /// The pod is ready, and the database reports the member as running.
+    Serving,
+    /// The member serves now, but has crashed recently.
+    RestartingOften(RecentCrash<'a>),
+    /// The member serves, but no StatefulSet would re-create its pod.
+    Orphaned,
+    /// The member holds replicas, and rejects writes to them.
+    ReadOnly {
+        status: &'a str,
+        replicas: u64,
+    },
+    Leaving {
+        status: &'a str,
+        is_blocked: bool,
+    },
+    /// The pod is ready, but the database cannot reach the member.
+    Unreachable {
+        status: &'a str,
+    },
+    /// The pod is ready, but the database does not list the member yet.
+    Joining,
+    /// The pod is ready, but the database no longer lists the member.
+    Removed,
+    /// The pod is ready, but the database did not respond.
+    Unknown,
+    /// The pod is being created or replaced, and shows no error.
+    Starting {
+        why: String,
+    },
+    /// The pod shows an error, or has taken too long to start.
+    Failing {
+        why: String,
+    },
+    /// The node that holds one of the member's volumes is down or deleted.
+    NodeLost {
+        why: String,
+        claim: &'a ObjectKey,
+        is_deleted: bool,
+    },
+    /// The member has empty volumes, while the database expects the data of the old ones.
+    VolumeLost,
+    /// `tsinfra stop` has stopped the member.
+    Stopped,
+    /// No StatefulSet runs the member, although the database may list it.
+    ScaledAway,
+    /// Neither Kubernetes nor the database has the member.
+    NotCreated,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecentCrash<'a> {
+    pub restarts: i64,
+    /// The time of the last crash, in RFC 3339.
+    pub at: &'a str,
+    pub cause: CrashCause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CrashCause {
+    OutOfMemory,
+    ExitCode(i64),
+}
+
+/// What a member can do for its database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberAvailability {
+    Available,
+    /// The member responds, but rejects writes or is being drained.
+    Limited,
+    /// The pod is ready, but the database did not respond.
+    Unconfirmed,
+    Down,
+}
+
+impl MemberCondition<'_> {
+    pub fn availability(&self) -> MemberAvailability {
+        match self {
+            Self::Serving | Self::RestartingOften(_) | Self::Orphaned => {
+                MemberAvailability::Available
+            }
+            Self::ReadOnly { .. } | Self::Leaving { is_blocked: false, .. } => {
+                MemberAvailability::Limited
+            }
+            Self::Unknown => MemberAvailability::Unconfirmed,
+            Self::Leaving { is_blocked: true, .. }
+            | Self::Unreachable { .. }
+            | Self::Joining
+            | Self::Removed
+            | Self::Starting { .. }
+            | Self::Failing { .. }
+            | Self::NodeLost { .. }
+            | Self::VolumeLost
+            | Self::Stopped
+            | Self::ScaledAway
+            | Self::NotCreated => MemberAvailability::Down,
+        }
+    }
+}
+
+impl<'a> Member<'a> {
+    pub fn condition(&self) -> MemberCondition<'a> {
+        let (observed, name) = (self.observed, &self.key.name);
+        let set_key = names::set_of_pod(&self.key);
+        let set = set_key.as_ref().and_then(|key| observed.objects.get(key));
+        let Some(pod) = self.pod else {
+            if set.and_then(|set| set.as_set().replicas()) <= Some(i64::from(self.ordinal)) {
+                return self.condition_outside_set(set);
+            }
+            let problem = match set_key.and_then(|key| creation_error(&key, observed)) {
+                Some(error) => PodProblem::new(
+                    PodProblemKind::Blocked,
+                    &format!("{name} does not exist: {error}"),
+                ),
+                None => {
+                    PodProblem::new(PodProblemKind::Starting, &format!("{name} does not exist"))
+                }
+            };
+            return self.condition_while_unready(problem);
+        };
+        if let Some(problem) = why_pod_not_ready(&self.key, pod, observed) {
+            return self.condition_while_unready(problem);
+        }
+        let Some(topology) = self.topology else { return MemberCondition::Unknown };
+        if let Some(problem) = self.problem_in_database(topology) {
+            return problem;
+        }
+        match recent_crash(pod, observed.time) {
+            Some(crash) => MemberCondition::RestartingOften(crash),
+            None if set.is_none() => MemberCondition::Orphaned,
+            None => MemberCondition::Serving,
+        }
+    }
+
+    fn condition_outside_set(&self, set: Option<&LiveObject>) -> MemberCondition<'a> {
+        if set.and_then(LiveObject::stopped_replicas).is_some() {
+            MemberCondition::Stopped
+        } else if self.has_topology && self.listed.is_none() {
+            MemberCondition::NotCreated
+        } else {
+            MemberCondition::ScaledAway
+        }
+    }
+
+    fn condition_while_unready(&self, PodProblem { kind, why }: PodProblem) -> MemberCondition<'a> {
+        if self.has_lost_volumes() {
+            return MemberCondition::VolumeLost;
+        }
+        if let Some(lost) = self.lost_node(&why) {
+            return lost;
+        }
+        match kind {
+            PodProblemKind::Failed | PodProblemKind::Blocked => MemberCondition::Failing { why },
+            PodProblemKind::Starting | PodProblemKind::Stopping => match self.why_stalled() {
+                Some(why) => MemberCondition::Failing { why },
+                None => MemberCondition::Starting { why },
+            },
+        }
+    }
+
+    fn lost_node(&self, why: &str) -> Option<MemberCondition<'a>> {
+        let observed = self.observed;
+        observed.of_kind(Kind::Node).next()?;
+        // The scheduler has matched the pod's node with the volume, even if that node has since
+        // lost the driver's label.
+        let pod_node = self.pod.and_then(|pod| observed.node(pod.as_pod().node_name()?)?);
+        self.claims.iter().find_map(|(claim, _)| {
+            let named = observed.objects.nodes_named(node_of_claim(observed, claim)?);
+            let nodes = Vec::from_iter(named.map(|(_, node)| node).chain(pod_node));
+            let is_down = !nodes.iter().any(|node| node.is_ready());
+            is_down.then(|| MemberCondition::NodeLost {
+                why: why.to_owned(),
+                claim,
+                is_deleted: nodes.is_empty(),
+            })
+        })
+    }
+
+    /// Describes why an unready pod is not starting, although Kubernetes reports no error.
+    fn why_stalled(&self) -> Option<String> {
+        let pod = self.pod.filter(|pod| !pod.is_terminating() && !pod.is_ready())?;
+        let name = &self.key.name;
+        if pod.is_crash_looping() {
+            return Some(format!("{name} keeps restarting after an error"));
+        }
+        if pod.has_lost_readiness() {
+            return Some(format!("{name} is running, but its readiness probe fails"));
+        }
+        let waited =
+            self.observed.time - unix_time(&pod.condition("Ready")?["lastTransitionTime"])?;
+        (waited > START_SECONDS)
+            .then(|| format!("{name} has not been ready for {} minutes", waited / 60))
+    }
+
+    fn problem_in_database(&self, topology: &'a Topology) -> Option<MemberCondition<'a>> {
+        let Some((address, entry)) = self.listed else {
+            return Some(match self.claim_with_member_id() {
+                Some(_) => MemberCondition::Removed,
+                None => MemberCondition::Joining,
+            });
+        };
+        let status = entry.status.as_str();
+        match entry.state {
+            MemberState::Running => None,
+            MemberState::ReadOnly => {
+                Some(MemberCondition::ReadOnly { status, replicas: entry.regions })
+            }
+            MemberState::Unknown => Some(MemberCondition::Unreachable { status }),
+            MemberState::Leaving => {
+                let is_blocked = topology.blocked_removals.contains(address);
+                Some(MemberCondition::Leaving { status, is_blocked })
+            }
+        }
+    }
+
+    /// True if the member has new, empty volumes while the database expects the old ones.
+    pub fn has_lost_volumes(&self) -> bool {
+        self.listed.is_some_and(|(_, entry)| entry.state == MemberState::Unknown)
+            && self.has_replaced_volumes()
+    }
+
+    /// True if the member's PVCs have new volumes and no member ID, and the state has a different
+    /// UID for at least one of them.
+    pub fn has_replaced_volumes(&self) -> bool {
+        let observed = self.observed;
+        let mut claims = self.claims.clone();
+        claims.retain(|(key, _)| {
+            observed
+                .names()
+                .content_of_claim(key)
+                .is_some_and(|content| VolumeContent::ESSENTIAL.contains(&content))
+        });
+        let has_new_uid = |key: &ObjectKey, claim: &LiveObject| {
+            let item = observed.inventory.as_ref().and_then(|state| state.items.get(key));
+            item.is_some_and(|item| {
+                item.is_expected() && (item.recreated || item.uid != claim.uid())
+            })
+        };
+        claims.iter().all(|(_, claim)| claim.annotation(ANNOTATION_MEMBER).is_none())
+            && claims.iter().all(|(key, claim)| has_different_volume(observed, key, claim))
+            && claims.iter().any(|(key, claim)| has_new_uid(key, claim))
+    }
+}
+
+/// True if a re-created PVC has a different volume than its predecessor: the volume is newer than
+/// the PVC, or the old volume also exists. False for a manually rebound volume, which is older than
+/// the PVC and is its only volume.
+fn has_different_volume(observed: &Observed, key: &ObjectKey, claim: &LiveObject) -> bool {
+    let Some(name) = claim.as_claim().volume_name() else { return false };
+    let created_at = |live: &LiveObject| live.metadata().created_at().map(str::to_owned);
+    let volume = observed.objects.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name));
+    let mut volumes = observed.objects.volumes_for(key);
+    volume.is_some_and(|volume| created_at(volume) >= created_at(claim))
+        || volumes.any(|(other, _)| other.name != name)
+}
+
+fn recent_crash(pod: &LiveObject, now: i64) -> Option<RecentCrash<'_>> {
+    let status = pod.as_pod().main_status()?;
+    let end = status.last_termination()?;
+    let ended = unix_time(&end["finishedAt"]).filter(|ended| now - ended < RECENT_CRASH_SECONDS)?;
+    let restarts = status.restarts().unwrap_or(0);
+    // Members exit during a start while their peers are down. Readiness ends that problem.
+    let was_starting =
+        unix_time(&end["startedAt"]).is_some_and(|started| ended - started < START_SECONDS);
+    let cause = match (end["reason"].as_str(), end["exitCode"].as_i64()?) {
+        _ if status.was_oom_killed() => CrashCause::OutOfMemory,
+        // containerd reports `Unknown` after a reboot of the node. 143 follows a SIGTERM.
+        (Some("Unknown"), _) | (_, 0 | 143) => return None,
+        _ if was_starting || restarts < FREQUENT_RESTARTS => return None,
+        (_, code) => CrashCause::ExitCode(code),
+    };
+    Some(RecentCrash { restarts, at: end["finishedAt"].as_str()?, cause })
+}
+
+fn unix_time(timestamp: &Value) -> Option<i64> {
+    timestamp.as_str()?.parse().ok().map(jiff::Timestamp::as_second)
+}

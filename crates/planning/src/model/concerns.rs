@@ -1,0 +1,195 @@
+//! The problems of running members and of their volumes, each with its fix. Plans, `status` and
+//! unattended runs report the same concerns.
+
+use db_engine::cluster::Role;
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
+use tsinfra_model::diagnosis::member::{CrashCause, MemberCondition, RecentCrash};
+use tsinfra_model::diagnosis::volume::VolumeCondition;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::Connection;
+use tsinfra_model::plan::invocation::kubectl;
+use tsinfra_model::stack::Stack;
+use tsinfra_model::wording::{count, replica_count};
+
+use super::Model;
+use super::member::{MemberModel, VolumeModel};
+use super::pool::PoolModel;
+
+pub struct Concern {
+    /// The pod, PVC or PersistentVolume that has the problem.
+    pub object: ObjectKey,
+    /// The problem and its consequence, as a sentence without its full stop.
+    pub problem: String,
+    /// What to do. The text ends with a colon, which `command` follows.
+    pub fix: String,
+    pub command: ConcernCommand,
+    /// False if the problem may resolve automatically.
+    pub is_lasting: bool,
+}
+
+/// The arguments of a command.
+pub enum ConcernCommand {
+    /// Has `STACK` in place of the stack file.
+    Tsinfra(String),
+    Kubectl(String),
+}
+
+impl ConcernCommand {
+    fn apply() -> Self {
+        Self::Tsinfra("apply STACK".to_owned())
+    }
+}
+
+impl Concern {
+    /// Formats the fix with its command, without a full stop.
+    pub fn help(&self, connection: &Connection, namespace: &str) -> String {
+        let command = match &self.command {
+            ConcernCommand::Tsinfra(arguments) => format!("tsinfra {arguments}"),
+            ConcernCommand::Kubectl(arguments) => kubectl(connection, namespace, arguments),
+        };
+        format!("{} `{command}`", self.fix.trim_end_matches(':'))
+    }
+}
+
+/// Returns all concerns, the lasting ones first.
+pub fn all(stack: &Stack, model: &Model<'_>, observed: &Observed) -> Vec<Concern> {
+    let mut found = Vec::from_iter(model.pools().flat_map(|pool| of_pool(pool, observed)));
+    for (key, live) in observed.of_kind(Kind::PersistentVolume) {
+        if let VolumeCondition::Deleting(deletion) = VolumeCondition::new(observed, key, live)
+            && live.has_stack_labels(&stack.name, &stack.namespace, key)
+        {
+            found.push(Concern {
+                object: key.clone(),
+                problem: format!("{key} still holds its data: {deletion}"),
+                fix: "Deleting the PersistentVolume does not delete the data. To find the cause, run:".to_owned(),
+                command: ConcernCommand::Kubectl(format!("describe pv {}", key.name)),
+                is_lasting: deletion.error.is_some(),
+            });
+        }
+    }
+    found.sort_by_key(|concern| !concern.is_lasting);
+    found
+}
+
+/// Returns the concerns of a pool's members. Its volumes usually share a cause and a fix, so only
+/// the most serious of them is reported.
+pub fn of_pool(pool: &PoolModel<'_>, observed: &Observed) -> Vec<Concern> {
+    let mut found =
+        Vec::from_iter(pool.members.iter().filter_map(|member| of_member(pool, member)));
+    let storage = pool.members.iter().flat_map(|member| &member.storage);
+    let claims = storage.filter_map(|storage| of_claim(pool, storage, observed));
+    found.extend(claims.min_by_key(|concern| !concern.is_lasting));
+    found
+}
+
+pub fn of_member(pool: &PoolModel<'_>, member: &MemberModel<'_>) -> Option<Concern> {
+    match member.condition() {
+        MemberCondition::RestartingOften(crash) => Some(after_crash(pool, &member.key, crash)),
+        MemberCondition::ReadOnly { status, replicas } => {
+            Some(read_only(pool, &member.key, status, replicas))
+        }
+        // The rules for members that are down or changing cover these.
+        MemberCondition::Serving
+        | MemberCondition::Orphaned
+        | MemberCondition::Leaving { .. }
+        | MemberCondition::Unreachable { .. }
+        | MemberCondition::Joining
+        | MemberCondition::Removed
+        | MemberCondition::Unknown
+        | MemberCondition::Starting { .. }
+        | MemberCondition::Failing { .. }
+        | MemberCondition::NodeLost { .. }
+        | MemberCondition::VolumeLost
+        | MemberCondition::Stopped
+        | MemberCondition::ScaledAway
+        | MemberCondition::NotCreated => None,
+    }
+}
+
+pub fn memory_fix(pool: &PoolModel<'_>) -> String {
+    format!("Increase `resources.memory` in {}. Then run:", pool.address)
+}
+
+fn after_crash(pool: &PoolModel<'_>, pod: &ObjectKey, crash: RecentCrash<'_>) -> Concern {
+    let (name, at) = (&pod.name, crash.at);
+    let times = count(usize::try_from(crash.restarts).unwrap_or(0), "time");
+    match crash.cause {
+        CrashCause::OutOfMemory => Concern {
+            object: pod.clone(),
+            problem: format!("{name} was OOM-killed at {at}, and has restarted {times}"),
+            fix: memory_fix(pool),
+            command: ConcernCommand::apply(),
+            is_lasting: true,
+        },
+        CrashCause::ExitCode(code) => Concern {
+            object: pod.clone(),
+            problem: format!("{name} exited with code {code} at {at}, and has restarted {times}"),
+            fix: "To find the cause, run:".to_owned(),
+            command: ConcernCommand::Kubectl(format!("logs {name} --previous")),
+            is_lasting: true,
+        },
+    }
+}
+
+fn read_only(pool: &PoolModel<'_>, pod: &ObjectKey, status: &str, replicas: u64) -> Concern {
+    let name = &pod.name;
+    let (fix, command) = if pool.role == Role::Compute && replicas > 0 {
+        ("To move the replicas to storage members, run:", ConcernCommand::apply())
+    } else {
+        let fix =
+            "Check its disk usage and its log, and fix the cause. If the status remains, run:";
+        (fix, ConcernCommand::Tsinfra(format!("restart STACK {name}")))
+    };
+    let held = replica_count(replicas, pool.engine().info().terms);
+    Concern {
+        object: pod.clone(),
+        problem: format!("{name} is {status} and holds {held}, so it stores no copy of new rows"),
+        fix: fix.to_owned(),
+        command,
+        is_lasting: true,
+    }
+}
+
+fn of_claim(
+    pool: &PoolModel<'_>,
+    storage: &VolumeModel<'_>,
+    observed: &Observed,
+) -> Option<Concern> {
+    let ClaimDiagnosis { condition, capacity, request } =
+        ClaimDiagnosis::new(observed, &storage.key, storage.claim?);
+    let (name, address, capacity) = (&storage.key.name, &pool.address, capacity?);
+    let describe = ConcernCommand::Kubectl(format!("describe pvc {name}"));
+    let state = match condition {
+        ClaimCondition::Expanding(state) => state,
+        // The rules for missing and deleted volumes cover these.
+        ClaimCondition::Settled
+        | ClaimCondition::NeverBound
+        | ClaimCondition::Unbound { .. }
+        | ClaimCondition::Deleting
+        | ClaimCondition::VolumeDeleting { .. } => return None,
+    };
+    let (fix, command) = match state {
+        ExpansionState::Growing => ("To see the progress, run:".to_owned(), describe),
+        ExpansionState::Failing { .. } => {
+            ("Kubernetes retries until you fix the cause. For details, run:".to_owned(), describe)
+        }
+        ExpansionState::Rejected { .. } => (
+            format!(
+                "Set `size` in {address} to a value that the driver supports, above {capacity}. Then run:"
+            ),
+            ConcernCommand::apply(),
+        ),
+        ExpansionState::AwaitingNode => (
+            "If that lasts more than 5 minutes, the CSI driver requires a restart. Run:".to_owned(),
+            ConcernCommand::Tsinfra(format!("restart STACK {address}")),
+        ),
+    };
+    Some(Concern {
+        object: storage.key.clone(),
+        problem: format!("PVC {name} has {capacity} of the requested {request}, because {state}"),
+        fix,
+        command,
+        is_lasting: state.has_failed(),
+    })
+}

@@ -1,0 +1,66 @@
+//! Reports the concerns about running members, and refuses restarts that would rely on a member
+//! whose replicas are stale.
+
+use tsinfra_model::diagnosis::member::MemberCondition;
+use tsinfra_model::plan::rule::Rule;
+
+use crate::model::concerns;
+use crate::model::member::MemberModel;
+use crate::model::pool::PoolModel;
+use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::membership::members::has_old_template;
+use crate::planner::facts::storage::expansion;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+
+/// Warns about each lasting concern, unless the plan restarts its pod or corrects its PVC.
+pub fn warn(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
+    let mut found = Findings::default();
+    for pool in input.model.pools() {
+        for concern in concerns::of_pool(pool, input.observed) {
+            let is_corrected = || {
+                let claims = expansion::expansions(input, pool);
+                claims.iter().any(|claim| *claim.key == concern.object && claim.changes_request())
+            };
+            if !concern.is_lasting
+                || draft.steps.contains(&delete_id(&concern.object))
+                || is_corrected()
+            {
+                continue;
+            }
+            let help = concern.help(&input.basis.connection, &input.stack.namespace);
+            found.note_for([&pool.stateful_set], format!("Warning: {}. {help}.", concern.problem));
+        }
+    }
+    found
+}
+
+/// Refuses to restart a member while another member of its quorum is read-only. Read-only storage
+/// members restart first and return writable, so they may restart alone or together with all the others.
+pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
+    let Some(cluster) = input.model.cluster(&pool.cluster.name) else { return Findings::default() };
+    let is_read_only =
+        |member: &&MemberModel<'_>| matches!(member.condition(), MemberCondition::ReadOnly { .. });
+    let (recovering, others): (Vec<_>, Vec<_>) = pool
+        .members
+        .iter()
+        .filter(|member| member.pod.is_some_and(|pod| has_old_template(input, pool, pod, false)))
+        .partition(|member| pool.role.stores_data() && is_read_only(member));
+    if others.is_empty() && !recovering.is_empty() {
+        return Findings::default();
+    }
+    for peer in cluster.quorum_peers(pool).filter_map(|peer| input.model.pool(&peer.stateful_set)) {
+        for member in peer.members.iter().filter(is_read_only) {
+            if !recovering.iter().any(|restarted| restarted.key == member.key)
+                && let Some(concern) = concerns::of_member(peer, member)
+            {
+                let reason =
+                    format!("{}. A restart could stop the only current replica", concern.problem);
+                let help = concern.help(&input.basis.connection, &input.stack.namespace);
+                let help = format!("recover {} first. {help}", member.key.name);
+                return Findings::blocked(&pool.stateful_set, Rule::Quorum, reason, help);
+            }
+        }
+    }
+    Findings::default()
+}

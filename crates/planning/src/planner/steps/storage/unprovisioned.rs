@@ -1,0 +1,128 @@
+//! Corrects the storage of a pool that never got a volume. The PVCs and their templates are
+//! immutable but hold no data, so this plan deletes them, and the next plan creates the pool again.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::views::ClaimView;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::actions::expansion::bytes;
+use tsinfra_model::plan::selection::Selection;
+use tsinfra_model::plan::step::{Expect, StepId, Until};
+
+use crate::model::pool::PoolModel;
+use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::membership::orphans;
+use crate::planner::facts::objects::{ownership, parts};
+use crate::planner::facts::storage::claims;
+use crate::planner::input::PlanInput;
+use crate::planner::rules::objects::immutable;
+use crate::planner::state;
+use crate::planner::steps::teardown::remove::deletion;
+
+const BECAUSE: &str =
+    "no volume was ever provisioned, and the stack now declares different storage";
+
+/// Deletes the selected pools that need a correction, and returns false if there are none.
+/// Otherwise the plan must contain nothing else, because the other rules protect every PVC as data.
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) -> bool {
+    let mut pools =
+        Vec::from_iter(input.model.pools().filter(|pool| is_unprovisioned(input, pool)));
+    if pools.is_empty() {
+        return false;
+    }
+    let parts = parts::parts(input.stack, input.desired, input.observed);
+    pools.retain(|pool| selection.selects(&pool.stateful_set, &parts));
+    let classes = outdated_classes(input, &pools);
+    pools.retain(|pool| {
+        claims::for_pool(input, &pool.stateful_set).into_iter().any(|(key, claim)| {
+            differs_from_template(pool, key, claim) || classes.contains(&class_of(claim))
+        })
+    });
+    if pools.is_empty() {
+        return false;
+    }
+
+    // The PVCs go last, because they lead the next plan here after an interruption.
+    let mut after: BTreeSet<StepId> =
+        pools.iter().filter_map(|pool| delete_set(input, plan, pool)).collect();
+    for (key, live) in classes.iter().filter_map(|key| input.observed.objects.get_key_value(key)) {
+        let step = deletion(plan, key, live, BECAUSE, after.clone());
+        after.insert(plan.add_step(delete_id(key), step));
+    }
+    for pool in pools {
+        for (key, live) in claims::for_pool(input, &pool.stateful_set) {
+            let mut step = deletion(plan, key, live, BECAUSE, after.clone());
+            step.expects.push(Expect::NeverBound { object: key.clone() });
+            step.expects.push(Expect::Gone { object: pool.stateful_set.clone() });
+            plan.add_step(delete_id(key), step);
+        }
+        plan.findings.defer(format!(
+            "The PVCs of {} hold no data. The next plan creates the pool with its new storage.",
+            pool.address
+        ));
+    }
+    plan.inventory = Some(state::refreshed(input));
+    true
+}
+
+/// True if a pool has PVCs, and nothing indicates that any of its members ever had a volume.
+fn is_unprovisioned(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    let (observed, set) = (input.observed, &pool.stateful_set);
+    let is_managed = |key: &ObjectKey, live: &LiveObject| {
+        ownership::is_managed(input.stack, observed, key, live)
+    };
+    let is_empty = |(key, live): (&ObjectKey, &LiveObject)| {
+        let was_recreated = || {
+            input.state_item(key).is_some_and(|item| item.is_expected() && item.uid != live.uid())
+        };
+        ClaimDiagnosis::new(observed, key, live).condition == ClaimCondition::NeverBound
+            && is_managed(key, live)
+            && observed.objects.volumes_for(key).next().is_none()
+            && !was_recreated()
+    };
+    let mut claims = observed.claims_of(set).peekable();
+    claims.peek().is_some()
+        && claims.all(is_empty)
+        && pool.live.is_none_or(|live| is_managed(set, live))
+        && pool.members.iter().all(|member| member.entry.is_none())
+        && !orphans::has_any(input, pool)
+}
+
+fn differs_from_template(pool: &PoolModel<'_>, key: &ObjectKey, claim: &LiveObject) -> bool {
+    let Some(template) = pool.names.template_of_claim(pool.manifest, key) else { return true };
+    let (template, claim) = (ClaimView(template), claim.as_claim());
+    template.request().map(bytes) != claim.request().map(bytes)
+        || template.class_name() != claim.class_name()
+}
+
+fn class_of(claim: &LiveObject) -> ObjectKey {
+    ObjectKey::cluster_scoped(Kind::StorageClass, claim.as_claim().class_name().unwrap_or_default())
+}
+
+/// Returns the stack's StorageClasses that `pools` use, that have provisioned no volume, and whose
+/// immutable fields the stack changes.
+fn outdated_classes(input: &PlanInput<'_>, pools: &[&PoolModel<'_>]) -> BTreeSet<ObjectKey> {
+    let claims = pools.iter().flat_map(|pool| claims::for_pool(input, &pool.stateful_set));
+    let mut classes: BTreeSet<ObjectKey> = claims.map(|(_, claim)| class_of(claim)).collect();
+    classes.retain(|key| {
+        let both = input.desired.objects.get(key).zip(input.observed.objects.get(key));
+        let Some((desired, live)) = both else { return false };
+        let mut volumes = input.observed.of_kind(Kind::PersistentVolume);
+        desired.changed_fields(live).iter().any(|path| immutable::is_immutable(key.kind, path))
+            && ownership::is_managed(input.stack, input.observed, key, live)
+            && !volumes.any(|(_, volume)| volume.as_volume().class_name() == Some(&key.name))
+    });
+    classes
+}
+
+fn delete_set(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &PoolModel<'_>) -> Option<StepId> {
+    let set = &pool.stateful_set;
+    let mut step = deletion(plan, set, pool.live?, BECAUSE, BTreeSet::new());
+    step.until = Until::PodsGone { object: set.clone() };
+    for (claim, _) in claims::for_pool(input, set) {
+        step.expects.push(Expect::NeverBound { object: claim.clone() });
+    }
+    Some(plan.add_step(delete_id(set), step))
+}

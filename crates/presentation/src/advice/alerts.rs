@@ -1,0 +1,31 @@
+//! The problems that `status` and unattended runs report even if another problem is more urgent.
+
+use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::plan::invocation::{Invocation, kubectl};
+use tsinfra_planning::model::concerns::{self, ConcernCommand};
+use tsinfra_planning::survey::{StackSurvey, connection};
+
+use super::{Advice, StatusAlert, disks};
+
+/// Returns the alerts about volumes and running members. A failed expansion explains a full volume,
+/// and a full volume explains a read-only member, so they are in that order.
+pub fn all(survey: &StackSurvey, invocation: &Invocation) -> Vec<StatusAlert> {
+    let StackSurvey { stack, observed, .. } = survey;
+    let (mut of_volumes, mut of_members) = (Vec::new(), Vec::new());
+    for concern in concerns::all(stack, &survey.model(), observed) {
+        let command = match &concern.command {
+            ConcernCommand::Tsinfra(arguments) => invocation.command(arguments),
+            ConcernCommand::Kubectl(arguments) => {
+                kubectl(&connection(stack), &stack.namespace, arguments)
+            }
+        };
+        let alerts =
+            if concern.object.kind == Kind::Pod { &mut of_members } else { &mut of_volumes };
+        alerts.push(StatusAlert {
+            key: format!("concern {}", concern.object),
+            advice: Advice { why: format!("{}. {}", concern.problem, concern.fix), command },
+            is_lasting: concern.is_lasting,
+        });
+    }
+    of_volumes.into_iter().chain(disks::shortages(survey, invocation)).chain(of_members).collect()
+}

@@ -1,0 +1,69 @@
+//! Moves replicas off compute members after a restart. IoTDB can place new regions on a stopped
+//! compute member, which rejects their writes once it is back.
+
+use std::sync::atomic::Ordering;
+
+use db_engine::cluster::Role;
+
+use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler};
+use crate::diagnosis::member::MemberCondition;
+use crate::plan::Plan;
+use crate::plan::operation::Operation;
+use crate::plan::step::{Action, Risk};
+use crate::survey::{self, PlanError};
+
+impl Reconciler<'_> {
+    /// Applies the moves that a completed restart has made necessary. Returns the last plan that ran,
+    /// and its end.
+    pub(super) async fn empty_compute_members(
+        &self,
+        request: &ReconcileRequest<'_>,
+        restart: Plan,
+    ) -> (Plan, ReconcileEnd) {
+        match self.plan_if_compute_holds_replicas(request).await {
+            Ok(None) => {}
+            Ok(Some(plan)) if only_moves_replicas(&plan) && !self.stop.load(Ordering::Relaxed) => {
+                (self.on_event)(ReconcileEvent::FollowUp);
+                // A new plan could contain other changes, which a restart must not apply.
+                let end = self.approve_and_execute(&plan, None).await;
+                return (plan, end);
+            }
+            Ok(Some(plan)) => (self.on_event)(ReconcileEvent::FollowUpSkipped(&plan)),
+            Err(_) => (self.on_event)(ReconcileEvent::CheckFailed(&restart)),
+        }
+        (restart, ReconcileEnd::Complete)
+    }
+
+    async fn plan_if_compute_holds_replicas(
+        &self,
+        request: &ReconcileRequest<'_>,
+    ) -> Result<Option<Plan>, PlanError> {
+        let stack = request.planning.stack;
+        let mut declared = stack.clusters.values().flat_map(|cluster| cluster.pools.values());
+        if !declared.any(|pool| pool.role == Role::Compute) {
+            return Ok(None);
+        }
+        let survey = survey::observe(self.world, stack, |_| ()).await?;
+        let holds_replicas = survey
+            .model()
+            .pools()
+            .filter(|pool| pool.role == Role::Compute)
+            .flat_map(|pool| &pool.members)
+            .any(|member| matches!(member.condition(), MemberCondition::ReadOnly { .. }));
+        if !holds_replicas {
+            return Ok(None);
+        }
+        request.with_operation(Operation::Apply).plan(self.world).await.map(Some)
+    }
+}
+
+fn only_moves_replicas(plan: &Plan) -> bool {
+    let mut steps = plan.steps.values();
+    plan.refusals.is_empty()
+        && !plan.steps.is_empty()
+        && steps.all(|step| match step.action {
+            Action::Await => true,
+            Action::Execute { .. } => step.risk == Risk::Moves,
+            _ => false,
+        })
+}

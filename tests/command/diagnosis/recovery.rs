@@ -1,0 +1,112 @@
+//! Tests that the printed advice ends a bad condition, and that nothing else is treated as one.
+
+use super::*;
+
+const STATUS: &str = "status --detailed-exitcode";
+const REPLACE: &str = "replace stack.toml db-data-3 --auto-approve --consent cluster.db.same-node --consent cluster.db.same-zone";
+
+#[test]
+fn read_only_member_restarts_first() {
+    let plant = Plant::running(STACK);
+    plant.set_read_only("db-data-1");
+    plant.expect_text(STATUS, 2, "tsinfra restart stack.toml db-data-1");
+    plant.expect_text("backup --auto-approve", 0, "db-data-1 is read-only");
+    let all = plant.copy().expect("restart --auto-approve", 0);
+    let position = |name| all.find(&format!("restart DataNode {name}")).expect(&all);
+    assert!(position("db-data-1") < position("db-data-3"), "{all}");
+    plant.expect("restart stack.toml db-data-1 --auto-approve", 0);
+    plant.expect(STATUS, 0);
+}
+
+#[test]
+fn two_read_only_members_do_not_block_each_other() {
+    let plant = Plant::running(STACK);
+    plant.set_read_only("db-data-1");
+    plant.set_read_only("db-data-2");
+    plant.expect_text(STATUS, 2, "tsinfra restart stack.toml db-data-1");
+    plant.expect("restart stack.toml db-data-1 --auto-approve", 0);
+    plant.expect("restart stack.toml db-data-0 --auto-approve", 4);
+    plant.expect("restart stack.toml db-data-2 --auto-approve", 0);
+    plant.expect(STATUS, 0);
+}
+
+#[test]
+fn oom_kill_is_reported_for_an_hour() {
+    let plant = Plant::running(STACK);
+    plant.change(3000, |cluster| cluster.exhaust_memory(&pod(), Duration::from_secs(5)));
+    plant.expect_text(STATUS, 2, "Increase `resources.memory` in cluster.db.pool.data");
+    plant.expect_text("plan", 0, "Warning: db-data-3 was OOM-killed");
+    plant.change(700, |_| ());
+    plant.expect(STATUS, 0);
+}
+
+#[test]
+fn node_id_of_a_driver_is_not_a_node_name() {
+    let plant = Plant::running(STACK);
+    plant.pin_volume("topology.hostpath.csi/node");
+    plant.change(900, |cluster| cluster.crash(&pod(), DAY));
+    let observed = plant.survey().observed;
+    let condition = format!("{:?}", observed.member("db", &stateful_set(), 3).condition());
+    assert!(condition.starts_with("Failing"), "{condition}");
+}
+
+#[test]
+fn replace_does_not_wait_for_the_driver_of_a_dead_node() {
+    let plant = Plant::running(STACK);
+    let (node, volume) = (plant.pin_volume("openebs.io/nodeid"), plant.volume());
+    plant.change(900, |cluster| {
+        cluster.block_volume_deletion(&volume, None, DAY);
+        cluster.delete(&ObjectKey::cluster_scoped(Kind::Node, node));
+    });
+    plant.expect(REPLACE, 0);
+    assert_ne!(plant.volume(), volume);
+    assert_eq!(plant.field(&volume, "/spec/persistentVolumeReclaimPolicy"), "Retain");
+}
+
+#[test]
+fn replace_can_be_repeated_after_its_backup_failed() {
+    let plant = Plant::running(&STACK.replace("secret ", "before_risky_steps = true\nsecret "));
+    plant.lose_volume();
+    let sandbox = |verb| {
+        assert!(crate::run(plant.0.path(), &["sandbox", verb, "repository"]).status.success())
+    };
+    sandbox("fail");
+    plant.expect(REPLACE, 3);
+    sandbox("recover");
+    plant.expect(REPLACE, 0);
+}
+
+#[test]
+fn replacement_gets_the_size_of_its_expanded_peers() {
+    let online = STACK.replace("\"true\"", "\"false\"");
+    let plant = Plant::running(&online.replace("\"100Gi\"", "\"100Gi\", max_size = \"500Gi\""));
+    for ordinal in 0..4 {
+        let claim = key(Kind::PersistentVolumeClaim, &format!("data-db-data-{ordinal}"));
+        plant.patch(
+            60,
+            &claim,
+            &json!({ "spec": { "resources": { "requests": { "storage": "150Gi" } } } }),
+        );
+    }
+    plant.lose_volume();
+    // An interruption can leave the pool without its StatefulSet.
+    let interrupted = plant.copy();
+    interrupted.change(30, |cluster| cluster.orphan(&stateful_set()));
+    interrupted.expect_text(REPLACE, 4, "tsinfra apply");
+    interrupted.expect("apply --auto-approve", 0);
+    for plant in [plant, interrupted] {
+        plant.expect(REPLACE, 0);
+        assert_eq!(plant.field(&claim(), "/status/capacity/storage"), "150Gi");
+    }
+}
+
+/// `db-cold-10` sorts before `db-cold-2`.
+#[test]
+fn missing_eleventh_member_is_restored_before_a_restart() {
+    let cold = "pool.cold = { role = \"mixed\", nodes = 11, storage = { tier = \"disk\", size = \"9Gi\" } }";
+    let plant = Plant::declared(&STACK.replace("pool.config", &format!("{cold}\npool.config")));
+    plant.expect("apply --auto-approve", 0);
+    plant.patch(120, &key(Kind::StatefulSet, "db-cold"), &json!({ "spec": { "replicas": 10 } }));
+    plant.edit("nodes = 4", "nodes = 4, resources.cpu = \"3\"");
+    plant.expect_text("plan", 0, "restart DataNode db-data-3");
+}
