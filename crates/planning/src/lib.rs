@@ -6,3 +6,4 @@ pub mod desired;
 pub mod model;
 pub mod planner;
 pub mod survey;
+pub mod health;

@@ -4,17 +4,14 @@ pub mod alerts;
 pub mod backups;
 mod certificates;
 pub mod disks;
-mod problems;
-mod health;
 mod nodes;
 mod upgrade;
 pub mod replication;
-pub mod tolerance;
+mod spread;
 pub mod unattended;
 
 use std::fmt::Write as _;
 
-use problems::HealthProblem;
 use tsinfra_execution::apply::pods;
 use tsinfra_model::backup::parse_time;
 use tsinfra_model::diagnosis::pod::{is_crashing, unbound_claim};
@@ -28,6 +25,8 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step};
 use tsinfra_model::plan::{Connection, Plan, Refusal};
 use tsinfra_model::stack::Stack;
+use tsinfra_planning::health::cluster::{outage, partly_stopped, rejected_login};
+use tsinfra_planning::health::problems::{self, HealthProblem};
 use tsinfra_planning::model::concerns::memory_fix;
 use tsinfra_planning::planner::facts::objects::ownership;
 use tsinfra_planning::planner::rules::databases::login;
@@ -137,8 +136,7 @@ pub fn next(
     }
     let for_problem = upgrade::next(survey, plan, invocation, for_problem);
     let alert = || Some(alerts::all(survey, invocation).into_iter().next()?.advice);
-    let for_problem =
-        for_problem.or_else(alert).or_else(|| tolerance::promise::next(survey, plan, invocation));
+    let for_problem = for_problem.or_else(alert).or_else(|| spread::next(survey, plan, invocation));
     for_problem.or_else(|| backups::next(survey, invocation))
 }
 
@@ -165,14 +163,14 @@ fn next_for_problem(
 ) -> Option<Advice> {
     let advice =
         |why: String, template: &str| Some(Advice { why, command: invocation.command(template) });
-    if let Some(address) = health::partly_stopped(survey) {
+    if let Some(address) = partly_stopped(survey) {
         let why = invocation.expand_commands(&format!(
             "{address} is partly stopped. To finish the stop, run `tsinfra stop STACK {address}`. \
              To start the cluster, run:"
         ));
         return advice(why, &format!("start STACK {address}"));
     }
-    if let Some(why) = health::rejected_login(survey) {
+    if let Some(why) = rejected_login(survey) {
         return advice(format!("{why}. Then run:"), "apply STACK");
     }
     let problem = problems::first(survey, now);
@@ -271,7 +269,7 @@ fn outage_during(
         .clusters
         .iter()
         .filter(|cluster| survey.observed.stored_cluster_id(cluster.name).is_some());
-    let why = known.find_map(|cluster| health::outage(survey, cluster))?;
+    let why = known.find_map(|cluster| outage(survey, cluster))?;
     let why = format!(
         "{why}. An apply by {} is in progress. Check the output of that apply, then check the \
          status again.",

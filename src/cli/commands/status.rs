@@ -2,8 +2,6 @@
 
 use clap::Args;
 
-use crate::advice::tolerance::deployment::Deployment;
-use crate::advice::tolerance::outage::AssumedOutage;
 use crate::advice::unattended::UnattendedStatus;
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
@@ -18,6 +16,8 @@ use crate::lock::StackLock;
 use crate::observed::ReadScope;
 use crate::plan::operation::Operation;
 use crate::plan::rule::Rule;
+use crate::planner::facts::tolerance::deployment::Deployment;
+use crate::planner::facts::tolerance::outage::AssumedOutage;
 use crate::render::status::tolerance;
 use crate::survey::{self, PlanRequest, StackSurvey};
 use crate::world::{ReadError, World as _};

@@ -5,12 +5,12 @@ mod repair;
 
 use db_engine::engine::host;
 use db_engine::placement::replica_map::Load;
-use tsinfra::advice::tolerance::FailureTolerance;
-use tsinfra::advice::tolerance::deployment::Deployment;
-use tsinfra::advice::tolerance::outage::AssumedOutage;
 use tsinfra::k8s::object::LABEL_ZONE;
 use tsinfra::observed::DatabaseScope;
 use tsinfra::plan::invocation::Invocation;
+use tsinfra::planner::facts::tolerance::FailureTolerance;
+use tsinfra::planner::facts::tolerance::deployment::Deployment;
+use tsinfra::planner::facts::tolerance::outage::AssumedOutage;
 use tsinfra::survey::StackSurvey;
 
 use super::injected_faults::within;

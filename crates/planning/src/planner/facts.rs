@@ -5,3 +5,4 @@ pub mod objects;
 pub mod storage;
 pub mod membership;
 pub mod databases;
+pub mod tolerance;

@@ -3,6 +3,7 @@
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_planning::desired::{Desired, DesiredCluster};
+use tsinfra_planning::health::cluster::is_stopped;
 pub use tsinfra_planning::planner::facts::databases::replication::Lag;
 use tsinfra_planning::planner::facts::databases::replication::{
     describe_unrepaired, lag, unrepaired,
@@ -40,19 +41,17 @@ pub fn health<'a>(
 /// Returns the next command if replication has stalled or a replica may be missing rows.
 pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advice> {
     let clusters = survey.desired.clusters.iter();
-    clusters.filter(|(name, _)| !super::health::is_stopped(survey, name)).find_map(
-        |(_, cluster)| {
-            let ReplicationHealth { lag, unclean_stops, .. } =
-                health(&survey.desired, cluster, &survey.observed);
-            if let Some(link) = lag.as_ref().and_then(|lag| lag.stalled.first()) {
-                let why = format!("Replication is stalled: {link}.");
-                return Some(Advice { why, command: invocation.command("apply STACK") });
-            }
-            let names: Vec<&str> = unclean_stops.iter().map(String::as_str).collect();
-            (!names.is_empty()).then(|| Advice {
-                why: describe_unrepaired(&survey.observed, &cluster.database, &names) + ".",
-                command: invocation.command("repair STACK"),
-            })
-        },
-    )
+    clusters.filter(|(name, _)| !is_stopped(survey, name)).find_map(|(_, cluster)| {
+        let ReplicationHealth { lag, unclean_stops, .. } =
+            health(&survey.desired, cluster, &survey.observed);
+        if let Some(link) = lag.as_ref().and_then(|lag| lag.stalled.first()) {
+            let why = format!("Replication is stalled: {link}.");
+            return Some(Advice { why, command: invocation.command("apply STACK") });
+        }
+        let names: Vec<&str> = unclean_stops.iter().map(String::as_str).collect();
+        (!names.is_empty()).then(|| Advice {
+            why: describe_unrepaired(&survey.observed, &cluster.database, &names) + ".",
+            command: invocation.command("repair STACK"),
+        })
+    })
 }

@@ -28,6 +28,7 @@ use tsinfra_planning::model::cluster::ClusterModel;
 use tsinfra_planning::model::member::MemberModel;
 use tsinfra_planning::model::pool::PoolModel;
 use tsinfra_planning::model::{Model, upgrade};
+use tsinfra_planning::planner::facts::tolerance::deployment::Deployment;
 
 use super::outcome::held_by;
 use super::paint::Paint;
@@ -36,7 +37,6 @@ use super::sections::leaders;
 use super::text::{MAX_DISPLAYED_CHARS, escape_untrusted, paragraph, truncate, wrap};
 use crate::advice::disks::forecast::{ClusterDisks, Disk, StackSamples};
 use crate::advice::replication::health;
-use crate::advice::tolerance::deployment::Deployment;
 use crate::advice::{self, Advice};
 
 /// The JSON value of `pod` for a member without a pod. Scripts compare it, so it must not change.

@@ -5,11 +5,11 @@ use db_engine::engine::EngineTerms;
 use serde_json::{Value, json};
 use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::{capitalized, summarize_names};
+use tsinfra_planning::planner::facts::tolerance::deployment::{Deployment, PlacedGroup};
+use tsinfra_planning::planner::facts::tolerance::loss::LossImpact;
+use tsinfra_planning::planner::facts::tolerance::outage::AssumedOutage;
+use tsinfra_planning::planner::facts::tolerance::{FailureTolerance, Survival};
 
-use crate::advice::tolerance::deployment::{Deployment, PlacedGroup};
-use crate::advice::tolerance::loss::LossImpact;
-use crate::advice::tolerance::outage::AssumedOutage;
-use crate::advice::tolerance::{FailureTolerance, Survival};
 use crate::render::text::{escape_untrusted, wrap};
 
 /// Returns the largest failure that a cluster is known to survive, as a JSON value and in words.

@@ -5,25 +5,25 @@ use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
-use tsinfra_planning::model::cluster::ClusterModel;
-use tsinfra_planning::model::member::MemberModel;
-use tsinfra_planning::model::pool::PoolModel;
-use tsinfra_planning::survey::StackSurvey;
 
-use super::health;
+use super::cluster::{degraded, is_stopped, outage};
+use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
+use crate::model::pool::PoolModel;
+use crate::survey::StackSurvey;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct HealthProblem {
+pub struct HealthProblem {
     /// The pod of the member that has the problem, or `None` if the problem affects the whole
     /// database.
-    pub(super) member: Option<ObjectKey>,
+    pub member: Option<ObjectKey>,
     /// A description of the problem, as a sentence without its full stop.
-    pub(super) why: String,
+    pub why: String,
     /// Whether the problem appears to resolve automatically.
-    pub(super) is_transient: bool,
+    pub is_transient: bool,
     /// True if no command fixes the problem. The user is then directed to the notes that `plan`
     /// prints.
-    pub(super) is_explained_by_plan: bool,
+    pub is_explained_by_plan: bool,
 }
 
 impl HealthProblem {
@@ -37,9 +37,9 @@ impl HealthProblem {
 }
 
 /// Returns the most serious problem. Lasting problems come before transient ones.
-pub(super) fn first(survey: &StackSurvey, now: &str) -> Option<HealthProblem> {
+pub fn first(survey: &StackSurvey, now: &str) -> Option<HealthProblem> {
     let model = survey.model();
-    let running = model.clusters.iter().filter(|cluster| !health::is_stopped(survey, cluster.name));
+    let running = model.clusters.iter().filter(|cluster| !is_stopped(survey, cluster.name));
     running
         .flat_map(|cluster| cluster_problems(survey, cluster, now))
         .min_by_key(|problem| (problem.is_transient, problem.is_explained_by_plan))
@@ -70,7 +70,7 @@ fn cluster_problems(
     }
     // A new cluster does not respond while its members start.
     let should_respond = known.is_some() || cluster.outage.is_some() && found.is_empty();
-    if let Some(why) = health::outage(survey, cluster).filter(|_| should_respond) {
+    if let Some(why) = outage(survey, cluster).filter(|_| should_respond) {
         let seed = cluster.seed_pool().map(|pool| names::pod(&pool.stateful_set, 0));
         found.push(HealthProblem::lasting(seed, why));
     }
@@ -84,7 +84,7 @@ fn cluster_problems(
             found.push(HealthProblem::lasting(Some(pod), why));
         }
     }
-    found.extend(health::degraded(cluster, now).map(|why| HealthProblem::without_fix(None, why)));
+    found.extend(degraded(cluster, now).map(|why| HealthProblem::without_fix(None, why)));
     // These have no immediate fix, so all other problems come first.
     found.extend(cluster.members().filter_map(|member| deletion_problem(member, survey)));
     found

@@ -6,7 +6,6 @@
 pub mod deployment;
 pub mod loss;
 pub mod outage;
-pub mod promise;
 
 use std::collections::{BTreeMap, BTreeSet};
 

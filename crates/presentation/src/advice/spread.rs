@@ -4,16 +4,16 @@
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::invocation::{Invocation, quoted};
 use tsinfra_model::wording::summarize_names;
+use tsinfra_planning::planner::facts::tolerance::deployment::Deployment;
+use tsinfra_planning::planner::facts::tolerance::{FailureTolerance, Survival};
 use tsinfra_planning::survey::StackSurvey;
 
-use super::deployment::Deployment;
-use super::{FailureTolerance, Survival};
-use crate::advice::{Advice, command_for_plan};
+use super::{Advice, command_for_plan};
 
 /// Returns advice for the first cluster whose promise is broken, or cannot be checked because its
 /// placement is unknown. Unreadable lag does not count: one failed scrape would raise an alert, and
 /// some clusters never expose their lag.
-pub(in crate::advice) fn next(
+pub(super) fn next(
     survey: &StackSurvey,
     plan: Option<&Plan>,
     invocation: &Invocation,

@@ -6,8 +6,9 @@ use tsinfra_model::observed::shutdown::Shutdown;
 use tsinfra_model::observed::{DatabaseView, LiveObject};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::wording::summarize_names;
-use tsinfra_planning::model::cluster::ClusterModel;
-use tsinfra_planning::survey::StackSurvey;
+
+use crate::model::cluster::ClusterModel;
+use crate::survey::StackSurvey;
 
 /// How long replicas may be out of sync after a pod became Ready, in seconds. TDengine took up to
 /// 49 s.
@@ -19,7 +20,7 @@ const ELECTION_SECONDS: i64 = 10;
 
 /// Describes why a cluster that has a StatefulSet serves no clients, as a sentence without its full
 /// stop.
-pub(super) fn outage(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<String> {
+pub fn outage(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<String> {
     let ClusterModel { name, address, .. } = cluster;
     let exists = cluster.pools.iter().any(|pool| pool.live.is_some());
     match survey.observed.databases.get(*name).filter(|_| !is_stopped(survey, name))? {
@@ -35,7 +36,7 @@ pub(super) fn outage(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option
 
 /// Describes a rejected login and its fix, without the last full stop. While a member is down, the
 /// database may only be unable to check the password.
-pub(super) fn rejected_login(survey: &StackSurvey) -> Option<String> {
+pub fn rejected_login(survey: &StackSurvey) -> Option<String> {
     survey.model().clusters.iter().find_map(|cluster| {
         let why = cluster.outage.filter(|why| why.is_login_rejected())?;
         let (address, fix) = (&cluster.address, cluster.database.login_fix());
@@ -46,12 +47,12 @@ pub(super) fn rejected_login(survey: &StackSurvey) -> Option<String> {
 }
 
 /// True if a cluster is down on purpose, so that its missing members are not a problem.
-pub(super) fn is_stopped(survey: &StackSurvey, name: &str) -> bool {
+pub fn is_stopped(survey: &StackSurvey, name: &str) -> bool {
     survey.observed.shutdown(&survey.stack.name, name).is_some()
 }
 
 /// Finds a cluster whose stop or start is unfinished.
-pub(super) fn partly_stopped(survey: &StackSurvey) -> Option<ResourceAddress> {
+pub fn partly_stopped(survey: &StackSurvey) -> Option<ResourceAddress> {
     let StackSurvey { stack, desired, observed, .. } = survey;
     let mut names = desired.clusters.keys();
     let name =
@@ -61,7 +62,7 @@ pub(super) fn partly_stopped(survey: &StackSurvey) -> Option<ResourceAddress> {
 
 /// Describes a problem in a responding database that Kubernetes does not show, as a sentence
 /// without its full stop.
-pub(super) fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> {
+pub fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> {
     let (topology, address) = (cluster.topology?, &cluster.address);
     // A move takes a group out of sync for a while.
     if !topology.busy.is_empty() || !topology.moving.is_empty() {

@@ -12,8 +12,9 @@ use tsinfra_model::diagnosis::member::{MemberAvailability, MemberCondition};
 use tsinfra_model::k8s::object::{Kind, LABEL_SERVES, ObjectKey};
 use tsinfra_model::observed::replication::holders;
 use tsinfra_model::observed::{DatabaseScope, Observed, ReplicaMapView};
-use tsinfra_planning::model::member::{MemberModel, labeled_pods};
-use tsinfra_planning::planner::facts::databases::replication::unrepaired;
+
+use crate::model::member::{MemberModel, labeled_pods};
+use crate::planner::facts::databases::replication::unrepaired;
 
 /// A cluster as it runs right now. Members are identified by their index in `members`.
 #[derive(Clone, Debug, PartialEq, Eq)]
