@@ -129,5 +129,7 @@ fn unknown_engine_creates_nothing() {
 #[ignore = ".ci/explore pods"]
 fn scenarios_pass_on_the_test_nodes() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/kind/run-on-test-nodes");
-    assert!(Command::new(script).status().expect("the script starts").success());
+    // The test runner sets this variable. With it, Cargo would rebuild all dependencies.
+    let status = Command::new(script).env_remove("RUSTC_BOOTSTRAP").status();
+    assert!(status.expect("the script starts").success());
 }
