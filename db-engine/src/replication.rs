@@ -6,6 +6,7 @@
 
 mod catch_up;
 pub mod comparison;
+pub mod followers;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -73,6 +73,12 @@ impl Simulated {
         }
     }
 
+    pub fn diverge_followers(&mut self, address: &str) {
+        if let Self::Tdengine(sim) = self {
+            sim.diverge_followers(address);
+        }
+    }
+
     /// Records that the process at `address` was killed or its node lost power. Call
     /// [`Self::member_down`] afterwards.
     pub fn member_killed(&mut self, address: &str, _now_ms: u64) {

@@ -70,6 +70,9 @@ pub struct Topology {
     /// leader.
     #[serde(skip)]
     pub data_groups: Arc<BTreeMap<i64, DataGroup>>,
+    /// The progress of each running follower, or `None` if the release reports none (TDengine).
+    #[serde(skip)]
+    pub followers: Option<Arc<[FollowerProgress]>>,
     /// The number of data region groups that each database is configured to reach as data is
     /// written (IoTDB).
     #[serde(skip)]
@@ -347,6 +350,17 @@ impl TopologyMember {
 /// True if `some` of `all` voters or replicas form a quorum.
 pub fn is_majority(some: usize, all: usize) -> bool {
     2 * some > all
+}
+
+/// How much of its group's log a follower and the leader have committed. Each reports its own index,
+/// at a different moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FollowerProgress {
+    pub group: i64,
+    /// The address of the follower's member.
+    pub address: String,
+    pub index: i64,
+    pub leader_index: i64,
 }
 
 /// A data region group and the members that hold a complete replica of it.

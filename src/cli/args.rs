@@ -129,7 +129,7 @@ pub(super) enum CliCommand {
     /// Restore one database or one time range from a backup, beside the live data
     #[command(after_help = restore::EXAMPLES)]
     Restore(restore::RestoreOptions),
-    /// Restore rows that an IoTDB replica is missing after an unclean stop
+    /// Repair a replica that is missing rows (IoTDB) or is stuck (TDengine)
     #[command(after_help = repair::EXAMPLES)]
     Repair(repair::RepairOptions),
     /// Replace a member whose node or disk has permanently failed with an empty member

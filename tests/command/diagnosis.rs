@@ -3,6 +3,7 @@
 mod layouts;
 mod matrix;
 mod recovery;
+mod replicas;
 
 use std::fs;
 use std::time::Duration;

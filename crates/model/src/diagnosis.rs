@@ -6,3 +6,4 @@ pub mod affinity;
 pub mod claim;
 pub mod volume;
 pub mod member;
+pub mod replica;

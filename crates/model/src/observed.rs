@@ -18,6 +18,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::{Outage, Topology, Unsupported};
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::replication::Streams;
+use db_engine::replication::followers::LaggingFollowers;
 pub use member::{Member, stop_delay};
 pub use memo::Memo;
 pub use objects::Objects;
@@ -66,6 +67,9 @@ pub struct Observed {
     /// only by `status`.
     #[serde(skip)]
     pub overdue: BTreeSet<replication::Stream>,
+    /// The followers that are not current, for each cluster whose progress was checked.
+    #[serde(skip)]
+    pub followers: BTreeMap<String, LaggingFollowers>,
     /// The clusters whose credentials Secret is certain to be invalid, with the reason. Checked
     /// only for planning.
     #[serde(skip)]

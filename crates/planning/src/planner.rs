@@ -26,7 +26,9 @@ use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::{differences, parts};
 use crate::planner::findings::NoteObjects;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::{backup_changes, releases, replication, setting_changes};
+use crate::planner::rules::databases::{
+    backup_changes, releases, replication, setting_changes, stuck_replicas,
+};
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{
     capacity, down_members, failed_members, health, memory, region_memory, restarts,
@@ -77,6 +79,7 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
 /// Runs the rules that need the complete list of steps.
 fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
     draft.findings.merge(replication::check(input, draft));
+    draft.findings.merge(stuck_replicas::check(input, draft));
     if draft.converges(input) {
         draft.findings.merge(restarts::refuse_other_changes(input, draft));
         draft.findings.merge(restarts::note_pending(input, draft));

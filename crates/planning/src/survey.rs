@@ -4,6 +4,7 @@
 
 pub mod disks;
 pub mod drill;
+mod followers;
 pub mod member_name;
 pub mod metrics;
 pub mod names;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::followers::FollowerWatch;
 use super::{LinkState, ReplicationLink, StreamProgress};
 use crate::topology::host;
 
@@ -56,6 +57,7 @@ pub enum Verdict {
 
 #[derive(Clone, Debug, Default)]
 pub struct CatchUp {
+    pub followers: FollowerWatch,
     marks: BTreeMap<(i64, String, String), Mark>,
     marked_at: Option<Duration>,
     renewals: u32,

@@ -63,8 +63,10 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
         vgroups::parse_replica_map(&vgroups, &members, &BTreeMap::new()).ok()
     };
     let cluster_id = id.to_string();
-    let (mut out_of_sync, mut leaderless) =
+    let VnodeProblems { mut out_of_sync, vnodes, mut leaderless } =
         out_of_sync(&Rows::new(VNODES, responses.get(7))?, &members)?;
+    let followers =
+        vgroups::followers(&vgroups, &members, |group, dnode| vnodes.contains(&(group, dnode)));
     leaderless.extend(vgroups::leaderless(&vgroups)?);
     let leaderless =
         leaderless.into_iter().map(|id| format!("vgroup {id} has no leader")).collect();
@@ -88,6 +90,7 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
         database_durability: durability::read(&rows(4)?)?,
         database_options: options::read(&rows(4)?)?,
         groups,
+        followers,
         busy,
         has_endless_transaction,
         out_of_sync,
@@ -215,13 +218,20 @@ fn busy(rows: &Rows<'_>) -> Result<Vec<String>, ResponseError> {
     Ok(busy.into_iter().map(|(_, change)| change).collect())
 }
 
+struct VnodeProblems {
+    out_of_sync: Vec<String>,
+    /// The vgroup and dnode ID of each vnode in `out_of_sync`.
+    vnodes: BTreeSet<(i64, i64)>,
+    leaderless: BTreeSet<i64>,
+}
+
 /// Describes the vnodes that are not in sync, and returns the leaderless vgroups. A vnode that
 /// started before its dnode counts as not in sync, because vnodes briefly show their old status
 /// after a dnode restarts (recorded).
 fn out_of_sync(
     rows: &Rows<'_>,
     members: &BTreeMap<String, TopologyMember>,
-) -> Result<(Vec<String>, BTreeSet<i64>), ResponseError> {
+) -> Result<VnodeProblems, ResponseError> {
     let by_dnode: BTreeMap<i64, (&str, &str)> = members
         .iter()
         .map(|(address, member)| {
@@ -232,7 +242,7 @@ fn out_of_sync(
     let (statuses, starts) = (rows.strings("status")?, rows.strings("start_time")?);
     let restored = rows.column("restored", Value::as_bool)?;
     let mut has_leader: BTreeMap<i64, bool> = BTreeMap::new();
-    let mut out_of_sync = Vec::new();
+    let (mut out_of_sync, mut vnodes) = (Vec::new(), BTreeSet::new());
     for (at, vgroup) in vgroups.iter().enumerate() {
         let (name, since) = by_dnode.get(&dnodes[at]).copied().unwrap_or(("a removed dnode", ""));
         let status = statuses[at];
@@ -247,12 +257,13 @@ fn out_of_sync(
             _ => "is not running",
         };
         out_of_sync.push(format!("vgroup {vgroup} on {name} {problem}"));
+        vnodes.insert((*vgroup, dnodes[at]));
     }
     let leaderless = has_leader
         .into_iter()
         .filter(|(_, is_leader_present)| !is_leader_present)
         .map(|(vgroup, _)| vgroup);
-    Ok((out_of_sync, leaderless.collect()))
+    Ok(VnodeProblems { out_of_sync, vnodes, leaderless: leaderless.collect() })
 }
 
 /// Maps a dnode status to a [`MemberState`]. `dropping*` means that the dnode is being dropped and

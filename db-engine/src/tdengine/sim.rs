@@ -149,6 +149,11 @@ impl TdengineSim {
         mismatched.into_iter().for_each(|dnode| dnode.has_id_mismatch = false);
     }
 
+    /// Makes the followers at `address` stuck, as after a restore of independent volume snapshots.
+    pub fn diverge_followers(&mut self, address: &str) {
+        self.clusters.iter_mut().for_each(|cluster| cluster.diverge_followers(address));
+    }
+
     /// Handles the deletion of the pod at `address`, whose DNS name stops resolving.
     pub fn dns_removed(&mut self, address: &str, now_ms: u64) {
         self.member_down(address, now_ms);

@@ -1,6 +1,9 @@
 //! Reads the location and size of every vnode from `ins_vgroups` and `ins_disk_usage`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde_json::Value;
 
 use crate::engine::{MemberState, ResponseError, Topology, TopologyMember};
 use crate::placement::layout::{MoveRole, RegionKind};
@@ -8,6 +11,7 @@ use crate::placement::replica_map::{ReplicaMap, ReportedReplica};
 use crate::rows::Rows;
 use crate::statement::{Answer, Statement};
 use crate::tdengine::shows::{DISK_USAGE, VGROUPS};
+use crate::topology::FollowerProgress;
 
 /// The dnode and status columns of `ins_vgroups`, one pair per vnode. The last pair is used only
 /// while a vnode moves.
@@ -16,6 +20,13 @@ const SLOTS: [(&str, &str); 4] = [
     ("v2_dnode", "v2_status"),
     ("v3_dnode", "v3_status"),
     ("v4_dnode", "v4_status"),
+];
+
+const PROGRESS_COLUMNS: [&str; 4] = [
+    "v1_applied/committed",
+    "v2_applied/committed",
+    "v3_applied/committed",
+    "v4_applied/committed",
 ];
 
 /// The `ins_disk_usage` columns that count towards a dnode's volume usage, besides the WAL.
@@ -77,7 +88,7 @@ fn parse_replicas(
     sizes: &BTreeMap<i64, u64>,
 ) -> Result<Vec<ReportedReplica>, ResponseError> {
     let (groups, databases) = (rows.ids("vgroup_id")?, rows.strings("db_name")?);
-    let replica = |VnodeSlot { row: at, dnode, role }: VnodeSlot<'_>| {
+    let replica = |VnodeSlot { row: at, dnode, role, .. }: VnodeSlot<'_>| {
         let member = members.binary_search_by_key(&dnode, |(_, member)| member.id);
         let (address, _) = members[member.map_err(|_| rows.invalid_column(SLOTS[0].0))?];
         Ok(ReportedReplica {
@@ -95,13 +106,14 @@ fn parse_replicas(
 /// A vnode: the row index of its vgroup, its dnode's ID and its consensus role.
 struct VnodeSlot<'a> {
     row: usize,
+    slot: usize,
     dnode: i64,
     role: &'a str,
 }
 
 fn vnodes<'a>(rows: &Rows<'a>) -> Result<Vec<VnodeSlot<'a>>, ResponseError> {
     let mut vnodes = Vec::new();
-    for (dnode, status) in SLOTS {
+    for (slot, (dnode, status)) in SLOTS.into_iter().enumerate() {
         // An unused slot is null.
         let holders =
             rows.column(
@@ -110,9 +122,9 @@ fn vnodes<'a>(rows: &Rows<'a>) -> Result<Vec<VnodeSlot<'a>>, ResponseError> {
             )?;
         let roles = rows.column(status, |cell| Some(cell.as_str().unwrap_or_default()))?;
         let used = holders.into_iter().zip(roles).enumerate();
-        vnodes.extend(
-            used.filter_map(|(at, (dnode, role))| Some(VnodeSlot { row: at, dnode: dnode?, role })),
-        );
+        vnodes.extend(used.filter_map(|(at, (dnode, role))| {
+            Some(VnodeSlot { row: at, slot, dnode: dnode?, role })
+        }));
     }
     Ok(vnodes)
 }
@@ -133,7 +145,7 @@ pub(super) fn stable(
         members.iter().map(|(address, member)| (member.id, address)).collect();
     let mut leaders = vec![0_u32; groups.len()];
     let mut holders = vec![Some(BTreeSet::new()); groups.len()];
-    for VnodeSlot { row: at, dnode, role } in vnodes(rows)? {
+    for VnodeSlot { row: at, dnode, role, .. } in vnodes(rows)? {
         leaders[at] += u32::from(matches!(role, "leader" | "assigned leader"));
         let address = addresses.get(&dnode).filter(|_| role == "follower" || is_leader(role));
         match (address, &mut holders[at]) {
@@ -148,6 +160,44 @@ pub(super) fn stable(
         .filter(|(_, leader_count)| *leader_count == 1)
         .filter_map(|((id, holders), _)| Some((id, holders?)))
         .collect())
+}
+
+/// Returns the progress of each follower whose vgroup has a leader, or `None` if the release has no
+/// `applied/committed` columns. `is_restoring` selects, by vgroup and dnode, the vnodes that report
+/// themselves as out of sync. Their index stands still while they receive a snapshot.
+pub(super) fn followers(
+    rows: &Rows<'_>,
+    members: &BTreeMap<String, TopologyMember>,
+    is_restoring: impl Fn(i64, i64) -> bool,
+) -> Option<Arc<[FollowerProgress]>> {
+    let committed = |cell: &Value| cell.as_str()?.split_once('/')?.1.parse::<i64>().ok();
+    let mut indexes = Vec::new();
+    for column in PROGRESS_COLUMNS {
+        indexes.push(rows.column(column, |cell| Some(committed(cell))).ok()?);
+    }
+    let (groups, vnodes) = (rows.ids("vgroup_id").ok()?, vnodes(rows).ok()?);
+    let addresses: BTreeMap<i64, &String> =
+        members.iter().map(|(address, member)| (member.id, address)).collect();
+    let mut leaders = vec![None; groups.len()];
+    for vnode in vnodes.iter().filter(|vnode| vnode.role == "leader") {
+        leaders[vnode.row] = Some(indexes[vnode.slot][vnode.row]?);
+    }
+    let mut followers = Vec::new();
+    for vnode in vnodes.iter().filter(|vnode| vnode.role == "follower") {
+        let group = groups[vnode.row];
+        if let Some((leader_index, address)) = leaders[vnode.row].zip(addresses.get(&vnode.dnode))
+            && !is_restoring(group, vnode.dnode)
+        {
+            let index = indexes[vnode.slot][vnode.row]?;
+            followers.push(FollowerProgress {
+                group,
+                address: (*address).clone(),
+                index,
+                leader_index,
+            });
+        }
+    }
+    Some(followers.into())
 }
 
 /// Returns the leaderless vgroups. `ins_vnodes` is not enough, because it omits a vgroup that has

@@ -16,6 +16,7 @@ mod fill;
 mod memory;
 mod forecast;
 mod golden;
+mod followers;
 mod golden_file;
 mod replica_map;
 mod kaiwudb;

@@ -1,4 +1,4 @@
-//! `tsinfra repair`: restores rows that a replica is missing after an unclean stop.
+//! `tsinfra repair`: restores the rows that a replica is missing.
 
 use clap::Args;
 
@@ -12,18 +12,20 @@ use crate::world::World;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
-  # Repair all members for which `status` reports an unclean stop
+  # Repair all members for which `status` reports an unclean stop or a stuck replica
   tsinfra repair stack.toml
 
-  # Also repair a member whose unclean stop was not recorded
+  # Also repair an IoTDB member whose unclean stop was not recorded
   tsinfra repair stack.toml history-data-1
 
-This command is for IoTDB. `repair` flushes the cluster, then loads the data files from every
-replica of the member's regions into all replicas. `repair` does not apply other changes in the
-stack.
+All members must be running. `repair` does not apply other changes in the stack.
 
-All members must be running. Clients can keep appending rows, but should not overwrite or delete
-rows during the repair.";
+For IoTDB, `repair` flushes the cluster, then loads the data files from every replica of the
+member's regions into all replicas. Clients can keep appending rows, but should not overwrite or
+delete rows during the repair.
+
+For TDengine, `repair` moves each stuck replica to another member and back. That needs a member
+without a replica of the vgroup.";
 
 /// Options of `repair`.
 #[derive(Debug, Args)]

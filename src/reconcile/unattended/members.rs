@@ -7,6 +7,7 @@ use db_engine::engine::DiskReserve;
 
 use crate::desired::DesiredCluster;
 use crate::diagnosis::member::MemberCondition;
+use crate::diagnosis::replica::ReplicaDiagnosis;
 use crate::inventory::control::Control;
 use crate::inventory::history::{CommandKind, History};
 use crate::k8s::object::ObjectKey;
@@ -79,7 +80,10 @@ pub(super) fn is_in_sync(observed: &Observed, cluster: &ClusterModel<'_>) -> Opt
     down(cluster).is_empty().then(|| {
         let lag = lag(observed, &cluster.database).unwrap_or_default();
         topology.busy_reason().is_none()
-            && topology.out_of_sync.is_empty()
+            && !matches!(
+                ReplicaDiagnosis::new(observed, &cluster.database),
+                ReplicaDiagnosis::Lagging(_)
+            )
             && lag.stalled.is_empty()
             && lag.unknown.is_empty()
             && lag.unmetered.is_empty()

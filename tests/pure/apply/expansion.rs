@@ -83,9 +83,10 @@ fn expansion_requires_unchanged_claim() {
             "spec": { "volumeName": volume, "resources": { "requests": { "storage": requested } } },
         })
     };
-    let patch_for = |live: &Value| expand_patch(&claim(), live, "u", "v", "40Gi");
+    let patch_for = |live: &Value| expand_patch(&claim(), live, "u", "v", "3000Gi", "40Gi");
     let patch = json!({ "spec": { "resources": { "requests": { "storage": "40Gi" } } } });
-    assert_eq!(patch_for(&live("u", "v", "20Gi")), Ok(Some(patch)));
+    assert_eq!(patch_for(&live("u", "v", "20Gi")), Ok(Some(patch.clone())));
+    assert_eq!(patch_for(&live("u", "v", "3000Gi")), Ok(Some(patch)));
     assert_eq!(patch_for(&live("u", "v", "40Gi")), Ok(None));
     assert_eq!(patch_for(&live("u", "v", "50Gi")), Ok(None));
     assert!(

@@ -1,17 +1,19 @@
-//! Waits for asynchronous replicas to catch up, before and after a step's action. A running member
+//! Waits for replicas to catch up, before and after a step's action. A running member
 //! may still lack data.
 
 pub(super) mod comparison;
 
 use std::time::Duration;
 
+use db_engine::drivers::driver;
 use db_engine::engine::{Topology, host};
+use db_engine::replication::followers::FollowerWatch;
 use db_engine::replication::{BLOCKED, CatchUp, STALL, Verdict, links};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::replication::{holders, unclean_stop};
 use tsinfra_model::observed::{DatabaseScope, Observed, ReadScope};
 use tsinfra_model::plan::Plan;
-use tsinfra_model::plan::step::{GroupSelection, GroupSelector};
+use tsinfra_model::plan::step::{GroupSelection, GroupSelector, Step};
 use tsinfra_model::wording::seconds;
 
 use super::outcome::StepOutcome;
@@ -87,6 +89,30 @@ pub(super) async fn check_lag(
             BLOCKED.as_secs() / 60,
             database.namespace
         ))),
+    }
+}
+
+/// Checks the followers that a step relies on. Returns `None` if they are current, or else the reason
+/// to wait.
+///
+/// # Errors
+/// [`StepOutcome::Stale`] if one is stuck. The next plan then names the fix.
+pub(super) fn check_followers(
+    context: &StepContext<'_>,
+    step: &Step,
+    observed: &Observed,
+    watch: &mut FollowerWatch,
+) -> Result<Option<String>, StepOutcome> {
+    let database =
+        step.catch_up_before().and_then(|replicas| context.plan.database(replicas.cluster));
+    let Some(database) = database else { return Ok(None) };
+    let Some(topology) = observed.topology(&database.cluster) else { return Ok(None) };
+    let followers = topology.followers.as_deref().unwrap_or_default().iter();
+    let needed = followers.filter(|follower| step.relies_on(follower, topology));
+    let lagging = watch.lagging(needed, context.world.elapsed());
+    match lagging.describe(driver(database.engine).info().terms.group).into_iter().next() {
+        Some(why) if !lagging.stuck.is_empty() => Err(StepOutcome::Stale(why)),
+        why => Ok(why),
     }
 }
 

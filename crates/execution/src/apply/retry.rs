@@ -161,6 +161,11 @@ async fn act(
         {
             return Ok(ActionAttempt::Lagging(why));
         }
+        if let Some(why) =
+            catch_up::check_followers(context, step, &observed, &mut replicas.followers)?
+        {
+            return Ok(ActionAttempt::Lagging(why));
+        }
         if let Some(groups) = comparisons.pending(context.plan, step, &observed) {
             return Ok(ActionAttempt::Uncompared(groups));
         }

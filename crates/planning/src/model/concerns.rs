@@ -2,8 +2,11 @@
 //! unattended runs report the same concerns.
 
 use db_engine::cluster::Role;
+use db_engine::engine::host;
+use db_engine::replication::followers::FollowerCondition;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
 use tsinfra_model::diagnosis::member::{CrashCause, MemberCondition, RecentCrash};
+use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
 use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
@@ -13,6 +16,7 @@ use tsinfra_model::stack::Stack;
 use tsinfra_model::wording::{count, replica_count};
 
 use super::Model;
+use super::cluster::ClusterModel;
 use super::member::{MemberModel, VolumeModel};
 use super::pool::PoolModel;
 
@@ -55,6 +59,7 @@ impl Concern {
 /// Returns all concerns, the lasting ones first.
 pub fn all(stack: &Stack, model: &Model<'_>, observed: &Observed) -> Vec<Concern> {
     let mut found = Vec::from_iter(model.pools().flat_map(|pool| of_pool(pool, observed)));
+    found.extend(model.clusters.iter().filter_map(|cluster| of_replicas(cluster, observed)));
     for (key, live) in observed.of_kind(Kind::PersistentVolume) {
         if let VolumeCondition::Deleting(deletion) = VolumeCondition::new(observed, key, live)
             && live.has_stack_labels(&stack.name, &stack.namespace, key)
@@ -81,6 +86,23 @@ pub fn of_pool(pool: &PoolModel<'_>, observed: &Observed) -> Vec<Concern> {
     let claims = storage.filter_map(|storage| of_claim(pool, storage, observed));
     found.extend(claims.min_by_key(|concern| !concern.is_lasting));
     found
+}
+
+pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Concern> {
+    let (first, others) =
+        ReplicaDiagnosis::new(observed, &cluster.database).stuck().split_first()?;
+    let replica = first.describe(cluster.engine.info().terms.group, FollowerCondition::Stuck);
+    let more = match others.len() {
+        0 => String::new(),
+        more => format!(", like {}", count(more, "other replica")),
+    };
+    Some(Concern {
+        object: ObjectKey::namespaced(Kind::Pod, &cluster.database.namespace, host(&first.address)),
+        problem: format!("{replica}{more}. Writes stop if another member fails or restarts"),
+        fix: "To rebuild the stuck replicas, run:".to_owned(),
+        command: ConcernCommand::Tsinfra("repair STACK".to_owned()),
+        is_lasting: true,
+    })
 }
 
 pub fn of_member(pool: &PoolModel<'_>, member: &MemberModel<'_>) -> Option<Concern> {

@@ -8,19 +8,21 @@ use tsinfra_model::observed::replication::holders;
 use tsinfra_model::observed::{Observed, ReadScope};
 use tsinfra_model::world::{ReadError, World, pause};
 
+use super::followers;
 use crate::desired::Desired;
 
 /// The pauses between reads of the replication metrics, to distinguish a stalled sender from one
 /// that is assembling a batch. Under a writing client, the first pause is usually enough.
 const CONFIRMATION_PAUSES_MS: [u64; 3] = [100, 400, 1500];
 
-/// Adds replication metrics to `observed`. If a sender has a backlog but no batch in flight, reads
+/// Adds the progress of followers and the replication metrics to `observed`. If a sender has a backlog but no batch in flight, reads
 /// them again to detect a stall.
 pub async fn read(
     world: &dyn World,
     desired: &Desired,
     observed: &mut Observed,
 ) -> Result<(), ReadError> {
+    Box::pin(followers::read(world, desired, observed)).await?;
     let mut scope = ReadScope::default();
     for (name, cluster) in &desired.clusters {
         if let Some(topology) =

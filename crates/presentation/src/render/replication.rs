@@ -1,6 +1,8 @@
 //! The lines and JSON fields of `status` about replication and pending restarts.
 
+use db_engine::topology::{FollowerProgress, host};
 use serde_json::{Value, json};
+use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
 use tsinfra_model::wording::summarize_names;
 
 use super::text::{escape_untrusted, paragraph};
@@ -53,4 +55,39 @@ pub(super) fn json(lag: Option<&Lag>) -> Value {
             "without_metrics": lag.unmetered,
         })
     }))
+}
+
+/// Formats the progress of a cluster's followers. `term` is the engine's word for a group.
+pub(super) fn followers_text(diagnosis: ReplicaDiagnosis<'_>, term: &str) -> String {
+    let state = match diagnosis {
+        ReplicaDiagnosis::NoFollowers => return String::new(),
+        ReplicaDiagnosis::Unchecked => {
+            "unchecked (tsinfra reads no log indexes from this release)".to_owned()
+        }
+        ReplicaDiagnosis::Current => "all running followers are current".to_owned(),
+        ReplicaDiagnosis::Lagging(lagging) => {
+            summarize_names(&Vec::from_iter(lagging.describe(term).iter().map(String::as_str)))
+        }
+    };
+    paragraph(&escape_untrusted(&format!("Replica progress: {state}")), "  ", "    ")
+}
+
+/// Returns a cluster's `followers` JSON field, which is null unless their progress was checked.
+pub(super) fn followers_json(diagnosis: ReplicaDiagnosis<'_>) -> Value {
+    let entry = |follower: &FollowerProgress| {
+        json!({
+            "group": follower.group,
+            "member": host(&follower.address),
+            "index": follower.index,
+            "leader_index": follower.leader_index,
+        })
+    };
+    match diagnosis {
+        ReplicaDiagnosis::NoFollowers | ReplicaDiagnosis::Unchecked => Value::Null,
+        ReplicaDiagnosis::Current => json!({ "stuck": [], "catching_up": [] }),
+        ReplicaDiagnosis::Lagging(lagging) => json!({
+            "stuck": Value::from_iter(lagging.stuck.iter().map(entry)),
+            "catching_up": Value::from_iter(lagging.catching_up.iter().map(entry)),
+        }),
+    }
 }

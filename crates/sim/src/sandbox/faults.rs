@@ -69,6 +69,15 @@ impl SimCluster {
         }
     }
 
+    /// Makes the followers on a TDengine member stop replicating, although their status stays healthy.
+    pub fn diverge_followers(&mut self, pod: &ObjectKey) {
+        if let Some(member) = self.get(pod).and_then(|live| SimMember::of(pod, live))
+            && let Some(database) = self.databases.get_mut(&member.database)
+        {
+            database.diverge_followers(&member.address);
+        }
+    }
+
     /// Makes a node unreachable for `duration`, and stops its pods.
     pub fn fail_node(&mut self, node: &str, duration: Duration) {
         let until = self.end_time_ms(duration);

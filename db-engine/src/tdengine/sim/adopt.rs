@@ -147,8 +147,12 @@ fn place_vgroups(cluster: &mut TdengineCluster, observed: &Topology) {
                     cluster.last_vgroup += 1;
                     (cluster.last_vgroup, take_vnodes(&mut unassigned, replicas))
                 });
-            let vnode =
-                |id: &i64| SimulatedVnode { dnode: *id, generation: 1, stage: VnodeStage::Voter };
+            let vnode = |id: &i64| SimulatedVnode {
+                dnode: *id,
+                generation: 1,
+                stage: VnodeStage::Voter,
+                is_stuck: false,
+            };
             let vgroup = Vgroup {
                 database: name.clone(),
                 vnodes: dnodes.iter().map(vnode).collect(),

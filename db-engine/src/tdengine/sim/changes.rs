@@ -391,8 +391,12 @@ impl TdengineCluster {
             let generations: Vec<(i64, u32)> =
                 dnodes.iter().map(|id| self.with_generation(*id)).collect();
             draft.require_dnodes(generations.clone());
-            let vnode =
-                |(dnode, generation)| SimulatedVnode { dnode, generation, stage: VnodeStage::New };
+            let vnode = |(dnode, generation)| SimulatedVnode {
+                dnode,
+                generation,
+                stage: VnodeStage::New,
+                is_stuck: false,
+            };
             let vgroup = Vgroup {
                 database: name.to_owned(),
                 vnodes: generations.into_iter().map(vnode).collect(),

@@ -85,6 +85,7 @@ impl TdengineSim {
                 dnode: *id,
                 generation: generation(id),
                 stage: VnodeStage::Voter,
+                is_stuck: false,
             };
             let vgroup = Vgroup {
                 database: name(index % load.databases),

@@ -251,7 +251,8 @@ fn vgroups(_: &TdengineBootstrap, cluster: &TdengineCluster, now_ms: u64) -> Vec
                 continue;
             };
             let role = cluster.role(vgroup, vnode, now_ms);
-            row.extend([json!(vnode.dnode), json!(role), json!("0/0")]);
+            let progress = if vnode.is_stuck { "925/925" } else { "1129/1129" };
+            row.extend([json!(vnode.dnode), json!(role), json!(progress)]);
         }
         row.extend([0, 0, 0, 0].map(|zero| json!(zero)));
         row

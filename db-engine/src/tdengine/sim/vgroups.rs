@@ -28,6 +28,9 @@ pub(super) struct SimulatedVnode {
     #[serde(rename = "life")]
     pub(super) generation: u32,
     pub(super) stage: VnodeStage,
+    /// True if the vnode's log has diverged. It then stays a follower, and accepts no entry.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_stuck: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,6 +101,16 @@ impl SimulatedVnode {
 }
 
 impl TdengineCluster {
+    pub(super) fn diverge_followers(&mut self, address: &str) {
+        for vgroup in Arc::make_mut(&mut self.vgroups).values_mut() {
+            for vnode in &mut vgroup.vnodes {
+                let is_held =
+                    self.dnodes.get(&vnode.dnode).is_some_and(|dnode| dnode.is_on(address));
+                vnode.is_stuck |= is_held && vgroup.leader != Some(vnode.dnode);
+            }
+        }
+    }
+
     /// Returns whether a vnode's dnode is running on the data directory that holds the vnode.
     pub(super) fn is_live(&self, vnode: &SimulatedVnode) -> bool {
         self.is_up(vnode.dnode, vnode.generation)
@@ -107,8 +120,11 @@ impl TdengineCluster {
     /// `avoid`. `None` without a quorum.
     fn candidate(&self, vgroup: &Vgroup, avoid: i64) -> Option<i64> {
         let voters = vgroup.vnodes.iter().filter(|vnode| vnode.is_voter());
-        let live: Vec<i64> =
-            voters.clone().filter(|vnode| self.is_live(vnode)).map(|vnode| vnode.dnode).collect();
+        let live: Vec<i64> = voters
+            .clone()
+            .filter(|vnode| self.is_live(vnode) && !vnode.is_stuck)
+            .map(|vnode| vnode.dnode)
+            .collect();
         let found = live.iter().find(|dnode| **dnode != avoid).or(live.first());
         found.filter(|_| live.len() * 2 > voters.count()).copied()
     }
@@ -124,6 +140,7 @@ impl TdengineCluster {
                     dnode: step.to,
                     generation,
                     stage: VnodeStage::New,
+                    is_stuck: false,
                 });
             }
             VgroupEvent::Learn => vgroup.set_stage(step.to, VnodeStage::Learner),

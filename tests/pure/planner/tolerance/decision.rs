@@ -20,7 +20,13 @@ fn deployment(holders: &[usize], lag: Option<PeerLag>) -> Deployment<'static> {
         terms: driver(EngineKind::Iotdb).info().terms,
         members: ["a", "b", "c"].map(member).into(),
         voters: vec![0, 1, 2],
-        groups: vec![PlacedGroup { id: 7, database: "", holders: holders.to_vec(), lag }],
+        groups: vec![PlacedGroup {
+            id: 7,
+            database: "",
+            holders: holders.to_vec(),
+            stuck: Vec::new(),
+            lag,
+        }],
         doubt: None,
         unknown_zone: None,
     }

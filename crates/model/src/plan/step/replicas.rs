@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
 use db_engine::engine::{MemberState, Topology};
+use db_engine::topology::FollowerProgress;
 
 use super::{Action, Expect, Step, StepId, StepName, Until};
 use crate::backup::task::BackupTask;
@@ -77,6 +78,28 @@ impl Step {
             }
             _ => None,
         })
+    }
+
+    /// True if the step takes another replica of the follower's group away, so that the group's
+    /// majority depends on the follower.
+    pub fn relies_on(&self, follower: &FollowerProgress, topology: &Topology) -> bool {
+        let Some(GroupSelection { selector, .. }) = self.catch_up_before() else { return false };
+        match selector {
+            GroupSelector::Restart(address) | GroupSelector::Removal(address) => {
+                let holders = topology.groups.get(&follower.group);
+                *address != follower.address
+                    && holders.is_none_or(|holders| holders.contains(address))
+            }
+            GroupSelector::Move(group) => {
+                let Until::Database { fact: DatabaseCondition::ReplicasOn { members, .. }, .. } =
+                    &self.until
+                else {
+                    return false;
+                };
+                group == follower.group && members.contains(&follower.address)
+            }
+            GroupSelector::Members(_) | GroupSelector::All => false,
+        }
     }
 
     /// Returns the region groups whose replicas must be in sync before a step counts as complete.

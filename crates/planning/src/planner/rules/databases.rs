@@ -14,6 +14,7 @@ pub mod database_consents;
 pub mod releases;
 pub mod release_limits;
 pub mod replication;
+pub mod stuck_replicas;
 
 pub mod backups;
 pub mod drills;

@@ -6,4 +6,5 @@ pub mod prepare_upgrade;
 pub mod initial_password;
 pub mod clear_stall;
 pub mod set_online;
+mod rebuild_replicas;
 pub mod repair_replicas;

@@ -9,6 +9,7 @@ use db_engine::placement::layout::RegionKind;
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::replication::{Gauges, LinkState, links};
 use tsinfra_model::diagnosis::member::{MemberAvailability, MemberCondition};
+use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
 use tsinfra_model::k8s::object::{Kind, LABEL_SERVES, ObjectKey};
 use tsinfra_model::observed::replication::holders;
 use tsinfra_model::observed::{DatabaseScope, Observed, ReplicaMapView};
@@ -52,6 +53,8 @@ pub struct PlacedGroup<'a> {
     /// The group's database. Empty if the engine does not report it.
     pub database: &'a str,
     pub holders: Vec<usize>,
+    /// Those holders whose replica is stuck, and so is no copy.
+    pub stuck: Vec<usize>,
     /// The lag from each sender to each peer, if one replica acknowledges a write. `None` if a
     /// write needs a majority.
     pub lag: Option<BTreeMap<(usize, usize), PeerLag>>,
@@ -114,14 +117,25 @@ impl<'a> Deployment<'a> {
         let voters = topology.into_iter().flat_map(|topology| topology.voters.keys());
         let unsettled = topology
             .and_then(|topology| topology.out_of_sync.iter().chain(&topology.leaderless).next());
+        let terms = driver(database.engine).info().terms;
+        let lagging = match ReplicaDiagnosis::new(observed, database) {
+            ReplicaDiagnosis::Lagging(lagging) => lagging.describe(terms.group).into_iter().next(),
+            ReplicaDiagnosis::NoFollowers
+            | ReplicaDiagnosis::Unchecked
+            | ReplicaDiagnosis::Current => None,
+        };
         Some(Self {
-            terms: driver(database.engine).info().terms,
+            terms,
             voters: voters.map(|address| indexes[host(address)]).collect(),
             groups: topology
                 .zip(map)
                 .map(|(topology, map)| groups(observed, database, topology, map, &indexes))
                 .unwrap_or_default(),
-            doubt: placement.err().map(|why| why.to_string()).or_else(|| unsettled.cloned()),
+            doubt: placement
+                .err()
+                .map(|why| why.to_string())
+                .or_else(|| unsettled.cloned())
+                .or(lagging),
             unknown_zone: unknown_zone(observed, &members),
             members,
         })
@@ -222,6 +236,10 @@ fn groups<'a>(
         }
     }
     let members: Vec<usize> = map.members.iter().map(|address| indexes[host(address)]).collect();
+    let mut stuck: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
+    for follower in ReplicaDiagnosis::new(observed, database).stuck() {
+        stuck.entry(follower.group).or_default().extend(indexes.get(host(&follower.address)));
+    }
     let group = |(index, id): (u32, &i64)| {
         let group = map.layout.group(index);
         PlacedGroup {
@@ -233,6 +251,7 @@ fn groups<'a>(
                 .iter()
                 .map(|holder| members[*holder as usize])
                 .collect(),
+            stuck: stuck.remove(id).unwrap_or_default(),
             lag: (is_asynchronous && group.kind == RegionKind::Data)
                 .then(|| lags.remove(id).unwrap_or_default()),
         }

@@ -64,7 +64,8 @@ impl<'a> Deployment<'a> {
             ..LossImpact::default()
         };
         for group in groups {
-            let left: Vec<usize> = group.holders.iter().copied().filter(remains).collect();
+            let mut left: Vec<usize> = group.holders.iter().copied().filter(remains).collect();
+            left.retain(|member| !group.stuck.contains(member));
             if left.is_empty() {
                 impact.without_replica.push(group);
                 continue;

@@ -179,8 +179,8 @@ fn repair<'a>(
 ) -> Result<ReplicaRepair<'a>, RefusalDraft> {
     let engine = cluster.engine.info().replication.ok_or_else(|| {
         RefusalDraft::new(
-            "this database engine replicates synchronously, so there is nothing to repair",
-            "specify an IoTDB DataNode",
+            "this database engine replicates synchronously, so an unclean stop needs no repair",
+            "specify an IoTDB DataNode. To rebuild stuck replicas, specify no member",
         )
     })?;
     let topology = reachable_topology(cluster)?;

@@ -14,13 +14,14 @@ use crate::planner::facts::membership::{durations, members};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::replication;
 use crate::planner::rules::databases::replication::ReplicaRepair;
-use crate::planner::steps::databases::change_database;
+use crate::planner::steps::databases::{change_database, rebuild_replicas};
 use crate::planner::steps::waits;
 use crate::planner::timeouts::IDLE_TIMEOUT_SECONDS;
 
-/// Adds the repair of the `named` pods and of every member with a recorded unclean stop.
+/// Adds the repair of stuck replicas, of the `named` pods, and of every member with a recorded unclean stop.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, named: &BTreeSet<String>) {
     for cluster in &input.model.clusters {
+        rebuild_replicas::steps(input, plan, cluster);
         let pods =
             cluster.pools.iter().flat_map(|pool| &pool.addresses).map(|address| host(address));
         let mut damaged = BTreeSet::from_iter(unrepaired(input.observed, &cluster.database));
@@ -35,8 +36,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, named: &BTreeSet<Strin
     }
     if plan.steps.all().next().is_none() && plan.findings.refusals.is_empty() {
         plan.findings.note(
-            "No member has a recorded unclean stop. To repair a member anyway, run `tsinfra \
-             repair STACK MEMBER`."
+            "No member has a recorded unclean stop or a stuck replica. To repair an IoTDB member \
+             anyway, run `tsinfra repair STACK MEMBER`."
                 .to_owned(),
         );
     }

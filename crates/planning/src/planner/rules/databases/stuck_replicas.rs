@@ -1,0 +1,95 @@
+//! Refuses steps that count a stuck replica as a copy, and checks that such a replica can be rebuilt.
+
+use std::collections::BTreeSet;
+
+use db_engine::engine::host;
+use db_engine::replication::followers::FollowerCondition;
+use db_engine::topology::FollowerProgress;
+use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::rule::Rule;
+
+use super::replication::steps_of;
+use crate::model::cluster::ClusterModel;
+use crate::model::concerns;
+use crate::model::pool::PoolModel;
+use crate::planner::draft::PlanDraft;
+use crate::planner::findings::{Checked, Findings, RefusalDraft};
+use crate::planner::input::PlanInput;
+
+pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
+    let mut found = Findings::default();
+    if matches!(input.operation, Operation::Repair { .. }) {
+        return found;
+    }
+    for cluster in &input.model.clusters {
+        let concern = concerns::of_replicas(cluster, input.observed);
+        let Some((concern, topology)) = concern.zip(cluster.topology) else { continue };
+        let stuck = ReplicaDiagnosis::new(input.observed, &cluster.database).stuck();
+        let mut steps = steps_of(input, draft, cluster).into_iter();
+        let needed = steps
+            .find_map(|(_, step)| stuck.iter().find(|follower| step.relies_on(follower, topology)));
+        if let Some(follower) = needed {
+            let replica =
+                follower.describe(cluster.engine.info().terms.group, FollowerCondition::Stuck);
+            let reason = format!(
+                "{replica}, so writes would stop while this plan takes another of its replicas away"
+            );
+            found.block(&cluster.address, Rule::Quorum, reason, "run `tsinfra repair STACK` first");
+        } else {
+            let help = concern.help(&input.basis.connection, &input.stack.namespace);
+            found.note_for(cluster.sets(), format!("Warning: {}. {help}.", concern.problem));
+        }
+    }
+    found
+}
+
+/// The member that holds a copy of a group while the group's stuck replica is rebuilt.
+pub struct SpareMember<'a> {
+    pub pool: &'a PoolModel<'a>,
+    pub address: &'a String,
+    /// The members that hold the group now.
+    pub holders: &'a BTreeSet<String>,
+}
+
+pub fn check_rebuild<'a>(
+    cluster: &'a ClusterModel<'a>,
+    follower: &FollowerProgress,
+    stuck: &[FollowerProgress],
+) -> Checked<SpareMember<'a>> {
+    Findings::default().conclude(
+        &cluster.address,
+        Rule::Placement,
+        spare_member(cluster, follower, stuck),
+    )
+}
+
+fn spare_member<'a>(
+    cluster: &'a ClusterModel<'a>,
+    follower: &FollowerProgress,
+    stuck: &[FollowerProgress],
+) -> Result<SpareMember<'a>, RefusalDraft> {
+    let (term, group) = (cluster.engine.info().terms.group, follower.group);
+    let is_alone = stuck.iter().filter(|other| other.group == group).count() == 1;
+    let holders = cluster.topology.and_then(|topology| topology.groups.get(&group));
+    let Some(holders) = holders.filter(|_| is_alone) else {
+        return Err(RefusalDraft::new(
+            format!("{term} {group} can be rebuilt only while its other replicas are current"),
+            "recover all members, and wait for running moves to finish. If a second replica is lost or stuck, restore the database from a backup",
+        ));
+    };
+    let members = cluster
+        .storage_pools()
+        .flat_map(|pool| pool.members.iter().map(move |member| (pool, member)));
+    let spare = members
+        .filter(|(_, member)| member.is_healthy() && !holders.contains(member.address))
+        .filter_map(|(pool, member)| Some((pool, member.address, member.entry?)))
+        .filter(|(.., entry)| entry.regions_max.is_none_or(|max| entry.regions < max))
+        .min_by_key(|(.., entry)| entry.regions);
+    spare.map(|(pool, address, _)| SpareMember { pool, address, holders }).ok_or_else(|| {
+        RefusalDraft::new(
+            format!("a replica on {} is stuck, and no other member can hold a copy while it is rebuilt", host(&follower.address)),
+            "increase `nodes` of a storage pool by 1, and run `tsinfra apply STACK`. Then repeat the repair. You can remove the new member afterwards",
+        )
+    })
+}

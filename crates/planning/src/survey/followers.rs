@@ -1,0 +1,49 @@
+//! Reads the log indexes of each database's followers until each is current or stuck.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use db_engine::replication::followers::{FollowerWatch, STUCK_AFTER};
+use tsinfra_model::observed::{Observed, ReadScope};
+use tsinfra_model::world::{ReadError, World, pause};
+
+use crate::desired::Desired;
+
+/// TDengine's members report their indexes once a second.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Adds the lagging followers to `observed`. Without writes, the reading in `observed` is enough.
+pub(super) async fn read(
+    world: &dyn World,
+    desired: &Desired,
+    observed: &mut Observed,
+) -> Result<(), ReadError> {
+    let mut watches: BTreeMap<&String, FollowerWatch> = BTreeMap::new();
+    let mut found = BTreeMap::new();
+    let mut open = Vec::from_iter(desired.clusters.values().map(|cluster| &cluster.database));
+    let (started, mut later) = (world.elapsed(), None);
+    let mut now = started;
+    loop {
+        let reading: &Observed = later.as_ref().unwrap_or(observed);
+        open.retain(|database| {
+            let name = &database.cluster;
+            let followers =
+                reading.topology(name).and_then(|topology| topology.followers.as_deref());
+            // A failed query leaves the earlier result in place.
+            let Some(followers) = followers else { return found.contains_key(name) };
+            let lagging = watches.entry(name).or_default().lagging(followers, now);
+            let is_open = !lagging.catching_up.is_empty();
+            found.insert(name.clone(), lagging);
+            is_open
+        });
+        if open.is_empty() || now >= started + STUCK_AFTER {
+            break;
+        }
+        pause(world, POLL_INTERVAL).await;
+        now = world.elapsed();
+        let databases = open.iter().copied().cloned().collect();
+        later = Some(world.observe(&ReadScope { databases, ..ReadScope::default() }).await?);
+    }
+    observed.followers = found;
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! Tests how the commands treat a TDengine replica that looks healthy, but takes no rows.
+
+use super::*;
+use crate::golden::check;
+
+fn tdengine(nodes: u32) -> Plant {
+    let (head, _) = STACK.split_once("[cluster.db]").expect("a cluster");
+    let (_, tail) = STACK.split_once("[backup").expect("a backup");
+    Plant::running(&format!(
+        "{head}[cluster.db]\nengine = \"tdengine\"\nversion = \"3.3.6.13\"\n\
+         database.meters = {{ replica = 3, vgroups = 1 }}\n\
+         pool.data = {{ role = \"mixed\", nodes = {nodes}, scale_out = \"migrate\", storage = {{ tier = \"disk\", size = \"100Gi\" }} }}\n\
+         [backup{tail}"
+    ))
+}
+
+fn diverge(plant: &Plant) {
+    plant.change(0, |cluster| cluster.diverge_followers(&key(Kind::Pod, "db-data-1")));
+}
+
+#[test]
+fn stuck_replica_is_reported_blocks_its_peers_and_is_rebuilt() {
+    let plant = tdengine(3);
+    plant.expect_text("status --detailed-exitcode", 0, "all running followers are current");
+    diverge(&plant);
+    let mut text = String::new();
+    for (line, code) in [
+        ("status --detailed-exitcode", 2),
+        ("plan --detailed-exitcode", 0),
+        ("restart stack.toml db-data-2 --auto-approve", 4),
+        ("repair --auto-approve", 4),
+    ] {
+        text += &format!("$ tsinfra {line}\n{}\n", in_sandbox(plant.0.path(), line, code));
+    }
+    plant.expect_text("backup --auto-approve", 0, "is stuck");
+    plant.expect_text("unattended", 2, "is stuck");
+    let status: Value =
+        serde_json::from_str(&in_sandbox(plant.0.path(), "status --json", 0)).expect("JSON");
+    assert_eq!(status["clusters"]["db"]["followers"]["stuck"][0]["member"], "db-data-1");
+
+    plant.edit("nodes = 3", "nodes = 4");
+    plant.expect("apply --auto-approve", 0);
+    let holders = || plant.survey().observed.topology("db").expect("a topology").groups.clone();
+    let before = holders();
+    let repair = in_sandbox(plant.0.path(), "repair --auto-approve", 0);
+    text += repair.split("\nPlan: ").next().expect("a plan");
+    assert_eq!(holders(), before);
+    plant.expect("status --detailed-exitcode", 0);
+    check("stuck-replica", &text);
+}
+
+#[test]
+fn saved_plan_does_not_restart_the_peer_of_a_stuck_replica() {
+    let plant = tdengine(3);
+    plant.edit("nodes = 3", "nodes = 3, resources.cpu = \"3\"");
+    plant.expect("plan --out plan.json", 0);
+    diverge(&plant);
+    let uids = || {
+        ["db-data-0", "db-data-2"].map(|name| plant.field(&key(Kind::Pod, name), "/metadata/uid"))
+    };
+    let before = uids();
+    let output = crate::run(plant.0.path(), &["apply", "plan.json"]);
+    let text = unwrap_lines(&(crate::out(&output) + &crate::err(&output)));
+    assert!(!output.status.success() && text.contains("on db-data-1 is stuck"), "{text}");
+    assert_eq!(uids(), before);
+}
