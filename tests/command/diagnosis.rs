@@ -12,6 +12,7 @@ use db_engine::statement::{Answer, Statement};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tsinfra::k8s::object::{Kind, ObjectKey};
+use tsinfra::observed::ReadScope;
 use tsinfra::render::text::unwrap_lines;
 use tsinfra::sandbox::{Sandbox, SimCluster};
 use tsinfra::survey::{self, StackSurvey};
@@ -133,7 +134,11 @@ impl Plant {
         let text = fs::read_to_string(self.0.path().join("stack.toml")).expect("the stack");
         let stack = tsinfra::language::read("stack.toml", &text).expect("a valid stack");
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        runtime.block_on(survey::observe(&self.sandbox(), &stack, |_| ())).expect("a survey")
+        let like_status = |scope: &mut ReadScope| {
+            (scope.nodes, scope.volume_events) = (true, true);
+            scope.events_in = Some("plant".to_owned());
+        };
+        runtime.block_on(survey::observe(&self.sandbox(), &stack, like_status)).expect("a survey")
     }
 
     fn field(&self, object: &ObjectKey, pointer: &str) -> String {
@@ -185,8 +190,8 @@ impl Plant {
     }
 
     /// Applies a new size that the volumes do not reach.
-    fn fail_to_expand(&self, size: &str) {
+    fn fail_to_expand(&self, size: &str, code: i32) {
         self.edit("\"100Gi\"", &format!("\"{size}\""));
-        self.expect("apply --auto-approve", 3);
+        self.expect("apply --auto-approve", code);
     }
 }

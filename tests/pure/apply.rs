@@ -161,7 +161,10 @@ fn volume_release_and_deletion_report_progress() {
     let until = Until::Released { claim, volume: volume.clone() };
     let observed = |phase: &str| {
         let mut observed = Observed::default();
-        let status = json!({ "status": { "phase": phase, "message": "the driver said no" } });
+        let status = json!({
+            "spec": { "persistentVolumeReclaimPolicy": "Delete" },
+            "status": { "phase": phase, "message": "the driver said no" },
+        });
         put(&mut observed, Kind::PersistentVolume, "pv-1", status);
         observed
     };
@@ -172,7 +175,7 @@ fn volume_release_and_deletion_report_progress() {
     assert_eq!(counts(&evaluate(&until, &before)), (0, 2));
     assert!(matches!(evaluate(&until, &Observed::default()), StepProgress::Failed(_)));
     let gone = Until::Gone { object: volume };
-    let why = vec!["PersistentVolume/pv-1 is Failed: the driver said no".to_owned()];
+    let why = vec!["PersistentVolume/pv-1 still holds its data: the CSI driver failed to delete it: the driver said no".to_owned()];
     assert_eq!(
         evaluate(&gone, &observed("Failed")),
         StepProgress::Pending { done: 0, total: 1, why }

@@ -14,10 +14,10 @@ fn assert_warning(faulty: &str, corrected: &str, warning: &str) {
 fn tdengine(size: &str, zones: &[&str]) -> String {
     let mut stack = STACK[..STACK.find("[cluster.db]").expect("a cluster")].to_owned();
     stack += "[cluster.db]\nengine = \"tdengine\"\nversion = \"3.3.6.13\"\n";
-    for zone in zones {
+    for (zone, role) in zones.iter().zip(["mixed", "storage", "storage"]) {
         stack += &format!(
-            "[cluster.db.pool.{zone}]\nrole = \"mixed\"\nnodes = 3\nstorage = {{ tier = \"disk\", size = \"{size}\" }}\n\
-             node_selector = {{ \"topology.kubernetes.io/zone\" = \"{zone}\" }}\n"
+            "[cluster.db.pool.{zone}]\nrole = \"{role}\"\nnodes = 3\nstorage = {{ tier = \"disk\", size = \"{size}\" }}\n\
+             pod.node_selector = {{ \"topology.kubernetes.io/zone\" = \"{zone}\" }}\n"
         );
     }
     stack

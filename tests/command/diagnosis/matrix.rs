@@ -33,6 +33,8 @@ struct Case {
     arrange: fn(&Plant),
 }
 
+/// `status` needs no attention for an intended or passing condition. A restart waits for such a
+/// member, and times out with code 5 if the member does not recover.
 const CASES: &[Case] = &[
     Case {
         subject: Subject::Member,
@@ -67,14 +69,14 @@ const CASES: &[Case] = &[
     Case {
         subject: Subject::Member,
         condition: "Leaving",
-        codes: [2, 4, 4, 4, 2],
+        codes: [0, 2, 0, 0, 0],
         evidence: "Removing",
         arrange: |plant| plant.send(0, MEMBER, "REMOVE DATANODE <MEMBER>"),
     },
     Case {
         subject: Subject::Member,
         condition: "Unknown",
-        codes: [2, 0, 4, 4, 2],
+        codes: [2, 2, 4, 4, 2],
         evidence: "respond",
         arrange: |plant| {
             plant.change(30, |cluster| {
@@ -85,14 +87,14 @@ const CASES: &[Case] = &[
     Case {
         subject: Subject::Member,
         condition: "Starting",
-        codes: [2, 2, 0, 0, 0],
-        evidence: "db-data-3",
+        codes: [0, 2, 0, 0, 0],
+        evidence: "is starting",
         arrange: |plant| plant.change(1, |cluster| cluster.delete(&pod())),
     },
     Case {
         subject: Subject::Member,
         condition: "Failing",
-        codes: [2, 2, 4, 0, 2],
+        codes: [2, 2, 5, 0, 2],
         evidence: "CrashLoopBackOff",
         arrange: |plant| plant.change(600, |cluster| cluster.crash(&pod(), DAY)),
     },
@@ -100,7 +102,7 @@ const CASES: &[Case] = &[
         subject: Subject::Member,
         condition: "NodeLost",
         codes: [2, 2, 4, 0, 2],
-        evidence: "tsinfra replace",
+        evidence: "db-data-3: node worker-2 is NotReady",
         arrange: |plant| {
             let node = plant.pin_volume("openebs.io/nodeid");
             plant.change(900, |cluster| cluster.fail_node(&node, DAY));
@@ -116,8 +118,8 @@ const CASES: &[Case] = &[
     Case {
         subject: Subject::Member,
         condition: "Stopped",
-        codes: [2, 0, 4, 4, 0],
-        evidence: "tsinfra start",
+        codes: [0, 0, 4, 4, 0],
+        evidence: "stopped",
         arrange: |plant| drop(plant.expect("stop --auto-approve", 0)),
     },
     Case {
@@ -130,8 +132,8 @@ const CASES: &[Case] = &[
     Case {
         subject: Subject::Member,
         condition: "NotCreated",
-        codes: [2, 2, 4, 0, 2],
-        evidence: "tsinfra apply",
+        codes: [0, 2, 4, 0, 0],
+        evidence: "not listed",
         arrange: |plant| {
             scale_in(plant, 0);
             plant.edit("nodes = 3", "nodes = 4");
@@ -140,26 +142,27 @@ const CASES: &[Case] = &[
     Case {
         subject: Subject::Claim,
         condition: "NeverBound",
-        codes: [2, 2, 4, 0, 2],
+        codes: [2, 2, 5, 0, 2],
         evidence: "Pending",
         arrange: |plant| {
             scale_in(plant, 0);
             plant.edit("nodes = 3", "nodes = 4");
             plant.change(0, |cluster| cluster.stall_storage(DAY));
-            plant.expect("apply --auto-approve", 3);
+            plant.expect("apply --auto-approve", 5);
         },
     },
     Case {
         subject: Subject::Claim,
         condition: "Expanding(Growing",
-        codes: [2, 2, 0, 0, 2],
+        codes: [2, 0, 0, 0, 2],
         evidence: "100Gi (200Gi requested)",
         arrange: |plant| {
-            plant.patch(
-                0,
-                &claim(),
-                &json!({ "spec": { "resources": { "requests": { "storage": "200Gi" } } } }),
-            )
+            let patch = json!({ "spec": { "resources": { "requests": { "storage": "200Gi" } } } });
+            // No controller has reacted yet.
+            plant
+                .sandbox()
+                .modify_cluster(|cluster| cluster.edit_as("kubectl", &claim(), &patch))
+                .expect("patched");
         },
     },
     Case {
@@ -167,7 +170,7 @@ const CASES: &[Case] = &[
         condition: "Expanding(AwaitingNode",
         codes: [2, 2, 0, 0, 2],
         evidence: "the CSI driver requires a restart",
-        arrange: |plant| plant.fail_to_expand("200Gi"),
+        arrange: |plant| plant.fail_to_expand("200Gi", 5),
     },
     Case {
         subject: Subject::Claim,
@@ -176,7 +179,7 @@ const CASES: &[Case] = &[
         evidence: "the storage has no room",
         arrange: |plant| {
             plant.change(0, |cluster| cluster.stall_storage(DAY));
-            plant.fail_to_expand("200Gi");
+            plant.fail_to_expand("200Gi", 5);
         },
     },
     Case {
@@ -184,19 +187,19 @@ const CASES: &[Case] = &[
         condition: "Expanding(Rejected",
         codes: [2, 2, 0, 0, 2],
         evidence: "has 100Gi of the requested 3000Gi",
-        arrange: |plant| plant.fail_to_expand("3000Gi"),
+        arrange: |plant| plant.fail_to_expand("3000Gi", 3),
     },
     Case {
         subject: Subject::Claim,
         condition: "Deleting",
-        codes: [2, 2, 4, 0, 2],
+        codes: [2, 0, 4, 0, 2],
         evidence: "being deleted",
         arrange: |plant| plant.change(30, |cluster| cluster.delete(&claim())),
     },
     Case {
         subject: Subject::Claim,
         condition: "VolumeDeleting",
-        codes: [2, 2, 4, 0, 2],
+        codes: [2, 0, 0, 0, 2],
         evidence: "being deleted",
         arrange: |plant| {
             let volume = plant.volume();
@@ -206,8 +209,8 @@ const CASES: &[Case] = &[
     Case {
         subject: Subject::Volume,
         condition: "ReleasedWithData",
-        codes: [2, 2, 4, 0, 2],
-        evidence: "volume",
+        codes: [2, 4, 4, 0, 2],
+        evidence: "has a new, empty volume",
         arrange: |plant| {
             plant.edit("\"delete\"", "\"retain\"");
             plant.expect("apply --auto-approve", 0);
@@ -241,7 +244,7 @@ fn scale_in(plant: &Plant, code: i32) {
 fn fail_to_delete_volume(plant: &Plant, error: Option<&str>) {
     let volume = plant.volume();
     plant.change(0, |cluster| cluster.block_volume_deletion(&volume, error, DAY));
-    scale_in(plant, 3);
+    scale_in(plant, 5);
 }
 
 fn diagnose(plant: &Plant, subject: &Subject, volume: &ObjectKey) -> String {

@@ -78,7 +78,7 @@ fn replace_can_be_repeated_after_its_backup_failed() {
 
 #[test]
 fn replacement_gets_the_size_of_its_expanded_peers() {
-    let online = STACK.replace("\"true\"", "\"false\"");
+    let online = STACK.replace("\"true\"", "\"false\"").replace("[\"backup", "[\"expand-volumes");
     let plant = Plant::running(&online.replace("\"100Gi\"", "\"100Gi\", max_size = \"500Gi\""));
     for ordinal in 0..4 {
         let claim = key(Kind::PersistentVolumeClaim, &format!("data-db-data-{ordinal}"));

@@ -43,7 +43,7 @@ fn stuck_replica_is_reported_blocks_its_peers_and_is_rebuilt() {
     let holders = || plant.survey().observed.topology("db").expect("a topology").groups.clone();
     let before = holders();
     let repair = in_sandbox(plant.0.path(), "repair --auto-approve", 0);
-    text += repair.split("\nPlan: ").next().expect("a plan");
+    text += &repair;
     assert_eq!(holders(), before);
     plant.expect("status --detailed-exitcode", 0);
     check("stuck-replica", &text);

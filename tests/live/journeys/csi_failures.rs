@@ -39,7 +39,7 @@ pub(super) fn oversized(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     let stack = stack_with("oversized", "simulate-size-limit = \"100Gi\"");
     let declare = |size: &str| stage.write("stack.toml", &stack.replace("20Gi", size));
     declare("2000Gi");
-    run_until(stage, APPLY, "db-data-0 is Pending");
+    run_until(stage, APPLY, "create StatefulSet/oversized/db-data: db-data-");
     declare("20Gi");
     expect(stage, APPLY, 0, "The PVCs of cluster.db.pool.data hold no data");
     transcript.run(&["plan", "--detailed-exitcode"]);

@@ -18,8 +18,15 @@ fn with_capacity(size: &str, condition: Option<(&str, &str)>) -> Observed {
         .map(|(name, message)| json!({ "type": name, "status": "True", "message": message }));
     let conditions: Vec<Value> = conditions.into_iter().collect();
     let mut observed = Observed::default();
-    let status = json!({ "capacity": { "storage": size }, "conditions": conditions });
-    put(&mut observed, Kind::PersistentVolumeClaim, "data-hot-0", json!({ "status": status }));
+    let status =
+        json!({ "phase": "Bound", "capacity": { "storage": size }, "conditions": conditions });
+    let spec = json!({ "resources": { "requests": { "storage": "40Gi" } } });
+    put(
+        &mut observed,
+        Kind::PersistentVolumeClaim,
+        "data-hot-0",
+        json!({ "spec": spec, "status": status }),
+    );
     observed
 }
 
@@ -36,10 +43,13 @@ fn expansion_waits_for_file_system() {
     // A different unit, and more than the requested size.
     assert_eq!(evaluate(&until(), &with_capacity("40960Mi", None)), StepProgress::Done);
     assert_eq!(evaluate(&until(), &with_capacity("41Gi", None)), StepProgress::Done);
-    assert_eq!(why(&with_capacity("20Gi", None)), ["the volume's capacity is 20Gi"]);
+    assert_eq!(
+        why(&with_capacity("20Gi", None)),
+        ["the CSI driver has not expanded the volume yet"]
+    );
     for (condition, expected) in [
-        ("FileSystemResizePending", "waiting for the node to expand the file system"),
-        ("Resizing", "the CSI driver is expanding the volume"),
+        ("FileSystemResizePending", "the node has not expanded the file system yet"),
+        ("Resizing", "the CSI driver has not expanded the volume yet"),
     ] {
         for size in ["20Gi", "40Gi"] {
             assert_eq!(why(&with_capacity(size, Some((condition, "")))), [expected], "{size}");
@@ -51,10 +61,20 @@ fn expansion_waits_for_file_system() {
 #[test]
 fn slow_expansion_reports_reasons() {
     let failed = with_capacity("20Gi", Some(("ControllerResizeError", "quota exceeded")));
-    assert_eq!(why(&failed), ["the CSI driver cannot expand the volume: quota exceeded"]);
+    assert_eq!(why(&failed), ["the expansion failed: quota exceeded"]);
     let mut observed = with_capacity("20Gi", Some(("NodeResizeError", "resize2fs: no")));
     observed.objects.get_mut(&claim()).unwrap().value_mut()["status"]["allocatedResourceStatuses"] =
         json!({ "storage": "NodeResizeInfeasible" });
+    let StepProgress::Failed(error) = evaluate(&until(), &observed) else {
+        panic!("a rejection ends the wait")
+    };
+    assert!(
+        error.contains("rejected the expansion: resize2fs: no. The volume still has 20Gi"),
+        "{error}"
+    );
+
+    // Before Kubernetes 1.32, only an Event has the error.
+    let mut observed = with_capacity("20Gi", Some(("Resizing", "")));
     let event = |name: &str| WarningEvent {
         kind: "PersistentVolumeClaim".to_owned(),
         name: name.to_owned(),
@@ -63,14 +83,7 @@ fn slow_expansion_reports_reasons() {
         ..WarningEvent::default()
     };
     observed.events = vec![event("data-hot-1"), event("data-hot-0")];
-    assert_eq!(
-        why(&observed),
-        [
-            "the node cannot expand the file system: resize2fs: no",
-            "the resize status is NodeResizeInfeasible",
-            "resize of data-hot-0 failed",
-        ]
-    );
+    assert_eq!(why(&observed), ["the expansion failed: resize of data-hot-0 failed"]);
 }
 
 /// Expansion requires the observed PVC and volume, and never shrinks. A retry is therefore safe, and a manual expansion is

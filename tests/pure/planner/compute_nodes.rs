@@ -86,7 +86,7 @@ fn compute_and_storage_scale_independently() {
         let computing = nodes.clone().filter(|(it, _)| host(it).contains("query"));
         assert_eq!(computing.clone().count(), query as usize);
         assert!(computing.into_iter().all(|(_, it)| it.regions == 0 && it.status == "ReadOnly"));
-        assert_eq!(nodes.map(|(_, member)| member.regions).sum::<u64>(), 24);
+        assert_eq!(nodes.map(|(_, member)| member.regions).sum::<u64>(), 26);
         assert_settled(&world, &wanted);
     }
 }
@@ -129,14 +129,11 @@ fn single_replica_drain_sets_running_first() {
 
 #[test]
 fn restart_moves_regions_off_a_compute_member_but_applies_nothing_else() {
-    let with_new_tier = format!(
-        "{ELASTIC}\n[storage.spare]\nkind = \"csi\"\nprovisioner = \"sandbox.tsinfra.dev\"\nreclaim = \"delete\"\n"
-    );
-    for (text, regions, events) in [
-        (ELASTIC, 0, "planned approve? applied follow-up planned approve? applied"),
-        (&with_new_tier, 1, "planned approve? applied"),
+    for (has_drift, regions, events) in [
+        (false, 0, "planned approve? applied follow-up planned approve? applied"),
+        (true, 1, "planned approve? applied"),
     ] {
-        let (world, wanted) = (loaded(), stack(text));
+        let (world, wanted) = (loaded(), stack(ELASTIC));
         let (before, once) = (topology(&world, &wanted), std::sync::Once::new());
         let operation = block_on(requested::restart(&world, &wanted, Some(QUERY))).unwrap();
         let caller = TestCaller {
@@ -144,6 +141,10 @@ fn restart_moves_regions_off_a_compute_member_but_applies_nothing_else() {
             on_event: &|event, _| {
                 if matches!(event, ReconcileEvent::Applied { .. }) {
                     once.call_once(|| give_region_to_compute_member(&world, &before, false));
+                    if has_drift {
+                        let service = ObjectKey::namespaced(Kind::Service, "elastic", "history");
+                        world.modify_cluster(|cluster| cluster.delete(&service));
+                    }
                 }
             },
             ..TestCaller::new(&world)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use db_engine::cluster::{ClusterSpec, VolumeContent};
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
-use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, ObjectKey, claim_templates,
@@ -169,14 +169,13 @@ fn claim_size(input: PoolInput<'_>, content: VolumeContent, storage: &Storage) -
     current.max(largest).map_or(storage.size, |size| size.min(max_size).max(storage.size))
 }
 
-/// Gives a StatefulSet its live volume sizes, if one of its file systems has yet to grow. A restart
+/// Gives a StatefulSet its live volume sizes, if one of its volumes has yet to grow. A restart
 /// applies no changes, but may be the only way to finish that expansion.
 pub fn postpone_new_sizes(object: &mut DesiredObject, set: &ObjectKey, observed: &Observed) {
-    let awaits_node = observed.claims_of(set).any(|(key, live)| {
-        ClaimDiagnosis::new(observed, key, live).condition
-            == ClaimCondition::Expanding(ExpansionState::AwaitingNode)
+    let is_expanding = observed.claims_of(set).any(|(key, live)| {
+        matches!(ClaimDiagnosis::new(observed, key, live).condition, ClaimCondition::Expanding(_))
     });
-    let Some(live) = observed.objects.get(set).filter(|_| awaits_node) else { return };
+    let Some(live) = observed.objects.get(set).filter(|_| is_expanding) else { return };
     copy_claim_sizes(&live.value, &mut object.manifest);
     object.changed_fields = Memo::default();
 }

@@ -82,7 +82,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 list(OMITTED_ROWS, omitted_rows)
                     + &list(
                         "Warning: the backup lacks any unreplicated rows of these members, which \
-                         were down:",
+                         were unavailable:",
                         &Vec::from_iter(down_members.iter().cloned()),
                     )
                     + &list("Warning: the backup does not contain:", &omitted)

@@ -13,6 +13,7 @@ use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
 use crate::planner::facts::membership::members::with_future_members;
+use crate::planner::facts::membership::orphans;
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::nodes::{
     PodNodeState, has_node_local_volumes, is_lost_with_node, is_volume_on_down_node, node_state,
@@ -284,15 +285,15 @@ pub fn member_being_replaced(input: &PlanInput<'_>, cluster: &str) -> Option<Obj
     replaced.next().map(|lost| lost.pod)
 }
 
-/// True if a member has new, empty volumes, and its pool only gains members or storage. The
-/// replacement of that member may need either, so the change runs first and does not wait for it.
+/// True if a member has new, empty volumes, and its pool only gains members or storage, or
+/// regains its StatefulSet. The replacement may need that, so the change runs first and does not wait for it.
 pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: u32) -> bool {
     let only_grows = |pool: &&PoolModel<'_>| {
         let both = input.desired.objects.get(set).zip(pool.live);
         let fields = both.map(|(object, live)| object.changed_fields(live)).unwrap_or_default();
         pool.role.stores_data()
             && pool.live_replicas() <= i64::from(pool.replicas())
-            && !fields.is_empty()
+            && (!fields.is_empty() || orphans::has_any(input, pool))
             && fields.iter().all(|path| path == ".spec.replicas" || is_size_field(path))
     };
     let lost = || DeadMember::from_pod(input, names::pod(set, ordinal));

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::cluster::VolumeContent;
 use db_engine::engine::{Topology, TopologyPart, host};
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::summary::BackupSummary;
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::diagnosis::member::MemberAvailability;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::rule::Rule;
@@ -27,6 +29,8 @@ pub(super) enum BackupObstacle {
     DataUnavailable { member: String, effect: String },
     #[error("no member that stores data is running")]
     NoStorageMembers,
+    #[error("the PVCs of all running members are being deleted, so no backup pod can mount them")]
+    ClaimsDeleting,
     #[error("the cluster's restore is not complete")]
     RestoreIncomplete,
     #[error("the stack does not manage the cluster's StatefulSets")]
@@ -88,7 +92,22 @@ fn exporting_members(
     if sets.any(|(key, live)| !ownership::is_managed(input.stack, input.observed, key, live)) {
         return Err(BackupObstacle::NotManaged);
     }
-    let members = storage_members(input, cluster)?;
+    let mut members = storage_members(input, cluster)?;
+    // Kubernetes schedules no new pod on a PVC that is being deleted.
+    for member in cluster.members() {
+        let name = &member.key.name;
+        let is_deleting = member.claims.iter().any(|(key, live)| {
+            ClaimDiagnosis::new(input.observed, key, live).condition == ClaimCondition::Deleting
+                && input.stack.names.content_of_claim(key) == Some(VolumeContent::Data)
+        });
+        if is_deleting && members.running.contains(name) {
+            members.running.retain(|other| other != name);
+            members.down.insert(name.clone());
+        }
+    }
+    if members.running.is_empty() {
+        return Err(BackupObstacle::ClaimsDeleting);
+    }
     if cluster.state.is_some_and(|state| state.restoring.contains("")) {
         return Err(BackupObstacle::RestoreIncomplete);
     }

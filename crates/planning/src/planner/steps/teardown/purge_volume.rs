@@ -143,6 +143,8 @@ pub fn leftover_purge(
         Some(_) => return None,
         None => match VolumeCondition::new(input.observed, key, live) {
             VolumeCondition::Bound => ClaimDeletion::Pending,
+            // A failing driver must not block the restart of the remaining members.
+            VolumeCondition::Deleting(_) if input.operation.is_restart() => return None,
             VolumeCondition::Deleting(_) => ClaimDeletion::Reclaiming,
             VolumeCondition::ReleasedWithData
             | VolumeCondition::Available
