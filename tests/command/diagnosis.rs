@@ -28,7 +28,11 @@ kind        = "csi"
 provisioner = "sandbox.tsinfra.dev"
 reclaim     = "delete"
 expandable  = true
-parameters  = { simulate-size-limit = "1000Gi", simulate-offline-expansion = "true" }
+
+[storage.disk.parameters]
+simulate-size-limit           = "1000Gi"
+simulate-offline-expansion    = "true"
+simulate-endless-expansion-to = "999Gi"
 
 [cluster.db]
 engine      = "iotdb"

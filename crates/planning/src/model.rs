@@ -5,6 +5,8 @@ pub mod member;
 pub mod pool;
 pub mod cluster;
 pub mod upgrade;
+pub mod replication;
+pub mod tolerance;
 pub mod concerns;
 
 use std::collections::BTreeMap;

@@ -13,8 +13,8 @@ use crate::inventory::history::{CommandKind, History};
 use crate::k8s::object::ObjectKey;
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
+use crate::model::replication::{lag, unrepaired};
 use crate::observed::{LiveObject, Observed};
-use crate::planner::facts::databases::replication::{lag, unrepaired};
 use crate::stack::quantity::Quantity;
 use crate::survey::StackSurvey;
 

@@ -12,11 +12,11 @@ use crate::backup::summary::CLOCK_SKEW_SECONDS;
 use crate::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use crate::inventory::control::Control;
 use crate::k8s::object::ObjectKey;
+use crate::model::replication::unrepaired;
 use crate::plan::actions::expansion::bytes;
 use crate::plan::graph::StepGraph;
 use crate::plan::selection::{Address, Selection};
 use crate::plan::step::StepId;
-use crate::planner::facts::databases::replication::unrepaired;
 use crate::stack::quantity::Quantity;
 use crate::stack::{BackupSpec, Repair};
 

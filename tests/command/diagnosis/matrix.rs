@@ -154,16 +154,9 @@ const CASES: &[Case] = &[
     Case {
         subject: Subject::Claim,
         condition: "Expanding(Growing",
-        codes: [2, 0, 0, 0, 2],
-        evidence: "100Gi (200Gi requested)",
-        arrange: |plant| {
-            let patch = json!({ "spec": { "resources": { "requests": { "storage": "200Gi" } } } });
-            // No controller has reacted yet.
-            plant
-                .sandbox()
-                .modify_cluster(|cluster| cluster.edit_as("kubectl", &claim(), &patch))
-                .expect("patched");
-        },
+        codes: [2, 2, 0, 0, 2],
+        evidence: "100Gi (999Gi requested)",
+        arrange: |plant| plant.fail_to_expand("999Gi", 5),
     },
     Case {
         subject: Subject::Claim,

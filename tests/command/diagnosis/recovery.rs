@@ -93,7 +93,8 @@ fn replacement_gets_the_size_of_its_expanded_peers() {
     let interrupted = plant.copy();
     interrupted.change(30, |cluster| cluster.orphan(&stateful_set()));
     interrupted.expect_text(REPLACE, 4, "tsinfra apply");
-    interrupted.expect("apply --auto-approve", 0);
+    // The follow-up plan is refused, and names the replacement.
+    interrupted.expect_text("apply --auto-approve", 4, "Apply complete!");
     for plant in [plant, interrupted] {
         plant.expect(REPLACE, 0);
         assert_eq!(plant.field(&claim(), "/status/capacity/storage"), "150Gi");

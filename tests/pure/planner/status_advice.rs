@@ -148,6 +148,7 @@ fn stuck_pod_needs_attention() {
             "lastState": { "terminated": { "exitCode": 1 } },
         }]);
         survey.observed.objects.insert(key, pod);
+        survey.observed.time = tsinfra::backup::parse_time(&at("10:10")).unwrap();
         let advice = advice::next(&survey, Some(&plan(&world, &stack)), &called, &at("10:10"));
         advice.map(|advice| advice.why).unwrap_or_default()
     };

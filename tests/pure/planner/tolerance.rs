@@ -6,11 +6,11 @@ mod repair;
 use db_engine::engine::host;
 use db_engine::placement::replica_map::Load;
 use tsinfra::k8s::object::LABEL_ZONE;
+use tsinfra::model::tolerance::FailureTolerance;
+use tsinfra::model::tolerance::deployment::Deployment;
+use tsinfra::model::tolerance::outage::AssumedOutage;
 use tsinfra::observed::DatabaseScope;
 use tsinfra::plan::invocation::Invocation;
-use tsinfra::planner::facts::tolerance::FailureTolerance;
-use tsinfra::planner::facts::tolerance::deployment::Deployment;
-use tsinfra::planner::facts::tolerance::outage::AssumedOutage;
 use tsinfra::survey::StackSurvey;
 
 use super::injected_faults::within;

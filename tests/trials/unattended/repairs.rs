@@ -183,8 +183,9 @@ fn filling_volume_is_expanded_up_to_its_ceiling() {
         site.cluster.used_bytes.insert(claim.clone(), percent_of_10_gib * GIB / 10);
         site.runs(3)
     };
-    assert_eq!(fill(79), [""; 0]);
-    assert_eq!(fill(80), [format!("Expand {claim} 15Gi")]);
+    // TDengine reserves 2 GiB, so its writes stop at 80% instead of 95%.
+    assert_eq!(fill(66), [""; 0]);
+    assert_eq!(fill(69), [format!("Expand {claim} 15Gi")]);
     assert_eq!(fill(130), [format!("Expand {claim} 20Gi")]);
     assert_eq!(fill(170), [""; 0]);
     let messages = site.messages().concat();
@@ -213,10 +214,10 @@ fn new_member_gets_the_expanded_size() {
     assert_eq!(site.runs(2), [""; 0]);
 }
 
-/// The volume gains 0.4 GiB a day, and so is 95% full after 23.75 days.
+/// The volume gains 0.4 GiB a day, and so is 95% full after 23.75 days. TDengine reaches its reserve after 20.
 #[test]
 fn steadily_filling_volume_is_announced_once_two_weeks_ahead() {
-    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+    for (engine, due) in [("iotdb", 10), ("tdengine", 7), ("kaiwudb", 10)] {
         let mut site = Site::allowing(engine, &[]);
         let (claim, start) = (key(Kind::PersistentVolumeClaim, "data-db-data-1"), site.now());
         let mut announced = None;
@@ -230,7 +231,7 @@ fn steadily_filling_volume_is_announced_once_two_weeks_ahead() {
             announced = announced.or(found.first().map(|message| (day, message.clone())));
         }
         let (day, message) = announced.unwrap();
-        assert!(day == 10 && message.contains("has about 13 days left"), "{day}: {message}");
+        assert!(day == due && message.contains("has about 13 days left"), "{day}: {message}");
     }
 }
 

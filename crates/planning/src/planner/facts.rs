@@ -5,4 +5,3 @@ pub mod objects;
 pub mod storage;
 pub mod membership;
 pub mod databases;
-pub mod tolerance;

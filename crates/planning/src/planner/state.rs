@@ -18,8 +18,9 @@ use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{BackupSpec, Stack};
 
 use crate::model::cluster::ClusterModel;
+use crate::model::replication;
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
-use crate::planner::facts::databases::{database, replication, versions};
+use crate::planner::facts::databases::{database, versions};
 use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::deleted_members;
 use crate::planner::facts::membership::members::online_settings;

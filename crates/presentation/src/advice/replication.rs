@@ -4,10 +4,8 @@ use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_planning::desired::{Desired, DesiredCluster};
 use tsinfra_planning::health::cluster::is_stopped;
-pub use tsinfra_planning::planner::facts::databases::replication::Lag;
-use tsinfra_planning::planner::facts::databases::replication::{
-    describe_unrepaired, lag, unrepaired,
-};
+pub use tsinfra_planning::model::replication::Lag;
+use tsinfra_planning::model::replication::{describe_unrepaired, lag, unrepaired};
 use tsinfra_planning::survey::StackSurvey;
 
 use super::Advice;

@@ -4,8 +4,8 @@
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::invocation::{Invocation, quoted};
 use tsinfra_model::wording::summarize_names;
-use tsinfra_planning::planner::facts::tolerance::deployment::Deployment;
-use tsinfra_planning::planner::facts::tolerance::{FailureTolerance, Survival};
+use tsinfra_planning::model::tolerance::deployment::Deployment;
+use tsinfra_planning::model::tolerance::{FailureTolerance, Survival};
 use tsinfra_planning::survey::StackSurvey;
 
 use super::{Advice, command_for_plan};

@@ -28,8 +28,8 @@ use tsinfra_planning::desired::{Desired, DesiredCluster, interference_warnings};
 use tsinfra_planning::model::cluster::ClusterModel;
 use tsinfra_planning::model::member::MemberModel;
 use tsinfra_planning::model::pool::PoolModel;
+use tsinfra_planning::model::tolerance::deployment::Deployment;
 use tsinfra_planning::model::{Model, upgrade};
-use tsinfra_planning::planner::facts::tolerance::deployment::Deployment;
 
 use super::outcome::held_by;
 use super::paint::Paint;

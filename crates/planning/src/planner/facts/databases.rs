@@ -6,4 +6,3 @@ pub mod locations;
 pub mod restores;
 pub mod versions;
 pub mod regions;
-pub mod replication;

@@ -5,10 +5,10 @@ use db_engine::engine::EngineTerms;
 use serde_json::{Value, json};
 use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::{capitalized, summarize_names};
-use tsinfra_planning::planner::facts::tolerance::deployment::{Deployment, PlacedGroup};
-use tsinfra_planning::planner::facts::tolerance::loss::LossImpact;
-use tsinfra_planning::planner::facts::tolerance::outage::AssumedOutage;
-use tsinfra_planning::planner::facts::tolerance::{FailureTolerance, Survival};
+use tsinfra_planning::model::tolerance::deployment::{Deployment, PlacedGroup};
+use tsinfra_planning::model::tolerance::loss::LossImpact;
+use tsinfra_planning::model::tolerance::outage::AssumedOutage;
+use tsinfra_planning::model::tolerance::{FailureTolerance, Survival};
 
 use crate::render::text::{escape_untrusted, wrap};
 

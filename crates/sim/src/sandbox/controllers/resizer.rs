@@ -13,6 +13,9 @@ const SIZE_LIMIT: &str = "simulate-size-limit";
 /// The StorageClass parameter with which a file system grows only when a new pod mounts it.
 const OFFLINE_EXPANSION: &str = "simulate-offline-expansion";
 
+/// The StorageClass parameter with a size whose expansion neither finishes nor fails.
+const ENDLESS_SIZE: &str = "simulate-endless-expansion-to";
+
 fn parameter<'a>(cluster: &'a SimCluster, claim: &Value, name: &str) -> Option<&'a str> {
     cluster.storage_class(claim)?["parameters"][name].as_str()
 }
@@ -46,6 +49,9 @@ pub(super) fn expand(cluster: &mut SimCluster, key: &ObjectKey, claim: &Value, n
             { "type": "Resizing", "status": "True" },
             { "type": "ControllerResizeError", "status": "True", "message": message },
         ]);
+    } else if parameter(cluster, claim, ENDLESS_SIZE) == Some(request) {
+        status["allocatedResourceStatuses"] = json!({ "storage": "ControllerResizeInProgress" });
+        status["conditions"] = json!([{ "type": "Resizing", "status": "True" }]);
     } else if cluster.faults.storage_stalls(cluster.clock_ms) {
         return cluster.warn(key, "VolumeResizeFailed", "the storage has no room to grow a volume");
     } else {

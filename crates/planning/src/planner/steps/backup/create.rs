@@ -12,8 +12,8 @@ use tsinfra_model::wording::{count, summarize_names};
 
 use super::chain::TaskChain;
 use crate::model::cluster::ClusterModel;
+use crate::model::replication::unrepaired;
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::backups::StorageMembers;
 use crate::planner::rules::databases::{backup_changes, durations};

@@ -49,7 +49,9 @@ pub(super) fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &Clust
                     group,
                     members: from.clone(),
                 });
-                let step = Step { timeout_seconds, risk: Risk::Moves, ..step };
+                // A diverged replica can have rows that its peers never got.
+                let risk = if target == spare { Risk::Deletes } else { Risk::Moves };
+                let step = Step { timeout_seconds, risk, ..step };
                 after = [plan.add_statement(cluster.name, &name, step)].into();
             }
             from = to;

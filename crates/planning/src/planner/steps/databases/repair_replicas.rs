@@ -8,8 +8,8 @@ use tsinfra_model::plan::step::{Step, StepName, Until};
 use tsinfra_model::wording::summarize_names;
 
 use crate::model::cluster::ClusterModel;
+use crate::model::replication::unrepaired;
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::facts::membership::{durations, members};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::replication;

@@ -13,9 +13,9 @@ use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::replication::unrepaired;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database;
-use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::restart::handover;

@@ -12,6 +12,7 @@ use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::wording::{count, summarize_names};
 
 use crate::model::cluster::ClusterModel;
+use crate::model::replication::unrepaired;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::separation::{
@@ -19,7 +20,6 @@ use crate::planner::facts::databases::regions::separation::{
 };
 use crate::planner::facts::databases::regions::shares::PlannedMoves;
 use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE, layout};
-use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::rebalance::move_regions::{last_cluster_steps, runnable_moves};
 

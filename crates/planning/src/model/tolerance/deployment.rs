@@ -15,7 +15,7 @@ use tsinfra_model::observed::replication::holders;
 use tsinfra_model::observed::{DatabaseScope, Observed, ReplicaMapView};
 
 use crate::model::member::{MemberModel, labeled_pods};
-use crate::planner::facts::databases::replication::unrepaired;
+use crate::model::replication::unrepaired;
 
 /// A cluster as it runs right now. Members are identified by their index in `members`.
 #[derive(Clone, Debug, PartialEq, Eq)]
