@@ -98,7 +98,6 @@ fn exchange_pool(stops: &[usize], downtime: u64) {
 #[ignore = ".ci/run fast"]
 fn pool_exchange_resumes_before_the_controllers_react() {
     for stop in 0..70 {
-        println!("interrupted after {stop} events");
         exchange_pool(&[stop], 0);
     }
     exchange_pool(&[0, 0], 0);
