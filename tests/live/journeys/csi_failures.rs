@@ -1,8 +1,6 @@
 //! End-to-end scenarios in which the CSI driver does not do what tsinfra requests.
 
-use std::cell::RefCell;
-
-use super::storage::run_and_interrupt;
+use super::storage::run_until;
 use super::*;
 
 const APPLY: &[&str] = &["apply", "--auto-approve"];
@@ -22,15 +20,6 @@ fn expect(stage: &dyn TestEnv, arguments: &[&str], code: i32, words: &str) {
         run.code,
         run.text
     );
-}
-
-/// Interrupts a command once it has printed `words`, which may span lines.
-fn run_until(stage: &dyn TestEnv, arguments: &[&str], words: &str) {
-    let seen = RefCell::new(String::new());
-    run_and_interrupt(stage, arguments, |line| {
-        seen.borrow_mut().extend([" ", line.trim()]);
-        seen.borrow().contains(words)
-    });
 }
 
 /// The driver rejects the size of new volumes, and later the size of an expansion. A smaller size in
@@ -83,7 +72,7 @@ pub(super) fn offline(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
 #[test]
 #[ignore = ".ci/run plane"]
 fn destroy_completes_only_when_the_data_is_gone() {
-    let stage = &KubernetesEnv::enter("undeletable");
+    let stage = &KubernetesEnv::as_admin();
     stage.write("stack.toml", &named(CLOUD, "undeletable").replace("nodes = 3\n", "nodes = 1\n"));
     expect(stage, APPLY, 0, "Apply complete!");
     let field = |key: &ObjectKey, pointer: &str| {
@@ -98,7 +87,7 @@ fn destroy_completes_only_when_the_data_is_gone() {
     stage.set_driver_behavior(&volume, DriverBehavior::Failing);
 
     let destroy = &["destroy", "--auto-approve"];
-    run_until(stage, destroy, &format!("{} still holds its data", volume.name));
+    run_until(stage, destroy, IN_USE);
     crate::kubernetes::delete(&stage.kubeconfig, &volume);
     run_until(stage, destroy, &format!("{} still holds its data", volume.name));
     assert!(data.exists());

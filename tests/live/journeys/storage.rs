@@ -55,11 +55,7 @@ pub(super) fn exchanging(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
 }
 
 /// Runs tsinfra, and sends SIGINT at the first output line that matches `until`.
-pub(super) fn run_and_interrupt(
-    stage: &dyn TestEnv,
-    arguments: &[&str],
-    until: impl Fn(&str) -> bool,
-) {
+fn run_and_interrupt(stage: &dyn TestEnv, arguments: &[&str], until: impl Fn(&str) -> bool) {
     let mut program = stage.program(arguments);
     program.args(stage.target()).stdout(std::process::Stdio::piped());
     let mut program = program.spawn().expect("the binary starts");
@@ -70,6 +66,15 @@ pub(super) fn run_and_interrupt(
     std::process::Command::new("kill").args(["-INT", &pid]).status().expect("the signal is sent");
     lines.for_each(drop);
     program.wait().expect("the process exits");
+}
+
+/// Interrupts a command once it has printed `words`, which may span lines.
+pub(super) fn run_until(stage: &dyn TestEnv, arguments: &[&str], words: &str) {
+    let seen = std::cell::RefCell::new(String::new());
+    run_and_interrupt(stage, arguments, |line| {
+        seen.borrow_mut().extend([" ", line.trim()]);
+        seen.borrow().contains(words)
+    });
 }
 
 /// Volume expansion restarts no pod.
@@ -213,7 +218,7 @@ pub(super) fn recycled(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     stage.tsinfra(&["destroy", "--auto-approve"]);
 }
 
-/// A destroy waits for a slow CSI driver and reports a failing driver's error. After the driver recovers, the next destroy
+/// A destroy waits for a slow CSI driver and reports a volume that remains. After the driver recovers, the next destroy
 /// completes.
 pub(super) fn freeing(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     let stack = named(CLOUD, "freeing").replace("nodes = 3\n", "nodes = 1\n");
@@ -230,13 +235,7 @@ pub(super) fn freeing(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     stage.set_driver_behavior(&slow, DriverBehavior::Slow);
     stage.set_driver_behavior(&failing, DriverBehavior::Failing);
     transcript.remark("the driver deletes one volume slowly, and another not at all");
-    // The output wraps at spaces, so match a single word.
-    let reason = IN_USE.rsplit_once(' ').expect("two words").1;
-    let seen = std::cell::RefCell::new(String::new());
-    run_and_interrupt(stage, &["destroy", "--auto-approve"], |line| {
-        seen.borrow_mut().extend([" ", line.trim()]);
-        seen.borrow().contains("still holds its data") && line.contains(reason)
-    });
+    run_until(stage, &["destroy", "--auto-approve"], &format!("{failing} still holds its data"));
     let exists = |volume: &ObjectKey| {
         let seen = stage.observe(&ReadScope { gets: vec![volume.clone()], ..ReadScope::default() });
         seen.objects.contains_key(volume)

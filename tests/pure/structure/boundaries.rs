@@ -5,7 +5,7 @@ use super::imports::{is_within, named_paths};
 use super::source::{PRODUCT, Source, TESTS};
 
 /// The modules that take values and return values.
-const PURE_MODULES: [&str; 15] = [
+const PURE_MODULES: [&str; 16] = [
     "crates/planning/src/model",
     "crates/language/src",
     "crates/model/src/k8s",
@@ -80,7 +80,7 @@ fn collections_have_a_deterministic_order() {
 }
 
 /// The functions that reach a control plane with other permissions than `tsinfra rbac` prints for their stack.
-const OTHER_PERMISSIONS: [&str; 15] = [
+const OTHER_PERMISSIONS: [&str; 16] = [
     // This has an expired certificate, and therefore no permissions.
     "accidents.rs: expired_kubeconfig_is_reported",
     // The audit log records one user.
@@ -93,6 +93,8 @@ const OTHER_PERMISSIONS: [&str; 15] = [
     "harness.rs: run_concurrently",
     // A takeover needs the namespace's administrator, as the manual states.
     "import/site.rs: new",
+    // The printed roles cannot read the Event with the driver's error.
+    "journeys/csi_failures.rs: destroy_completes_only_when_the_data_is_gone",
     // The entry point of all other tests.
     "kubernetes.rs: enter",
     "kubernetes.rs: target",

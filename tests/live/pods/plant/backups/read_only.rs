@@ -28,9 +28,9 @@ fn real_database_is_backed_up_beside_a_read_only_member() {
     let mut members = ["db-data-0", "db-data-1"];
     members.sort_by_key(|member| status.text.contains(&format!("{member} is ReadOnly")));
     let [current, stale] = members;
-    let refused = plant.start(&["restart", "stack.toml", current, "--auto-approve"]).1.wait();
+    let refused = plant.start(&["restart", current, "--auto-approve"]).1.wait();
     assert_eq!(refused.code, Some(4), "{}", refused.text);
-    plant.run("the ReadOnly member restarted", &["restart", "stack.toml", stale, "--auto-approve"]);
+    plant.run("the ReadOnly member restarted", &["restart", stale, "--auto-approve"]);
     plant.assert_rows(written);
 
     plant.destroy_with_volumes(&store);
@@ -51,7 +51,7 @@ fn real_database_keeps_no_region_on_a_restarted_compute_member() {
     plant.start_writing();
     plant.sql("CREATE TIMESERIES root.late.d.v WITH DATATYPE=INT64");
 
-    let arguments = ["restart", "stack.toml", "db-query-0", "--auto-approve"];
+    let arguments = ["restart", "db-query-0", "--auto-approve"];
     let (_handle, restart) = plant.start(&arguments);
     plant.wait_for_member_state("Unknown");
     // The first row creates the data regions, and IoTDB prefers the member that has none.
