@@ -1,25 +1,26 @@
 //! Reads the diagnostics that explain why a step is still waiting: warning events, and the Nodes of
 //! pods that are not Ready.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 
-use crate::diagnosis::volume::VOLUME_EVENTS_NAMESPACE;
+use crate::diagnosis::volume::{VOLUME_EVENTS_NAMESPACE, VolumeCondition};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::k8s::views::EventView;
 use crate::live::client::errors::ApiError;
 use crate::live::client::request::{ApiClient, percent_encode};
+use crate::live::read::access_review::send_review;
 use crate::live::read::listing::list_all_pages;
 use crate::live::read::watch::get_query;
 use crate::observed::{LiveObject, Observed, WarningEvent};
-use crate::world::ReadError;
+use crate::world::{Permission, ReadError};
 
 const MAX_EVENTS: usize = 200;
 /// How long waiting steps reuse a read of events or Nodes. Both are polled, as the roles from
@@ -31,7 +32,7 @@ const CACHE_TTL: Duration = Duration::from_secs(2);
 pub(crate) struct DiagnosticsCache {
     events: ResponseCache<Vec<WarningEvent>, ReadError>,
     nodes: ResponseCache<Option<LiveObject>, ApiError>,
-    are_volume_events_unreadable: Cell<bool>,
+    may_read_volume_events: OnceCell<bool>,
 }
 
 impl DiagnosticsCache {
@@ -46,14 +47,26 @@ impl DiagnosticsCache {
         self.events.read(namespace, may_lag, events(api, namespace)).await
     }
 
-    /// Returns the warning events of PersistentVolumes. They are outside the stack's namespace, so
-    /// the user may lack the permission. A failed read is not repeated.
-    pub(crate) async fn volume_events(&self, api: &ApiClient, may_lag: bool) -> Vec<WarningEvent> {
-        if self.are_volume_events_unreadable.get() {
+    /// Returns the warning events of PersistentVolumes, if a driver is deleting one. The events are
+    /// outside the stack's namespace, so the user may lack the permission.
+    pub(crate) async fn volume_events(
+        &self,
+        api: &ApiClient,
+        observed: &Observed,
+        may_lag: bool,
+    ) -> Vec<WarningEvent> {
+        let is_needed = observed.of_kind(Kind::PersistentVolume).any(|(key, live)| {
+            matches!(VolumeCondition::new(observed, key, live), VolumeCondition::Deleting(_))
+        });
+        let review = || async {
+            let namespace = Some(VOLUME_EVENTS_NAMESPACE.to_owned());
+            let permission = Permission { namespace, group: "", resource: "events", verb: "list" };
+            send_review(api, &permission, None).await == Some(true)
+        };
+        if !is_needed || !*self.may_read_volume_events.get_or_init(review).await {
             return Vec::new();
         }
         let read = self.events(api, Some(VOLUME_EVENTS_NAMESPACE), may_lag).await;
-        self.are_volume_events_unreadable.set(read.is_err());
         let mut events = read.unwrap_or_default();
         events.retain(|event| event.kind == Kind::PersistentVolume.as_str());
         events

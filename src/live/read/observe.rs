@@ -108,7 +108,8 @@ impl Observer {
             observed.objects.extend(all_nodes(api).await);
         }
         if scope.volume_events {
-            observed.events.extend(self.diagnostics.volume_events(api, scope.allow_cached).await);
+            let events = self.diagnostics.volume_events(api, &observed, scope.allow_cached).await;
+            observed.events.extend(events);
         }
         if scope.has_pods() {
             observed.suspect_nodes =
