@@ -5,7 +5,9 @@ use super::imports::{is_within, named_paths};
 use super::source::{PRODUCT, Source, TESTS};
 
 /// The modules that take values and return values.
-const PURE_MODULES: [&str; 16] = [
+const PURE_MODULES: [&str; 17] = [
+    "crates/model/src/diagnosis",
+    "crates/planning/src/health",
     "crates/planning/src/model",
     "crates/language/src",
     "crates/model/src/k8s",
