@@ -113,7 +113,8 @@ impl Excerpt {
             let from = range.start.saturating_sub(window.start).min(last.saturating_sub(1));
             let to = range.end.saturating_sub(window.start).clamp(from + 1, last);
             spans[*label_index] = base + offsets[from]..base + offsets[to];
-            let before = (labels[*label_index].span.start - start).min(line.len());
+            // The span of a syntax error can start inside a character.
+            let before = line.floor_char_boundary(labels[*label_index].span.start - start);
             self.columns.insert(base + offsets[from], line[..before].chars().count());
         }
     }
