@@ -2,6 +2,7 @@
 
 use tsinfra_model::plan::remedy::MemberFix;
 
+use crate::desired::spread::layout::PoolLayout;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartureError;
 use crate::planner::facts::membership::retired_pools;
@@ -63,7 +64,10 @@ pub fn refusal(
             );
             RefusalDraft { help, ..refusal }
         }
-        DepartureError::Engine(unsupported) => unsupported.into(),
+        DepartureError::Engine(unsupported) => match stranded_help(input, shrinking) {
+            Some(help) => RefusalDraft::new(unsupported.reason, help),
+            None => unsupported.into(),
+        },
         DepartureError::NeedsForce(pod, refused, forced) => {
             let elsewhere = if input
                 .model
@@ -86,4 +90,17 @@ pub fn refusal(
             forced_removals::data_loss_refusal(&forced, Some(&pod)).with_prefix(&pod.name)
         }
     }
+}
+
+/// Returns the fix if a member cannot recover before the scale-in, because its node is taken.
+fn stranded_help(input: &PlanInput<'_>, shrinking: &ShrinkingPool<'_>) -> Option<String> {
+    let set = &input.model.pool(&shrinking.desired.stateful_set)?.stateful_set;
+    let layout =
+        PoolLayout::new(input.observed, shrinking.cluster.name, set, &shrinking.live?.value);
+    Some(format!(
+        "{} is Pending, because other members use every node that can mount its volume. Add such a \
+         node, or set nodes = {} and apply, which lets members share a node. Then scale in again",
+        layout.stranded_member()?.key.name,
+        shrinking.current_replicas
+    ))
 }
