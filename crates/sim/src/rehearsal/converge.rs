@@ -98,7 +98,7 @@ async fn follow_fixes(
                 scene.delete_as_owner(&pod);
             }
             Fix::Relabel(claim) => scene.relabel(&claim),
-            Fix::RestoreVolumes => scene.restore_volumes(),
+            Fix::RestoreVolumes => scene.restore_volumes(trial.stack).await,
             Fix::ApplyFirst(first) => {
                 // The consent for a pod would make this apply a replacement.
                 let mut kept = consents.clone();

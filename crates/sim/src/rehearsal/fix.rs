@@ -15,6 +15,7 @@ use tsinfra_model::plan::selection::Address;
 use tsinfra_model::plan::{Plan, Refusal};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{LocalVolume, Stack, TierKind};
+use tsinfra_planning::survey::{self, StackSurvey};
 
 use super::trial_context::TrialContext;
 use crate::sandbox::SimCluster;
@@ -185,9 +186,20 @@ impl TrialContext {
     }
 
     /// Restores the databases as they were before their volumes were lost, and restarts their
-    /// members.
-    pub(super) fn restore_volumes(&self) {
-        let Some(backup) = self.backups.borrow_mut().pop() else { return };
+    /// members. A database whose ID matches the state stays as it is.
+    pub(super) async fn restore_volumes(&self, stack: &Stack) {
+        let Some(mut backup) = self.backups.borrow_mut().pop() else { return };
+        let Ok(StackSurvey { observed, .. }) = survey::observe(&self.sandbox, stack, |_| ()).await
+        else {
+            return;
+        };
+        for (key, database) in self.sandbox.cluster().databases.iter() {
+            let name = key.rsplit('/').next().unwrap_or(key);
+            let id = observed.topology(name).map(|topology| topology.cluster_id.as_str());
+            if id.is_some() && id == observed.stored_cluster_id(name) {
+                backup.databases.insert(key.clone(), database.clone());
+            }
+        }
         self.sandbox.modify_cluster(|cluster| cluster.restore_databases(&backup));
     }
 }
