@@ -166,8 +166,14 @@ proptest! {
         rest(&world, downtime);
         for _ in 0..4 {
             let next = plan(&world, &four);
+            let has_surplus_vnode = vnode_counts(&topology(&world, &four)).iter().sum::<u64>() > 24;
             let is_complete = run(&world, &next).is_complete(&next);
-            let left = plan(&world, &four);
+            let mut left = plan(&world, &four);
+            // TDengine does not report the source of a running move. After a wrong guess, the apply's follow-up plan has one move.
+            if is_complete && has_surplus_vnode && moves(&left).len() == 1 {
+                prop_assert!(run(&world, &left).is_complete(&left));
+                left = plan(&world, &four);
+            }
             prop_assert!(!is_complete || left.is_empty(), "a successful apply left {left:#?}");
             rest(&world, 60);
             let seen = topology(&world, &four);
