@@ -277,7 +277,7 @@ impl ApplyRun<'_> {
             }
             outcome.add(id.clone(), result);
         }
-        handovers.abandon(&context).await;
+        outcome.cleanup_errors = handovers.abandon(&context).await;
     }
 }
 

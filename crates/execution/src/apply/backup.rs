@@ -87,12 +87,14 @@ impl<'a> Handovers<'a> {
     }
 
     /// Deletes the Jobs of the chains that failed, were interrupted or were postponed. Any other
-    /// Job ends when its heartbeats stop.
-    pub(super) async fn abandon(self, context: &StepContext<'_>) {
+    /// Job ends when its heartbeats stop. Returns the errors, which do not fail the apply: a backup may
+    /// be complete although its retention has failed.
+    pub(super) async fn abandon(self, context: &StepContext<'_>) -> Vec<StepOutcome> {
+        let mut errors = Vec::new();
         for handover in self.0.into_values() {
-            // The backup may be complete although its retention has failed.
-            let _ = handover.close(context).await;
+            errors.extend(handover.close(context).await.err());
         }
+        errors
     }
 }
 

@@ -87,6 +87,8 @@ pub struct ApplyOutcome {
     /// The steps that did not start because they did not fit in the maintenance window.
     pub postponed: BTreeMap<StepId, Postponement>,
     pub inventory_error: Option<StepOutcome>,
+    /// The errors from deleting the Jobs of unfinished backups and restores.
+    pub cleanup_errors: Vec<StepOutcome>,
     /// The reason that the plan is stale. If set, no step ran.
     pub stale: Option<String>,
     /// Set if a database reported an unexpected cluster ID.
@@ -131,6 +133,7 @@ impl ApplyOutcome {
         self.failed
             .values()
             .chain(&self.inventory_error)
+            .chain(&self.cleanup_errors)
             .any(|step_outcome| matches!(step_outcome, StepOutcome::Unknown(_)))
     }
 
