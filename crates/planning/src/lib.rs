@@ -7,3 +7,4 @@ pub mod model;
 pub mod planner;
 pub mod survey;
 pub mod health;
+pub mod advice;

@@ -5,7 +5,8 @@ use super::imports::{is_within, named_paths};
 use super::source::{PRODUCT, Source, TESTS};
 
 /// The modules that take values and return values.
-const PURE_MODULES: [&str; 17] = [
+const PURE_MODULES: [&str; 18] = [
+    "crates/planning/src/advice",
     "crates/model/src/diagnosis",
     "crates/planning/src/health",
     "crates/planning/src/model",

@@ -202,7 +202,7 @@ fn modules_import_only_modules_listed_before_them_in_lib_rs() {
     assert_none("a module imports only earlier modules", &upward);
 }
 
-/// The compiler enforces the other boundaries. `advice` shares a crate with `render`, and does use the planner's facts.
+/// The compiler enforces the other boundaries.
 #[test]
 fn render_does_not_import_the_planner() {
     let imports_planner = |source: &Source| {
@@ -213,7 +213,8 @@ fn render_does_not_import_the_planner() {
             PRODUCT.iter().filter(|source| source.is_in(module) && imports_planner(source));
         Vec::from_iter(sources.map(|source| source.path.clone()))
     };
-    assert!(!importers("crates/presentation/src/advice").is_empty(), "the check finds nothing");
+    let planted = Source::new("src/a.rs", "use tsinfra_planning::planner::facts;");
+    assert!(imports_planner(&planted), "the check finds nothing");
     assert_none("only the planner decides", &importers("crates/presentation/src/render"));
 }
 

@@ -8,10 +8,9 @@ use tsinfra_model::diagnosis::pod::{UnboundClaim, is_crashing, unbound_claim, wh
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::redact::log_tail;
 use tsinfra_model::plan::step::{Action, Step, Until};
 use tsinfra_model::wording::seconds;
-
-use super::pods;
 
 /// How long a pod may crash or stay unschedulable. The kubelet's back-off grows to 5 minutes, and a
 /// cluster autoscaler needs a few minutes to add a node.
@@ -73,12 +72,7 @@ impl DeadEnd {
             _ => return None,
         };
         let why = why_pod_not_ready(key, pod, observed)?.why;
-        Some(Self {
-            object: Some(key.clone()),
-            patience,
-            is_current,
-            why: why + &pods::log_tail(pod),
-        })
+        Some(Self { object: Some(key.clone()), patience, is_current, why: why + &log_tail(pod) })
     }
 
     fn of_expansion(claim: &ObjectKey, observed: &Observed) -> Option<Self> {

@@ -8,8 +8,6 @@ const REASONS_MAX: usize = 3;
 
 const NAMES_MAX: usize = 3;
 
-const LOG_LINES_MAX: usize = 5;
-
 /// Event reasons that describe one failed attempt, so a retry may still succeed. The StatefulSet
 /// and Job controllers, external-resizer and the kubelet emit these warnings.
 const ATTEMPT_WARNINGS: [&str; 3] =
@@ -95,20 +93,4 @@ pub(super) fn why_not_restarted(
         return Some(problem.why);
     }
     (pod.as_pod().started_at() == since).then(|| format!("{} has not restarted yet", key.name))
-}
-
-/// Returns the last log lines of a container that has failed, as a sentence to append to another.
-/// Empty if there are none. The kubelet copies them into the pod's status.
-pub fn log_tail(pod: &LiveObject) -> String {
-    let ends = pod.as_pod().all_statuses().filter_map(|status| status.last_termination());
-    let log = ends.filter(|end| end["exitCode"] != 0).find_map(|end| end["message"].as_str());
-    let lines = log.into_iter().flat_map(str::lines).map(str::trim).filter(|line| !line.is_empty());
-    let lines: Vec<&str> = lines.collect();
-    match &lines[lines.len().saturating_sub(LOG_LINES_MAX)..] {
-        [] => String::new(),
-        last => {
-            let lines = tsinfra_model::plan::redact::redact_words(&last.join(" | "));
-            format!(". Its log ends with: {}", lines.trim_end_matches('.'))
-        }
-    }
 }

@@ -7,6 +7,9 @@ use serde_json::Value;
 use super::{FieldChange, Plan};
 use crate::k8s::fields::path::variable_of;
 use crate::k8s::object::ANNOTATION_STORED_STACK;
+use crate::observed::LiveObject;
+
+const LOG_LINES_MAX: usize = 5;
 
 pub const REDACTED: &str = "(sensitive value)";
 
@@ -59,5 +62,21 @@ fn redact(variable: Option<&str>, value: &mut Value) {
         }
         Value::Array(items) => items.iter_mut().for_each(|item| redact(None, item)),
         _ => {}
+    }
+}
+
+/// Returns the last log lines of a container that has failed, as a sentence to append to another.
+/// Empty if there are none. The kubelet copies them into the pod's status.
+pub fn log_tail(pod: &LiveObject) -> String {
+    let ends = pod.as_pod().all_statuses().filter_map(|status| status.last_termination());
+    let log = ends.filter(|end| end["exitCode"] != 0).find_map(|end| end["message"].as_str());
+    let lines = log.into_iter().flat_map(str::lines).map(str::trim).filter(|line| !line.is_empty());
+    let lines: Vec<&str> = lines.collect();
+    match &lines[lines.len().saturating_sub(LOG_LINES_MAX)..] {
+        [] => String::new(),
+        last => {
+            let lines = redact_words(&last.join(" | "));
+            format!(". Its log ends with: {}", lines.trim_end_matches('.'))
+        }
     }
 }

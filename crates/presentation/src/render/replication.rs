@@ -4,9 +4,9 @@ use db_engine::topology::{FollowerProgress, host};
 use serde_json::{Value, json};
 use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
 use tsinfra_model::wording::summarize_names;
+use tsinfra_planning::advice::replication::{Lag, ReplicationHealth};
 
 use super::text::{escape_untrusted, paragraph};
-use crate::advice::replication::{Lag, ReplicationHealth};
 
 /// Formats the replication lag, unclean stops and pending restarts that `status` prints below a
 /// cluster's table.

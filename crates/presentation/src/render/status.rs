@@ -24,6 +24,9 @@ use tsinfra_model::plan::region_impact::leaders::LeaderCounts;
 use tsinfra_model::plan::upgrade::UpgradeProgress;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::wording::{capitalized, count};
+use tsinfra_planning::advice::disks::forecast::{ClusterDisks, Disk, StackSamples};
+use tsinfra_planning::advice::replication::health;
+use tsinfra_planning::advice::{self, Advice};
 use tsinfra_planning::desired::{Desired, DesiredCluster, interference_warnings};
 use tsinfra_planning::model::cluster::ClusterModel;
 use tsinfra_planning::model::member::MemberModel;
@@ -36,9 +39,6 @@ use super::paint::Paint;
 use super::replication;
 use super::sections::leaders;
 use super::text::{MAX_DISPLAYED_CHARS, escape_untrusted, paragraph, truncate, wrap};
-use crate::advice::disks::forecast::{ClusterDisks, Disk, StackSamples};
-use crate::advice::replication::health;
-use crate::advice::{self, Advice};
 
 /// The JSON value of `pod` for a member without a pod. Scripts compare it, so it must not change.
 const NO_POD: &str = "not there";

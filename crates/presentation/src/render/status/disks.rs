@@ -3,9 +3,9 @@
 use db_engine::cluster::VolumeContent;
 use serde_json::{Value, json};
 use tsinfra_model::observed::Observed;
+use tsinfra_planning::advice::disks::forecast::Disk;
 use tsinfra_planning::model::cluster::ClusterModel;
 
-use crate::advice::disks::forecast::Disk;
 use crate::render::text::{escape_untrusted, paragraph};
 
 /// A forecast beyond this number of days is not shown as a number.

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use tsinfra_model::backup::format_time;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::wording::seconds;
+use tsinfra_planning::advice::unattended::UnattendedStatus;
 
-use crate::advice::unattended::UnattendedStatus;
 use crate::render::text::wrap;
 
 pub fn text(status: &UnattendedStatus, invocation: &Invocation) -> String {

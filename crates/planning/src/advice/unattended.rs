@@ -12,10 +12,10 @@ use tsinfra_model::plan::Connection;
 use tsinfra_model::plan::invocation::{Invocation, kubectl};
 use tsinfra_model::stack::{Repair, Stack};
 use tsinfra_model::wording::approximate_duration;
-use tsinfra_planning::desired::unattended::{LABEL_UNATTENDED, cron_job_key};
-use tsinfra_planning::survey::{StackSurvey, connection};
 
 use super::Advice;
+use crate::desired::unattended::{LABEL_UNATTENDED, cron_job_key};
+use crate::survey::{StackSurvey, connection};
 
 /// The time that a run may need to be scheduled and to pull its image, in seconds.
 const START_SECONDS: u64 = 300;

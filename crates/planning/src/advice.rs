@@ -12,7 +12,6 @@ pub mod unattended;
 
 use std::fmt::Write as _;
 
-use tsinfra_execution::apply::pods;
 use tsinfra_model::backup::parse_time;
 use tsinfra_model::diagnosis::pod::{is_crashing, unbound_claim};
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
@@ -20,17 +19,19 @@ use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::drift::DriftKind;
 use tsinfra_model::plan::invocation::{Invocation, kubectl};
+use tsinfra_model::plan::redact::log_tail;
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step};
 use tsinfra_model::plan::{Connection, Plan, Refusal};
 use tsinfra_model::stack::Stack;
-use tsinfra_planning::health::cluster::{outage, partly_stopped, rejected_login};
-use tsinfra_planning::health::problems::{self, HealthProblem};
-use tsinfra_planning::model::concerns::memory_fix;
-use tsinfra_planning::planner::facts::objects::ownership;
-use tsinfra_planning::planner::rules::databases::login;
-use tsinfra_planning::survey::{StackSurvey, connection};
+
+use crate::health::cluster::{outage, partly_stopped, rejected_login};
+use crate::health::problems::{self, HealthProblem};
+use crate::model::concerns::memory_fix;
+use crate::planner::facts::objects::ownership;
+use crate::planner::rules::databases::login;
+use crate::survey::{StackSurvey, connection};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advice {
@@ -357,7 +358,7 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
             Advice {
                 why: format!(
                     "{why}{}. Fix the cause that the log shows, and the member restarts automatically.",
-                    pods::log_tail(pod)
+                    log_tail(pod)
                 ),
                 command: inspect(format!("logs {name} --previous"), failed_node.unwrap_or(name)),
             }

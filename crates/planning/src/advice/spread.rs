@@ -4,11 +4,11 @@
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::invocation::{Invocation, quoted};
 use tsinfra_model::wording::summarize_names;
-use tsinfra_planning::model::tolerance::deployment::Deployment;
-use tsinfra_planning::model::tolerance::{FailureTolerance, Survival};
-use tsinfra_planning::survey::StackSurvey;
 
 use super::{Advice, command_for_plan};
+use crate::model::tolerance::deployment::Deployment;
+use crate::model::tolerance::{FailureTolerance, Survival};
+use crate::survey::StackSurvey;
 
 /// Returns advice for the first cluster whose promise is broken, or cannot be checked because its
 /// placement is unknown. Unreadable lag does not count: one failed scrape would raise an alert, and

@@ -13,9 +13,10 @@ use tsinfra_model::observed::usage::{VolumeUsage, writable_bytes};
 use tsinfra_model::observed::{LiveObject, Observed, ReplicaMapView};
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::stack::Stack;
-use tsinfra_planning::model::cluster::ClusterModel;
-use tsinfra_planning::model::member::MemberModel;
-use tsinfra_planning::model::pool::PoolModel;
+
+use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
+use crate::model::pool::PoolModel;
 
 const DAY: f64 = 86_400.0;
 

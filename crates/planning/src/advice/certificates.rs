@@ -6,10 +6,10 @@ use tsinfra_model::observed::certificates::served;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::wording::{capitalized, count};
-use tsinfra_planning::desired::certificates::{self, mount};
-use tsinfra_planning::survey::StackSurvey;
 
 use super::Advice;
+use crate::desired::certificates::{self, mount};
+use crate::survey::StackSurvey;
 
 /// How long before its expiry a certificate needs attention.
 const WARN_BEFORE_EXPIRY: SignedDuration = SignedDuration::from_hours(30 * 24);

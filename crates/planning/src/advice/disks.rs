@@ -11,10 +11,10 @@ use tsinfra_model::observed::usage::STOP_PERCENT;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::stack::{Stack, Storage, TierKind};
 use tsinfra_model::wording::count;
-use tsinfra_planning::model::pool::PoolModel;
-use tsinfra_planning::survey::StackSurvey;
 
 use super::{Advice, StatusAlert};
+use crate::model::pool::PoolModel;
+use crate::survey::StackSurvey;
 
 /// A volume needs attention from this usage, or with fewer days left.
 const ATTENTION_PERCENT: u64 = 85;

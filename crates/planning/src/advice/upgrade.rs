@@ -6,11 +6,11 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::invocation::{Invocation, kubectl};
 use tsinfra_model::plan::upgrade::UpgradeProgress;
-use tsinfra_planning::model::cluster::ClusterModel;
-use tsinfra_planning::model::upgrade;
-use tsinfra_planning::survey::{StackSurvey, connection};
 
 use super::{Advice, command_for_plan};
+use crate::model::cluster::ClusterModel;
+use crate::model::upgrade;
+use crate::survey::{StackSurvey, connection};
 
 /// Returns the advice for the first unfinished upgrade, or else `other`. `other` also decides the
 /// command if the upgrade does not explain its problem.

@@ -2,10 +2,10 @@
 
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::invocation::{Invocation, kubectl};
-use tsinfra_planning::model::concerns::{self, ConcernCommand};
-use tsinfra_planning::survey::{StackSurvey, connection};
 
 use super::{Advice, StatusAlert, disks};
+use crate::model::concerns::{self, ConcernCommand};
+use crate::survey::{StackSurvey, connection};
 
 /// Returns the alerts about volumes and running members. A failed expansion explains a full volume,
 /// and a full volume explains a read-only member, so they are in that order.

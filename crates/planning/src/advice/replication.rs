@@ -2,11 +2,12 @@
 
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::invocation::Invocation;
-use tsinfra_planning::desired::{Desired, DesiredCluster};
-use tsinfra_planning::health::cluster::is_stopped;
-pub use tsinfra_planning::model::replication::Lag;
-use tsinfra_planning::model::replication::{describe_unrepaired, lag, unrepaired};
-use tsinfra_planning::survey::StackSurvey;
+
+use crate::desired::{Desired, DesiredCluster};
+use crate::health::cluster::is_stopped;
+pub use crate::model::replication::Lag;
+use crate::model::replication::{describe_unrepaired, lag, unrepaired};
+use crate::survey::StackSurvey;
 
 use super::Advice;
 
