@@ -1,5 +1,7 @@
 //! The state of a cluster as the database reports it.
 
+mod member;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -8,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::Durability;
 use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Parameter, Statement};
+
+pub use member::{MemberState, TopologyMember, Voter};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topology {
@@ -315,38 +319,6 @@ impl Login {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TopologyMember {
-    /// The engine's id for the member, never used in arithmetic. Map a textual id to a stable,
-    /// non-negative number; negative ids denote members that have not joined yet. A member that
-    /// returns empty at the same address must get a new id, because `replace` uses the id to
-    /// distinguish it from the lost member. If the database lists only names, derive the id from
-    /// the name and the join time.
-    pub id: i64,
-    /// The engine's term for the kind of member, e.g. `DataNode`.
-    pub kind: String,
-    pub state: MemberState,
-    /// The engine's term for the state, e.g. `Running`.
-    pub status: String,
-    /// The number of region replicas, or of other data units if the engine has no regions. 0 means
-    /// that the member has no data to lose.
-    pub regions: u64,
-    /// The maximum number of region replicas, if the engine has a limit (TDengine:
-    /// `supportVnodes`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub regions_max: Option<u64>,
-    /// The member's start time, if the database reports it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub since: Option<String>,
-}
-
-impl TopologyMember {
-    /// True if the database cannot reach the member, and still lists replicas on it.
-    pub fn is_down_with_replicas(&self) -> bool {
-        self.state == MemberState::Unknown && self.regions > 0
-    }
-}
-
 /// True if `some` of `all` voters or replicas form a quorum.
 pub fn is_majority(some: usize, all: usize) -> bool {
     2 * some > all
@@ -394,26 +366,4 @@ pub struct GroupSizes {
     pub largest: u64,
     /// The total bytes of all replicas.
     pub stored: u64,
-}
-
-/// A member of the metadata quorum.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Voter {
-    #[serde(rename = "leads")]
-    pub is_leader: bool,
-    pub state: MemberState,
-    /// The engine's terms for the role and state, e.g. `follower, ready`.
-    pub status: String,
-}
-
-/// A member's health, in engine-independent terms.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum MemberState {
-    Running,
-    /// The member responds, but accepts no writes.
-    ReadOnly,
-    Leaving,
-    /// The member has not contacted the cluster recently.
-    Unknown,
 }

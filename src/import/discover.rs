@@ -2,7 +2,7 @@
 
 use db_engine::cluster::{Role, version_numbers};
 use db_engine::drivers::driver;
-use db_engine::engine::{COPY_THE_DATA, MemberState, Topology, Unsupported};
+use db_engine::engine::{COPY_THE_DATA, Topology, Unsupported};
 
 use super::{ClusterChoice, FoundCluster, FoundPool, ImportRequest};
 use crate::k8s::object::{Kind, ObjectKey};
@@ -179,7 +179,7 @@ impl<'a> Candidate<'a> {
         if let Some((address, _)) = topology
             .members
             .iter()
-            .find(|(address, member)| member.state != MemberState::Unknown && !is_known(address))
+            .find(|(address, member)| member.is_reachable() && !is_known(address))
         {
             let reason = format!(
                 "cannot take over the cluster: its member {address} belongs to no unmanaged \

@@ -9,6 +9,8 @@ use kube::api::Portforwarder;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use crate::diagnosis::pod_state::PodState;
+use crate::k8s::views::PodView;
 use crate::live::client::errors::{ApiError, RequestAttributes};
 use crate::live::client::request::ApiClient;
 use crate::live::read::listing::list;
@@ -72,12 +74,7 @@ pub(super) fn is_terminating(pod: &Value) -> bool {
 
 /// Returns whether a pod is Ready and not terminating.
 pub(super) fn is_ready(pod: &Value) -> bool {
-    let conditions = pod["status"]["conditions"].as_array();
-    !is_terminating(pod)
-        && conditions
-            .into_iter()
-            .flatten()
-            .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+    PodState::new(PodView(pod)).serves()
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use kube::{Client, Config};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
+use tsinfra::diagnosis::node::NodeCondition;
 use tsinfra::k8s::object::{Kind, LABEL_HOSTNAME, Labels, ObjectKey};
 use tsinfra::live::{LiveOptions, LiveWorld};
 use tsinfra::observed::{ListRequest, LiveObject, Observed, ReadScope};
@@ -62,7 +63,9 @@ impl KubernetesEnv {
                     let all = node.value.pointer("/spec/taints").and_then(Value::as_array);
                     all.map_or(0, Vec::len) == taint_count
                 };
-                if observed.objects.get(&key).is_some_and(|node| node.is_ready() && is_free(node)) {
+                if observed.objects.get(&key).is_some_and(|node| {
+                    NodeCondition::new(node) == NodeCondition::Ready && is_free(node)
+                }) {
                     return;
                 }
                 tokio::time::sleep(Duration::from_millis(250)).await;

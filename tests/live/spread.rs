@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use serde_json::json;
+use tsinfra::diagnosis::node::NodeCondition;
+use tsinfra::diagnosis::pod_state::PodState;
 use tsinfra::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra::observed::{LiveObject, ReadScope};
 
@@ -99,7 +101,7 @@ impl ZonedSite {
         let is_there = |pod: &LiveObject| pod.as_pod().node_name() == Some(&name);
         for (key, _) in self.pods("data").iter().filter(|(_, pod)| is_there(pod)) {
             kubernetes::delete(self.stage.kubeconfig(), key);
-            self.wait_until(key, |pod| pod.is_serving() && !is_there(pod));
+            self.wait_until(key, |pod| pod.pod_state().serves() && !is_there(pod));
         }
         self.cordon(node, false);
     }
@@ -196,7 +198,8 @@ fn apply_frees_a_member_that_the_node_constraint_keeps_pending() {
     site.add_node("a2");
     // Only the site's own taint is left when the node is ready.
     site.wait_until(&site.node("a2"), |node| {
-        node.is_ready() && node.value["spec"]["taints"][1].is_null()
+        NodeCondition::new(node) == NodeCondition::Ready
+            && node.value["spec"]["taints"][1].is_null()
     });
     assert!(site.run(&["plan"], 0).contains("0 to change"));
 
@@ -204,16 +207,16 @@ fn apply_frees_a_member_that_the_node_constraint_keeps_pending() {
     let (member, _) =
         pods.iter().find(|(_, pod)| pod.label(LABEL_ZONE) == Some("b")).expect("a pod");
     kubernetes::delete(site.stage.kubeconfig(), member);
-    site.wait_until(member, LiveObject::is_unschedulable);
+    site.wait_until(member, |pod| pod.pod_state() == PodState::Unschedulable);
     assert!(site.run(&["plan"], 0).contains("To avoid the restart, add a node to zone b"));
     site.add_node("b2");
-    site.wait_until(member, LiveObject::is_serving);
+    site.wait_until(member, |pod| pod.pod_state().serves());
     assert!(site.run(&["plan"], 0).contains("0 to change"));
 
     let (member, _) =
         pods.iter().find(|(_, pod)| pod.label(LABEL_ZONE) == Some("c")).expect("a pod");
     kubernetes::delete(site.stage.kubeconfig(), member);
-    site.wait_until(member, LiveObject::is_unschedulable);
+    site.wait_until(member, |pod| pod.pod_state() == PodState::Unschedulable);
     site.run(&APPLY, 0);
     assert_eq!(site.zones("data"), "aabbcc");
     site.run(&["plan", "--detailed-exitcode"], 0);

@@ -14,7 +14,6 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use db_engine::drivers::driver;
 use db_engine::engine::{Outage, Topology, Unsupported};
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::replication::Streams;
@@ -29,12 +28,10 @@ use serde_json::Value;
 use crate::inventory::{Inventory, apply_set_id};
 use crate::k8s::fields::restored;
 use crate::k8s::object;
-use crate::k8s::object::{
-    ANNOTATION_MEMBER, Kind, LABEL_JOB, LABEL_PART_OF, LABEL_STACK, ObjectKey,
-};
+use crate::k8s::object::{Kind, LABEL_JOB, LABEL_PART_OF, LABEL_STACK, ObjectKey};
 use crate::k8s::views::{
-    ClaimView, ContainerStatusView, JobView, NodeView, ObjectView, PodView, ServiceView,
-    StatefulSetView, StorageClassView, VolumeView,
+    ClaimView, JobView, NodeView, ObjectView, PodView, ServiceView, StatefulSetView,
+    StorageClassView, VolumeView,
 };
 use crate::names::{self, NameIndex};
 
@@ -145,9 +142,6 @@ pub struct LiveObject {
 /// The owned field paths, by field manager.
 pub type Managers = BTreeMap<String, BTreeSet<String>>;
 
-/// The maximum number of Nodes that are read at once to explain unready pods.
-const SUSPECT_NODES_MAX: usize = 8;
-
 static NO_FIELDS: BTreeSet<String> = BTreeSet::new();
 
 /// Declares the methods that return the typed views of a [`LiveObject`].
@@ -248,39 +242,6 @@ impl LiveObject {
         self.metadata().deleted_at().is_some()
     }
 
-    /// Returns whether the pod's `Ready` condition is true.
-    pub fn is_ready(&self) -> bool {
-        self.condition("Ready").is_some_and(|ready| ready["status"] == "True")
-    }
-
-    /// Returns whether the pod is not ready and one of its containers keeps exiting with an error.
-    pub fn is_crash_looping(&self) -> bool {
-        let fails = |status: ContainerStatusView<'_>| {
-            status.waiting_reason() == Some("CrashLoopBackOff")
-                || status.restarts() > Some(1) && status.last_exit_code().unwrap_or(0) != 0
-        };
-        !self.is_ready() && self.as_pod().statuses().any(fails)
-    }
-
-    pub fn is_unschedulable(&self) -> bool {
-        self.condition("PodScheduled").is_some_and(|scheduled| scheduled["status"] == "False")
-    }
-
-    /// Returns whether the pod was ready, and has become unready although its container is still
-    /// running.
-    pub fn has_lost_readiness(&self) -> bool {
-        let time = |text: Option<&str>| text?.parse::<jiff::Timestamp>().ok();
-        let changed =
-            time(self.condition("Ready").and_then(|ready| ready["lastTransitionTime"].as_str()));
-        !self.is_ready()
-            && time(self.as_pod().started_at()).is_some_and(|started| Some(started) < changed)
-    }
-
-    /// Returns whether the pod receives client traffic: it is ready and not terminating.
-    pub fn is_serving(&self) -> bool {
-        self.is_ready() && !self.is_terminating()
-    }
-
     /// Returns whether the StatefulSet has exactly `replicas` pods that are ready and at the latest
     /// revision.
     pub fn is_rolled_out(&self, replicas: i64) -> bool {
@@ -322,7 +283,7 @@ impl LiveObject {
     }
 
     /// Returns the status condition of this type.
-    pub fn condition(&self, name: &str) -> Option<&Value> {
+    pub(crate) fn condition(&self, name: &str) -> Option<&Value> {
         self.metadata().condition(name)
     }
 
@@ -427,39 +388,6 @@ impl Observed {
         Some(state.cluster_id.as_str()).filter(|id| !id.is_empty())
     }
 
-    /// True if a database's leader appears to hang: the database does not respond, although all
-    /// pods of `sets` exist and most are ready. Unready pods must be new or crash-looping, because
-    /// a hung leader stops new members from joining and crashes members that log in at startup.
-    pub fn is_leader_hung<'a>(
-        &self,
-        database: &DatabaseScope,
-        mut sets: impl Iterator<Item = &'a ObjectKey>,
-    ) -> bool {
-        let Some(DatabaseView::Unreachable { why }) = self.databases.get(&database.cluster) else {
-            return false;
-        };
-        let is_fully_ready = |set: &ObjectKey| {
-            let is_new = |pod: &ObjectKey| {
-                let mut claims = self
-                    .claims_of(set)
-                    .filter(|(claim, _)| names::ordinal(claim) == names::ordinal(pod))
-                    .peekable();
-                claims.peek().is_some()
-                    && claims.all(|(_, claim)| claim.annotation(ANNOTATION_MEMBER).is_none())
-            };
-            let pods = self.pods_of(set).filter(|(_, pod)| !pod.is_terminating());
-            let (ready, others): (Vec<_>, Vec<_>) = pods.partition(|(_, pod)| pod.is_ready());
-            let blocked = others.iter().filter(|(key, pod)| is_new(key) || pod.is_crash_looping());
-            let blocked = blocked.count();
-            let wanted = self.objects.get(set).and_then(|set| set.as_set().replicas());
-            // If most members are blocked, the cause is not the leader.
-            blocked < ready.len().max(1)
-                && wanted.is_some_and(|wanted| i64::try_from(ready.len() + blocked) == Ok(wanted))
-        };
-        why.causes.iter().any(|cause| driver(database.engine).may_lack_leader(*cause))
-            && sets.all(is_fully_ready)
-    }
-
     /// Returns the pods of a StatefulSet (matched by the name `<set>-N`) or of a Job (matched by
     /// label).
     pub fn pods_of(&self, set: &ObjectKey) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
@@ -520,21 +448,8 @@ impl Observed {
         suspect.or_else(|| self.has_nodes().then_some(None))
     }
 
-    fn has_nodes(&self) -> bool {
+    pub(crate) fn has_nodes(&self) -> bool {
         self.of_kind(Kind::Node).next().is_some()
-    }
-
-    /// Returns the Nodes to read because they run unready pods: a Node's failure may explain why
-    /// its pods are unready. The number is capped, and the result is empty if all Nodes were
-    /// already listed.
-    pub fn suspect_node_keys(&self) -> Vec<ObjectKey> {
-        if self.has_nodes() {
-            return Vec::new();
-        }
-        let pods = self.of_kind(Kind::Pod).filter(|(_, pod)| !pod.is_serving());
-        let names: BTreeSet<&str> = pods.filter_map(|(_, pod)| pod.as_pod().node_name()).collect();
-        let keys = names.into_iter().map(|name| ObjectKey::cluster_scoped(Kind::Node, name));
-        keys.take(SUSPECT_NODES_MAX).collect()
     }
 
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {

@@ -13,7 +13,8 @@ pub mod unattended;
 use std::fmt::Write as _;
 
 use tsinfra_model::backup::parse_time;
-use tsinfra_model::diagnosis::pod::{is_crashing, unbound_claim};
+use tsinfra_model::diagnosis::pod::unbound_claim;
+use tsinfra_model::diagnosis::pod_state::{PodState, is_out_of_memory};
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use tsinfra_model::observed::Observed;
@@ -333,7 +334,7 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
     };
     match member.pod {
         Some(pod)
-            if pod.is_unschedulable()
+            if pod.pod_state() == PodState::Unschedulable
                 && unbound_claim(&member.key, pod, &survey.observed).is_none() =>
         {
             Advice {
@@ -343,18 +344,12 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
                 command: invocation.command("status STACK"),
             }
         }
-        Some(pod)
-            if !pod.is_ready()
-                && pod.as_pod().main_status().is_some_and(|main| main.was_oom_killed()) =>
-        {
-            Advice {
-                why: format!("{why}. The member ran out of memory. {}", memory_fix(pool)),
-                command: invocation.command("apply STACK"),
-            }
-        }
-        Some(pod) if is_crashing(pod) || pod.is_crash_looping() => {
-            let failed_node =
-                member.node.filter(|_| member.live_node().is_some_and(|node| !node.is_ready()));
+        Some(pod) if is_out_of_memory(pod.as_pod()) => Advice {
+            why: format!("{why}. The member ran out of memory. {}", memory_fix(pool)),
+            command: invocation.command("apply STACK"),
+        },
+        Some(pod) if pod.pod_state().has_crashed() => {
+            let failed_node = member.failed_node();
             Advice {
                 why: format!(
                     "{why}{}. Fix the cause that the log shows, and the member restarts automatically.",
@@ -363,7 +358,7 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
                 command: inspect(format!("logs {name} --previous"), failed_node.unwrap_or(name)),
             }
         }
-        _ if target == Connection::Sandbox && (member.has_topology || !member.is_serving()) => {
+        _ if target == Connection::Sandbox && (member.has_topology || !member.has_ready_pod()) => {
             Advice { why: format!("{why}."), command: invocation.command("apply STACK") }
         }
         _ => Advice {

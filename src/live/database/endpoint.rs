@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
-use db_engine::engine::{MemberState, Topology};
+use db_engine::engine::Topology;
 use db_engine::kaiwudb::{settings, workload};
 use db_engine::statement::{Answer, Statement};
 use serde_json::{Value, json};
@@ -111,10 +111,7 @@ async fn real_kaiwudb_matches_engine() {
             !observed.cluster_id.is_empty() && observed.version.starts_with('3'),
             "{observed:#?}"
         );
-        assert!(
-            observed.members.values().any(|member| member.state == MemberState::Running),
-            "{observed:#?}"
-        );
+        assert!(observed.members.values().any(|member| member.is_active()), "{observed:#?}");
         assert!(observed.default_replicas > 0 && observed.settings.len() > 200, "{observed:#?}");
         let before = observed.settings[SETTING].clone();
         endpoint.set("1h30m").await;

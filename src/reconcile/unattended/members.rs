@@ -37,10 +37,7 @@ pub(super) struct FailedMember<'a> {
 
 /// Returns the members that are down. If the database does not respond, only their pods count.
 pub(super) fn down<'m, 'a>(cluster: &'m ClusterModel<'a>) -> Vec<&'m MemberModel<'a>> {
-    let is_up = |member: &MemberModel<'_>| {
-        if member.has_topology { member.is_healthy() } else { member.is_serving() }
-    };
-    cluster.members().filter(|member| !is_up(member)).collect()
+    cluster.members().filter(|member| member.is_impaired()).collect()
 }
 
 /// Returns the members that a restart or a replacement would fix. The database must respond, and
@@ -55,22 +52,13 @@ pub(super) fn failed(survey: &StackSurvey) -> Vec<FailedMember<'_>> {
             MemberCondition::NodeLost { claim, is_deleted: true, .. } => {
                 (MemberFault::Lost, survey.observed.objects.get(claim)?.uid())
             }
-            _ => (MemberFault::Stuck, member.pod.filter(|pod| is_stuck(member, pod))?.uid()),
+            _ if member.is_hung() => (MemberFault::Stuck, member.pod?.uid()),
+            _ => return None,
         };
         let name = member.key.name.clone();
         Some(FailedMember { fault, cluster: cluster.desired, key: format!("{name}/{uid}"), name })
     });
     failed.collect()
-}
-
-/// A member that is starting may be replaying its log, and the kubelet already restarts one that
-/// crashes. Neither is stuck.
-fn is_stuck(member: &MemberModel<'_>, pod: &LiveObject) -> bool {
-    member.live_node().is_some_and(LiveObject::is_ready)
-        && !pod.is_terminating()
-        && !pod.is_crash_looping()
-        && (pod.is_ready() || pod.has_lost_readiness())
-        && member.is_unreachable()
 }
 
 /// Returns whether all replicas of a cluster are known to be in sync, or `None` if a member is

@@ -64,7 +64,9 @@ impl Client {
     /// The REST addresses of the Ready DataNodes.
     async fn endpoints(&self) -> Result<Vec<SocketAddr>, String> {
         let pods = self.list(Kind::Pod).await?;
-        let serving = pods.iter().filter(|(key, pod)| key.name.contains("data") && pod.is_ready());
+        let serving = pods
+            .iter()
+            .filter(|(key, pod)| key.name.contains("data") && pod.pod_state().passes_probe());
         let addresses = serving.filter_map(|(_, pod)| pod.text("/status/podIP")?.parse().ok());
         Ok(addresses.map(|address: IpAddr| SocketAddr::new(address, 18080)).collect())
     }

@@ -348,7 +348,8 @@ impl PodFixture {
     pub(crate) fn wait_until_running(&self) {
         self.eventually_within(RECOVERY_TIMEOUT, "a member is down", || {
             let members = self.client.members()?;
-            let are_ready = self.client.objects(Kind::Pod).iter().all(|(_, pod)| pod.is_serving());
+            let are_ready =
+                self.client.objects(Kind::Pod).iter().all(|(_, pod)| pod.pod_state().serves());
             if are_ready && !members.contains("Unknown") { Ok(()) } else { Err(members) }
         });
         self.log_step("every member is running");

@@ -103,7 +103,11 @@ impl User {
         assert!(self.plan().is_empty(), "{}", self.rule);
         let world = self.world.snapshot();
         let pods: Vec<_> = world.objects.iter().filter(|(key, _)| key.kind == Kind::Pod).collect();
-        assert!(!pods.is_empty() && pods.iter().all(|(_, pod)| pod.is_ready()), "{}", self.rule);
+        assert!(
+            !pods.is_empty() && pods.iter().all(|(_, pod)| pod.pod_state().passes_probe()),
+            "{}",
+            self.rule
+        );
     }
 }
 

@@ -182,7 +182,7 @@ fn sandbox_does_what_without_predicts() {
                 );
                 outcomes.insert(predicted.serves_writes());
                 let after = block_on(survey::observe(&failed, &stack, |_| ())).unwrap().observed;
-                let stopped = after.of_kind(Kind::Pod).filter(|(_, pod)| !pod.is_serving());
+                let stopped = after.of_kind(Kind::Pod).filter(|(_, pod)| !pod.pod_state().serves());
                 let stopped: Vec<&str> = stopped.map(|(key, _)| key.name.as_str()).collect();
                 assert_eq!(stopped, predicted.members, "{case}");
                 let Some(map) = after.topology("db").and_then(|it| it.replicas.as_ref()) else {

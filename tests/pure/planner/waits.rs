@@ -95,7 +95,7 @@ fn resumed_restart_waits_until_member_serves() {
             (0..3).map(|it| injected_faults::within(Kind::Pod, &format!("history-data-{it}")));
         let pods = pods.filter_map(|pod| cluster.get(&pod).cloned());
         let pods = pods.map(LiveObject::new);
-        pods.filter(|pod| pod.is_ready() && !pod.is_terminating()).count()
+        pods.filter(|pod| pod.pod_state().passes_probe() && !pod.is_terminating()).count()
     };
     assert_eq!(serving(), 2, "one member is restarting");
     let (rest, mut fewest) = (plan(&world, &with_more_memory), 3);

@@ -67,7 +67,7 @@ fn claim_of_deleted_node_is_recreated() {
     wait(&sandbox, 30);
     assert_ne!(live(&sandbox, &claim).unwrap().uid(), old);
     let second = live(&sandbox, &pod).unwrap();
-    assert!(second.is_ready() && second.text("/spec/nodeName") != Some(&first));
+    assert!(second.pod_state().passes_probe() && second.text("/spec/nodeName") != Some(&first));
     assert_eq!(phase(&sandbox, Kind::PersistentVolume, &format!("ssd-{first}")), "Released");
 }
 

@@ -76,6 +76,16 @@ fn only_designated_modules_use_the_kube_client_stdout_and_files() {
     }
 }
 
+/// The compiler keeps the Kubernetes status fields private. `MemberState` must be public, because
+/// the engines and the diagnosis are in different crates.
+#[test]
+fn only_the_diagnosis_interprets_member_states() {
+    let allowed = ["db-engine/src", "crates/model/src/diagnosis", "crates/sim/src"];
+    let others = PRODUCT.iter().filter(|source| !allowed.iter().any(|path| source.is_in(path)));
+    let places = Vec::from_iter(others.flat_map(|source| source.find(&["MemberState"])));
+    assert_none("use `Member::condition` or a method of `TopologyMember`", &places);
+}
+
 #[test]
 fn collections_have_a_deterministic_order() {
     let places = PRODUCT.iter().flat_map(|source| source.find(&["HashMap", "HashSet"]));

@@ -119,7 +119,7 @@ impl Month {
         site.cluster.clear_faults();
         site.cluster.used_bytes.clear();
         for pod in &self.audit.hung {
-            if site.cluster.objects.get(pod).is_some_and(|it| !it.is_ready()) {
+            if site.cluster.objects.get(pod).is_some_and(|it| !it.pod_state().passes_probe()) {
                 site.cluster.crash(pod, Duration::ZERO);
             }
         }

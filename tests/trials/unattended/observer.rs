@@ -83,7 +83,7 @@ impl World for ObservedWorld<'_> {
             self.performed.borrow_mut().push(Performed {
                 at: self.now(),
                 action: action.clone(),
-                was_ready: live.is_some_and(|it| it.is_ready()),
+                was_ready: live.is_some_and(|it| it.pod_state().passes_probe()),
                 is_temporary: name.starts_with("restic-") || is_drill,
             });
         }

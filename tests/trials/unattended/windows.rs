@@ -59,7 +59,7 @@ fn rolling_restart_stops_between_members_and_continues_in_the_next_window() {
             site.cluster
                 .keys_of(Kind::Pod)
                 .iter()
-                .all(|pod| site.cluster.objects[pod].is_serving())
+                .all(|pod| site.cluster.objects[pod].pod_state().serves())
         );
         assert_eq!(site.runs(40), [""; 0]);
         assert_eq!(site.runs(1).len(), 4 - restarts, "{}", site.log.join("\n"));

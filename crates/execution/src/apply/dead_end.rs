@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use db_engine::engine::host;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
-use tsinfra_model::diagnosis::pod::{UnboundClaim, is_crashing, unbound_claim, why_pod_not_ready};
+use tsinfra_model::diagnosis::pod::{UnboundClaim, unbound_claim, why_pod_not_ready};
+use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
 use tsinfra_model::plan::Plan;
@@ -64,12 +65,18 @@ impl DeadEnd {
     fn of_pod(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<Self> {
         let claim = unbound_claim(key, pod, observed);
         let is_provisioning = matches!(claim, Some(UnboundClaim::Provisioning { .. }));
-        let (patience, is_current) = match pod {
-            _ if pod.is_terminating() || is_provisioning => return None,
-            _ if pod.as_pod().lacks_image() => (PULL_PATIENCE, true),
-            _ if pod.is_unschedulable() || is_crashing(pod) => (POD_PATIENCE, true),
-            _ if pod.is_crash_looping() => (POD_PATIENCE, false),
-            _ => return None,
+        let (patience, is_current) = match pod.pod_state() {
+            _ if is_provisioning => return None,
+            PodState::ImageUnavailable => (PULL_PATIENCE, true),
+            PodState::Unschedulable | PodState::InitCrashLooping => (POD_PATIENCE, true),
+            PodState::CrashLooping { is_backing_off } => (POD_PATIENCE, is_backing_off),
+            PodState::Ready
+            | PodState::Stopping { .. }
+            | PodState::AwaitingScheduler
+            | PodState::Starting
+            | PodState::Restarting
+            | PodState::LostReadiness
+            | PodState::ContainerBlocked => return None,
         };
         let why = why_pod_not_ready(key, pod, observed)?.why;
         Some(Self { object: Some(key.clone()), patience, is_current, why: why + &log_tail(pod) })
@@ -103,7 +110,7 @@ impl DeadEnd {
         })?;
         let follows_change = step.action != Action::Await || !step.after.is_empty();
         // While a member is down, the database may only be unable to check the password.
-        let is_degraded = observed.of_kind(Kind::Pod).any(|(_, pod)| !pod.is_ready());
+        let is_degraded = observed.of_kind(Kind::Pod).any(|(_, pod)| !pod.pod_state().serves());
         let patience = match (is_degraded, follows_change) {
             (true, _) => POD_PATIENCE,
             (false, true) => LOGIN_PATIENCE,

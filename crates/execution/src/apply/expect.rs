@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::engine::{MemberState, Topology, host};
+use db_engine::engine::{Topology, host};
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
@@ -145,7 +145,8 @@ fn stopping_peer(expect: &Expect, observed: &Observed) -> Option<String> {
         topology.members.iter().filter(|(other, member)| *other != address && member.kind == *kind);
     let mut pods =
         peers.map(|(other, _)| ObjectKey { name: host(other).to_owned(), ..object.clone() });
-    let down = pods.find(|pod| !observed.objects.get(pod).is_some_and(LiveObject::is_serving))?;
+    let down =
+        pods.find(|pod| !observed.objects.get(pod).is_some_and(|pod| pod.pod_state().serves()))?;
     Some(format!("{down} is not ready, and this step would take down another member"))
 }
 
@@ -226,7 +227,7 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
             colocation::colocation_reason(observed, from, object, others, [*nodes, *zones])
         }
         (Expect::NotReady { object, uid }, Some(live)) => {
-            let has_recovered = live.uid() == uid && live.is_ready();
+            let has_recovered = live.uid() == uid && live.pod_state().passes_probe();
             has_recovered.then(|| format!("{object} is now ready"))
         }
         (Expect::Absent { object } | Expect::Gone { object }, Some(_)) => {
@@ -255,10 +256,10 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
                 format!("{object} is now scaled to {current} members instead of {replicas}")
             })
         }
-        (Expect::Ready { object }, Some(live)) if object.kind == Kind::Pod => (!live.is_serving())
-            .then(|| {
-                format!("{object} is not ready, and this step would take down another member")
-            }),
+        (Expect::Ready { object }, Some(live)) if object.kind == Kind::Pod => (!live
+            .pod_state()
+            .serves())
+        .then(|| format!("{object} is not ready, and this step would take down another member")),
         (Expect::Ready { object }, Some(live)) => {
             let wanted = live.as_set().replicas().unwrap_or(1);
             let ready = live.as_set().ready_replicas().unwrap_or(0);
@@ -330,14 +331,10 @@ fn database_violation(
                 .members
                 .iter()
                 .filter(|(other, one)| *other != address && one.kind == member.kind);
-            let down = others.find(|(_, other)| match other.state {
-                MemberState::Running => false,
-                // A restart makes a member writable, so read-only members must not block each other.
-                MemberState::ReadOnly => {
-                    !(is_pod_restart(action) && member.state == MemberState::ReadOnly)
-                }
-                MemberState::Leaving | MemberState::Unknown => true,
-            });
+            // A restart makes a member writable, so read-only members must not block each other.
+            let restores_writes = is_pod_restart(action) && member.is_read_only();
+            let down = others
+                .find(|(_, other)| !(other.is_active() || restores_writes && other.is_read_only()));
             let down = down.map(|(address, member)| {
                 format!(
                     "{} is {}, so no other member can be restarted or removed now",
@@ -373,11 +370,11 @@ fn why_not_lost(topology: &Topology, name: &str, address: &String, id: i64) -> O
     let Some(member) = topology.members.get(address).filter(|member| member.id == id) else {
         return Some(format!("the database no longer lists {name} with id {id}"));
     };
-    if member.state == MemberState::Running {
+    if member.is_active() {
         return Some(format!("{name} is now {}", member.status));
     }
     let mut others = topology.members.iter().filter(|(other, one)| {
-        let is_down = one.kind == member.kind && one.state != MemberState::Running;
+        let is_down = one.kind == member.kind && !one.is_active();
         *other != address && is_down && one.regions > 0
     });
     let (other, down) = others.next()?;

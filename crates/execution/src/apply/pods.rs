@@ -17,7 +17,7 @@ const ATTEMPT_WARNINGS: [&str; 3] =
 /// have the latest revision.
 pub fn is_ready_and_updated(set: &LiveObject, pod: &LiveObject) -> bool {
     let is_updated = !set.has_rolling_update() || has_latest_revision(set, pod);
-    pod.is_serving() && is_updated
+    pod.pod_state().serves() && is_updated
 }
 
 /// True if a pod has its StatefulSet's `updateRevision`, or if the StatefulSet reports no

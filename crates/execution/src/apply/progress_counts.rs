@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
-use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::Until;
 
@@ -66,7 +66,8 @@ fn count_restarted(
     let (mut done, mut total) = (0, 0);
     for &(pod, old_uid) in restarts {
         let live = observed.objects.get(pod);
-        let has_restarted = live.is_some_and(|pod| pod.uid() != old_uid && pod.is_ready());
+        let has_restarted =
+            live.is_some_and(|pod| pod.uid() != old_uid && pod.pod_state().serves());
         done += u32::from(has_restarted);
         total += 1;
     }
@@ -82,7 +83,7 @@ fn serving(pod: &ObjectKey, topology: &Topology, observed: &Observed) -> Option<
         let member = ObjectKey { name: host(address).to_owned(), ..pod.clone() };
         if names::set_of_pod(&member).as_ref() == Some(&set) {
             let live = observed.objects.get(&member);
-            let serves = live.is_some_and(LiveObject::is_serving);
+            let serves = live.is_some_and(|pod| pod.pod_state().serves());
             done += u32::from(serves && topology.running(address).is_ok());
             total += 1;
         }

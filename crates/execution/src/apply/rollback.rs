@@ -6,7 +6,7 @@
 
 use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::terms_for_member;
-use db_engine::engine::{MemberState, TopologyMember, host};
+use db_engine::engine::{TopologyMember, host};
 use db_engine::statement::{Mode, Statement};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::step::{Action, Until};
@@ -63,8 +63,8 @@ impl RollbackDetector {
             let rolled_back = self.failed_migration(until, observed).map(StepProgress::RolledBack);
             return rolled_back.unwrap_or_else(|| wait::evaluate(until, observed));
         };
-        self.was_draining |= member.state == MemberState::Leaving;
-        let is_running_again = self.was_draining && member.state == MemberState::Running;
+        self.was_draining |= member.is_draining();
+        let is_running_again = self.was_draining && member.is_active();
         self.running_streak = if is_running_again { self.running_streak + 1 } else { 0 };
         if self.running_streak < ROLLBACK_OBSERVATIONS {
             return wait::evaluate(until, observed);
@@ -123,7 +123,7 @@ fn departing_member<'a>(
 /// the member is draining.
 pub fn regions_left(until: &Until, observed: &Observed) -> Option<u64> {
     let (_, member) = departing_member(until, observed)?;
-    (member.state == MemberState::Leaving).then_some(member.regions)
+    (member.is_draining()).then_some(member.regions)
 }
 
 /// True if the member that a step removes is already draining or removed. The database would reject
@@ -132,5 +132,5 @@ pub fn is_removal_started(until: &Until, observed: &Observed) -> bool {
     let Until::MemberRemoved { cluster, .. } = until else { return false };
     let is_reachable = observed.topology(cluster).is_some();
     let departing_member = departing_member(until, observed);
-    is_reachable && departing_member.is_none_or(|(_, member)| member.state == MemberState::Leaving)
+    is_reachable && departing_member.is_none_or(|(_, member)| member.is_draining())
 }

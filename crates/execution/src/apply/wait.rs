@@ -231,7 +231,7 @@ fn recreation_progress(
     if live.uid() == uid {
         return pending(0, 1, vec![format!("{pod} is still being deleted")]);
     }
-    if live.is_ready() || live.is_terminating() || pods::has_latest_revision(set, live) {
+    if live.pod_state().serves() || live.is_terminating() || pods::has_latest_revision(set, live) {
         return StepProgress::Done;
     }
     let why = format!("{pod} was re-created from the old template; deleting it again");
@@ -239,14 +239,22 @@ fn recreation_progress(
 }
 
 fn release_progress(claim: &ObjectKey, volume: &ObjectKey, observed: &Observed) -> StepProgress {
-    let phase = observed.objects.get(volume).map(|live| live.as_volume().phase().unwrap_or("?"));
-    match (observed.objects.contains_key(claim), phase) {
+    let condition =
+        observed.objects.get(volume).map(|live| VolumeCondition::new(observed, volume, live));
+    match (observed.objects.contains_key(claim), condition) {
         (true, _) => pending(0, 2, vec!["the PVC still exists".to_owned()]),
         (false, None) => StepProgress::Failed(format!(
             "{volume} was deleted with its PVC, although it was set to be retained"
         )),
-        (false, Some("Released")) => StepProgress::Done,
-        (false, Some(phase)) => pending(1, 2, vec![format!("{volume} is still {phase}")]),
+        (false, Some(VolumeCondition::ReleasedWithData | VolumeCondition::Deleting(_))) => {
+            StepProgress::Done
+        }
+        (false, Some(VolumeCondition::Bound)) => {
+            pending(1, 2, vec![format!("{volume} is still Bound")])
+        }
+        (false, Some(VolumeCondition::Available | VolumeCondition::Unknown { .. })) => {
+            pending(1, 2, vec![format!("{volume} is not Released")])
+        }
     }
 }
 
@@ -291,7 +299,7 @@ fn why_no_topology(cluster: &str, observed: &Observed) -> String {
 fn why_not_replaced(pod: &ObjectKey, uid: &str, observed: &Observed) -> Option<String> {
     match observed.objects.get(pod) {
         Some(live) if live.uid() == uid => Some(format!("{} is stopping", pod.name)),
-        Some(live) if live.is_serving() => None,
+        Some(live) if live.pod_state().serves() => None,
         Some(live) => {
             let why = why_pod_not_ready(pod, live, observed);
             Some(why.map_or_else(|| format!("{} is starting", pod.name), |problem| problem.why))
@@ -345,7 +353,7 @@ fn join_progress<'a>(
         let state = match pods.get(name) {
             None => "not created yet",
             Some((_, pod)) if pod.is_terminating() => "stopping",
-            Some((_, pod)) if !pod.is_ready() => "starting",
+            Some((_, pod)) if !pod.pod_state().serves() => "starting",
             Some(_) => return None,
         };
         leaderless.map(|_| format!("{name} is {state}"))

@@ -1,11 +1,15 @@
 //! Diagnoses a member from its pod, StatefulSet, node, volumes and entry in the database.
 
+mod predicates;
+
 use db_engine::cluster::VolumeContent;
 use db_engine::engine::{MemberState, Topology};
 use serde_json::Value;
 
 use super::affinity::node_of_claim;
+use super::node::NodeCondition;
 use super::pod::{PodProblem, PodProblemKind, creation_error, why_pod_not_ready};
+use super::pod_state::PodState;
 use crate::k8s::object::{ANNOTATION_MEMBER, Kind, ObjectKey};
 use crate::names;
 use crate::observed::{LiveObject, Member, Observed};
@@ -32,6 +36,12 @@ pub enum MemberCondition<'a> {
     ReadOnly {
         status: &'a str,
         replicas: u64,
+        /// True if the member has the status of a compute member, and so still runs statements.
+        runs_statements: bool,
+    },
+    /// The member serves, but its metadata voter is out of sync or down.
+    NotVoting {
+        status: &'a str,
     },
     Leaving {
         status: &'a str,
@@ -89,8 +99,10 @@ pub enum CrashCause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberAvailability {
     Available,
-    /// The member responds, but rejects writes or is being drained.
+    /// The member runs statements, but rejects writes or does not vote.
     Limited,
+    /// The member's replicas are readable, but its disk is full or it is being drained.
+    SourceOnly,
     /// The pod is ready, but the database did not respond.
     Unconfirmed,
     Down,
@@ -102,9 +114,11 @@ impl MemberCondition<'_> {
             Self::Serving | Self::RestartingOften(_) | Self::Orphaned => {
                 MemberAvailability::Available
             }
-            Self::ReadOnly { .. } | Self::Leaving { is_blocked: false, .. } => {
+            Self::ReadOnly { runs_statements: true, .. } | Self::NotVoting { .. } => {
                 MemberAvailability::Limited
             }
+            Self::ReadOnly { runs_statements: false, .. }
+            | Self::Leaving { is_blocked: false, .. } => MemberAvailability::SourceOnly,
             Self::Unknown => MemberAvailability::Unconfirmed,
             Self::Leaving { is_blocked: true, .. }
             | Self::Unreachable { .. }
@@ -190,7 +204,7 @@ impl<'a> Member<'a> {
         self.claims.iter().find_map(|(claim, _)| {
             let named = observed.objects.nodes_named(node_of_claim(observed, claim)?);
             let nodes = Vec::from_iter(named.map(|(_, node)| node).chain(pod_node));
-            let is_down = !nodes.iter().any(|node| node.is_ready());
+            let is_down = nodes.iter().all(|node| NodeCondition::new(node).is_down());
             is_down.then(|| MemberCondition::NodeLost {
                 why: why.to_owned(),
                 claim,
@@ -201,18 +215,28 @@ impl<'a> Member<'a> {
 
     /// Describes why an unready pod is not starting, although Kubernetes reports no error.
     fn why_stalled(&self) -> Option<String> {
-        let pod = self.pod.filter(|pod| !pod.is_terminating() && !pod.is_ready())?;
+        let pod = self.pod?;
         let name = &self.key.name;
-        if pod.is_crash_looping() {
-            return Some(format!("{name} keeps restarting after an error"));
+        match pod.pod_state() {
+            PodState::Ready | PodState::Stopping { .. } => None,
+            PodState::CrashLooping { .. } | PodState::InitCrashLooping => {
+                Some(format!("{name} keeps restarting after an error"))
+            }
+            PodState::LostReadiness => {
+                Some(format!("{name} is running, but its readiness probe fails"))
+            }
+            PodState::AwaitingScheduler
+            | PodState::Unschedulable
+            | PodState::Starting
+            | PodState::Restarting
+            | PodState::ImageUnavailable
+            | PodState::ContainerBlocked => {
+                let since = unix_time(&pod.condition("Ready")?["lastTransitionTime"])?;
+                let waited = self.observed.time - since;
+                (waited > START_SECONDS)
+                    .then(|| format!("{name} has not been ready for {} minutes", waited / 60))
+            }
         }
-        if pod.has_lost_readiness() {
-            return Some(format!("{name} is running, but its readiness probe fails"));
-        }
-        let waited =
-            self.observed.time - unix_time(&pod.condition("Ready")?["lastTransitionTime"])?;
-        (waited > START_SECONDS)
-            .then(|| format!("{name} has not been ready for {} minutes", waited / 60))
     }
 
     fn problem_in_database(&self, topology: &'a Topology) -> Option<MemberCondition<'a>> {
@@ -224,10 +248,16 @@ impl<'a> Member<'a> {
         };
         let status = entry.status.as_str();
         match entry.state {
-            MemberState::Running => None,
-            MemberState::ReadOnly => {
-                Some(MemberCondition::ReadOnly { status, replicas: entry.regions })
+            MemberState::Running if topology.is_unreachable(address) => {
+                let status = topology.voters.get(address).map_or(status, |voter| &voter.status);
+                Some(MemberCondition::NotVoting { status })
             }
+            MemberState::Running => None,
+            MemberState::ReadOnly => Some(MemberCondition::ReadOnly {
+                status,
+                replicas: entry.regions,
+                runs_statements: topology.running(address).is_ok(),
+            }),
             MemberState::Unknown => Some(MemberCondition::Unreachable { status }),
             MemberState::Leaving => {
                 let is_blocked = topology.blocked_removals.contains(address);

@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use super::node::NodeCondition;
+use super::pod_state::{PodState, waiting_error};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::names;
 use crate::observed::{LiveObject, Observed, WarningEvent};
@@ -41,8 +43,10 @@ pub fn why_pod_not_ready(
     observed: &Observed,
 ) -> Option<PodProblem> {
     let name = &key.name;
-    let node_problem =
-        pod.as_pod().node_name().and_then(|node| why_node_unavailable(node, observed));
+    let node_problem = pod
+        .as_pod()
+        .node_name()
+        .and_then(|node| NodeCondition::named(observed, node).problem(node));
     match (pod.is_terminating() || is_surplus(key, observed), node_problem) {
         // An unreachable node can never confirm that the pod has stopped.
         (true, Some(why)) => {
@@ -54,7 +58,7 @@ pub fn why_pod_not_ready(
         (true, None) => {
             return Some(PodProblem::new(PodProblemKind::Stopping, &format!("{name} is stopping")));
         }
-        (false, _) if pod.is_ready() => return None,
+        (false, _) if pod.pod_state().serves() => return None,
         // The container statuses are out of date.
         (false, Some(why)) => {
             return Some(PodProblem::new(PodProblemKind::Failed, &format!("{name}: {why}")));
@@ -68,7 +72,7 @@ pub fn why_pod_not_ready(
         return Some(PodProblem::new(PodProblemKind::Blocked, &format!("{name}: {claim}")));
     }
     let scheduled = pod.condition("PodScheduled");
-    if pod.is_unschedulable() {
+    if pod.pod_state() == PodState::Unschedulable {
         let message =
             scheduled.and_then(|condition| condition.get("message")).and_then(Value::as_str);
         return Some(PodProblem::new(
@@ -96,34 +100,6 @@ fn is_surplus(pod: &ObjectKey, observed: &Observed) -> bool {
     members.zip(names::ordinal(pod)).is_some_and(|(members, ordinal)| i64::from(ordinal) >= members)
 }
 
-/// The reason that a node is unavailable. `None` if the node is ready or was not observed.
-fn why_node_unavailable(node: &str, observed: &Observed) -> Option<String> {
-    let Some(live) = observed.node(node)? else {
-        return Some(format!("node {node} no longer exists"));
-    };
-    let ready = live.condition("Ready")?;
-    let text = |name: &str| ready.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
-    match (text("status"), text("message")) {
-        (Some("True"), _) => None,
-        (Some("False"), Some(message)) => Some(format!("node {node} is NotReady: {message}")),
-        (Some("False"), None) => Some(format!("node {node} is NotReady")),
-        _ => Some(match text("lastTransitionTime").map(format_time) {
-            Some(since) => format!("node {node} is NotReady (unreachable since {since})"),
-            None => format!("node {node} is NotReady (unreachable)"),
-        }),
-    }
-}
-
-/// Formats a Kubernetes timestamp to the minute.
-fn format_time(time: &str) -> String {
-    match time.split_once('T') {
-        Some((day, hour)) if hour.ends_with('Z') => {
-            format!("{day} {} UTC", hour.get(..5).unwrap_or(hour))
-        }
-        _ => time.to_owned(),
-    }
-}
-
 /// Whether a pod has progressed since a warning last occurred: a condition changed or a container
 /// started.
 fn is_superseded(event: &WarningEvent, pod: &LiveObject) -> bool {
@@ -148,10 +124,7 @@ pub fn is_before(one: &str, other: &str) -> bool {
 /// The reason that a container is waiting, for example `ImagePullBackOff: …`.
 fn waiting_container(pod: &LiveObject) -> Option<String> {
     pod.as_pod().all_statuses().find_map(|status| {
-        let reason = status.waiting_reason()?;
-        if matches!(reason, "ContainerCreating" | "PodInitializing") {
-            return None;
-        }
+        let reason = waiting_error(status)?;
         let message = status.waiting_message().unwrap_or_default();
         let cause = if status.was_oom_killed() { ", OOMKilled" } else { "" };
         let last = status
@@ -162,12 +135,6 @@ fn waiting_container(pod: &LiveObject) -> Option<String> {
             message => format!("{reason}: {message}{last}"),
         })
     })
-}
-
-/// Whether a container is in `CrashLoopBackOff`, in which case its last output explains the
-/// failure.
-pub fn is_crashing(pod: &LiveObject) -> bool {
-    pod.as_pod().all_statuses().any(|status| status.waiting_reason() == Some("CrashLoopBackOff"))
 }
 
 /// A PVC that keeps its pod from starting.

@@ -66,3 +66,13 @@ impl std::fmt::Display for PendingDeletion<'_> {
         }
     }
 }
+
+/// Returns when a volume's PVC was deleted. `None` if the volume is not `Released`, or if Kubernetes
+/// is older than 1.29.
+pub fn released_at(live: &LiveObject) -> Option<jiff::Timestamp> {
+    let volume = live.as_volume();
+    if volume.phase() != Some("Released") {
+        return None;
+    }
+    volume.phase_since()?.parse().ok()
+}

@@ -9,9 +9,13 @@ use std::{iter, slice};
 use serde_json::Value;
 
 /// Declares a typed wrapper around a JSON value, with one accessor for each
-/// `name: type = "JSON pointer"`.
+/// `name: type = "JSON pointer"`. Other crates cannot read the `diagnosed` fields, and use the
+/// `diagnosis` module instead.
 macro_rules! view {
-    ($(#[$doc:meta])* $view:ident { $($(#[$about:meta])* $name:ident: $type:ty = $pointer:expr,)* }) => {
+    (
+        $(#[$doc:meta])* $view:ident { $($(#[$about:meta])* $name:ident: $type:ty = $pointer:expr,)* }
+        $(diagnosed { $($(#[$raw_doc:meta])* $raw:ident: $raw_type:ty = $raw_pointer:expr,)* })?
+    ) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug)]
         pub struct $view<'a>(pub &'a serde_json::Value);
@@ -20,6 +24,9 @@ macro_rules! view {
             $($(#[$about])* pub fn $name(self) -> $type {
                 $crate::k8s::views::FieldValue::read($crate::k8s::object::at(self.0, $pointer))
             })*
+            $($($(#[$raw_doc])* pub(crate) fn $raw(self) -> $raw_type {
+                $crate::k8s::views::FieldValue::read($crate::k8s::object::at(self.0, $raw_pointer))
+            })*)?
         }
 
         impl<'a> From<&'a serde_json::Value> for $view<'a> {

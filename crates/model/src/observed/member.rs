@@ -1,12 +1,12 @@
 //! A combined view of one member: its pod, PVCs and volumes, and its entry in the database's
 //! topology.
 
-use db_engine::engine::{Engine, MemberState, StopDelay, Topology, TopologyMember};
+use db_engine::engine::{Engine, StopDelay, Topology, TopologyMember};
 use serde_json::Value;
 
 use super::{LiveObject, Observed};
 use crate::k8s::object::{ANNOTATION_MEMBER, Kind, ObjectKey};
-use crate::k8s::views::{ContainerStatusView, PodView};
+use crate::k8s::views::PodView;
 use crate::names;
 
 /// The pod, PVCs and database status of one member. Some are missing if the member is not yet
@@ -41,49 +41,6 @@ impl Observed {
 }
 
 impl<'a> Member<'a> {
-    /// Returns whether the pod is ready and not terminating.
-    pub fn is_serving(&self) -> bool {
-        self.pod.is_some_and(LiveObject::is_serving)
-    }
-
-    pub fn is_running(&self) -> bool {
-        self.listed.is_some_and(|(_, member)| member.state == MemberState::Running)
-    }
-
-    /// Returns whether the pod is scheduled but not yet ready, and none of its containers has
-    /// failed.
-    pub fn is_starting(&self) -> bool {
-        let fails = |status: ContainerStatusView<'_>| {
-            !matches!(status.waiting_reason(), None | Some("ContainerCreating" | "PodInitializing"))
-        };
-        self.pod.is_some_and(|pod| {
-            // A sidecar often restarts while it waits for the database.
-            let has_restarted =
-                pod.as_pod().main_status().is_some_and(|status| status.restarts() > Some(0));
-            let failed = has_restarted || pod.as_pod().statuses().any(fails);
-            pod.as_pod().node_name().is_some()
-                && !pod.is_ready()
-                && !pod.is_terminating()
-                && !failed
-        })
-    }
-
-    /// True if a member's pod is starting, or if the pod is ready but the database does not report
-    /// the member as running yet.
-    pub fn is_joining(&self) -> bool {
-        let is_ready = self.pod.is_some_and(|pod| pod.is_ready() && !pod.is_terminating());
-        self.is_starting() || is_ready && self.has_topology && !self.is_running()
-    }
-
-    /// True if the member has never joined the database, and nothing has stopped its pod so far.
-    pub fn is_being_created(&self) -> bool {
-        let is_new =
-            self.has_topology && self.listed.is_none() && self.claim_with_member_id().is_none();
-        let awaits_scheduler =
-            |pod: &LiveObject| pod.as_pod().node_name().is_none() && !pod.is_unschedulable();
-        is_new && (self.pod.is_none_or(awaits_scheduler) || self.is_joining())
-    }
-
     /// Returns the first PVC with a member ID annotation, which shows that the member once joined
     /// the database.
     pub fn claim_with_member_id(&self) -> Option<&'a ObjectKey> {

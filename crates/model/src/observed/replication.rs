@@ -43,7 +43,7 @@ pub fn lag_source(database: &DatabaseScope, pod: &Value) -> LagSource {
 /// Returns the port for scraping a pod's metrics, or `None` if the pod is not scraped.
 pub fn metrics_port(database: &DatabaseScope, pod: &LiveObject) -> Option<u16> {
     match lag_source(database, &pod.value) {
-        LagSource::Metrics(port) if pod.is_serving() => Some(port),
+        LagSource::Metrics(port) if pod.pod_state().serves() => Some(port),
         _ => None,
     }
 }
@@ -125,7 +125,9 @@ impl Observed {
             let pod = self.objects.get(key)?;
             let gauges = match (lag_source(database, &pod.value), self.metrics.get(key)) {
                 (LagSource::Synchronous, _) => Gauges::Synchronous,
-                _ if !pod.is_serving() => Gauges::Unreadable(format!("{} is not ready", key.name)),
+                _ if !pod.pod_state().serves() => {
+                    Gauges::Unreadable(format!("{} is not ready", key.name))
+                }
                 (LagSource::Unmetered, _) => Gauges::Unmetered,
                 (_, Some(Ok(streams))) => Gauges::Read(streams.clone()),
                 (_, Some(Err(why))) => Gauges::Unreadable(why.clone()),

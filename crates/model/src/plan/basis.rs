@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::engine::database_option::{MINUTE_MS, ttl_ms};
-use db_engine::engine::{MemberState, Topology, TopologyMember, host};
+use db_engine::engine::{Topology, TopologyMember, host};
 use serde::{Deserialize, Serialize};
 
 use super::snapshot::ObjectSnapshot;
@@ -56,7 +56,7 @@ pub struct MembershipSnapshot {
 
 impl MembershipSnapshot {
     pub fn from_topology(topology: &Topology) -> Self {
-        let running = |member: &TopologyMember| member.state == MemberState::Running;
+        let running = |member: &TopologyMember| member.is_active();
         let members = topology.members.iter();
         let databases = topology.databases.iter();
         let ttls = topology.database_options.iter().filter_map(|(name, options)| {

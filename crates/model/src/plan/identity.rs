@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use db_engine::engine::{MemberState, Topology};
+use db_engine::engine::Topology;
 use serde_json::{Value, json};
 
 use super::actions::ObjectChanged;
@@ -36,7 +36,7 @@ pub type IdAnnotations = [(&'static str, String); 2];
 /// member as running.
 pub fn member_annotations(topology: &Topology, address: &str) -> Option<IdAnnotations> {
     let member = topology.members.get(address)?;
-    let is_known = member.state == MemberState::Running && !topology.cluster_id.is_empty();
+    let is_known = member.is_active() && !topology.cluster_id.is_empty();
     is_known.then(|| {
         [
             (ANNOTATION_DATABASE, topology.cluster_id.clone()),

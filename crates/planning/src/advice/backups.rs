@@ -119,7 +119,7 @@ fn idle_drill_since(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> 
     let name = scratch::name(stack, &backup.name);
     let is_restoring = observed
         .of_kind(Kind::Pod)
-        .any(|(_, pod)| pod.label(LABEL_BACKUP) == Some(&name) && pod.is_ready());
+        .any(|(_, pod)| pod.label(LABEL_BACKUP) == Some(&name) && pod.pod_state().passes_probe());
     let created = scratch::leftovers(stack, observed, &backup.name)
         .filter_map(|live| live.metadata().created_at());
     created.map(unix_seconds).min().filter(|_| !is_restoring)

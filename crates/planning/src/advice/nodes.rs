@@ -1,6 +1,8 @@
 //! The advice for a member that lacks a Kubernetes node.
 
 use tsinfra_model::diagnosis::affinity::node_of_volume;
+use tsinfra_model::diagnosis::node::NodeCondition;
+use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::observed::LiveObject;
@@ -38,9 +40,7 @@ pub(super) fn next(
     let zone_note = empty_zone
         .map(|zone| format!(" The member's volume is in {zone}, which has no usable node."))
         .unwrap_or_default();
-    if let Some(node) =
-        member.node.filter(|_| member.live_node().is_some_and(|node| !node.is_ready()))
-    {
+    if let Some(node) = member.failed_node() {
         let add = empty_zone.map(|zone| format!("add a node in {zone}, and ")).unwrap_or_default();
         let why = format!(
             "{problem}.{zone_note} If {node} is powered off and will not recover, {add}delete the \
@@ -54,7 +54,8 @@ pub(super) fn next(
         };
         return Some(Advice { why, command });
     }
-    let zone = empty_zone.filter(|_| member.pod.is_some_and(|pod| pod.is_unschedulable()))?;
+    let zone = empty_zone
+        .filter(|_| member.pod.is_some_and(|pod| pod.pod_state() == PodState::Unschedulable))?;
     let simulate = match target {
         Connection::Sandbox => {
             format!(" In the sandbox, `tsinfra sandbox recover {zone}` adds it.")
@@ -81,8 +82,9 @@ pub(super) fn spare_zone(
     let name = volumes.find_map(|volume| node_of_volume(&survey.observed, &volume.value))?;
     let node = survey.observed.node(name).flatten();
     let zone = node.and_then(|node| node.label(LABEL_ZONE)).unwrap_or("the failed node's zone");
-    (pool.cluster.spread == Some(Spread::Zone) && node.is_none_or(|node| !node.is_ready()))
-        .then(|| format!(" To keep the zones balanced, put the spare nodes in {zone}."))
+    (pool.cluster.spread == Some(Spread::Zone)
+        && node.is_none_or(|node| NodeCondition::new(node).is_down()))
+    .then(|| format!(" To keep the zones balanced, put the spare nodes in {zone}."))
 }
 
 /// True if a volume's data cannot follow its pod to another node.

@@ -7,7 +7,6 @@ use tsinfra_model::inventory::control::{Attention, Control};
 use tsinfra_model::inventory::history::History;
 use tsinfra_model::inventory::record::{ClusterRecord as _, UnreadableRecord};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Connection;
 use tsinfra_model::plan::invocation::{Invocation, kubectl};
 use tsinfra_model::stack::{Repair, Stack};
@@ -62,7 +61,7 @@ impl UnattendedStatus {
                     (heartbeat.at.max(installed), heartbeat.checked_after)
                 });
             let is_running = observed.of_kind(Kind::Pod).any(|(_, pod)| {
-                pod.label(LABEL_UNATTENDED) == Some(name) && LiveObject::is_ready(pod)
+                pod.label(LABEL_UNATTENDED) == Some(name) && pod.pod_state().passes_probe()
             });
             let silent = now.saturating_sub(last).max(0).unsigned_abs();
             let schedules = stack.backups.values().flat_map(|backup| {

@@ -1,8 +1,7 @@
 //! The advice for an unfinished upgrade: the way forward and the way back.
 
 use db_engine::cluster::version_numbers;
-use tsinfra_model::diagnosis::pod::{is_crashing, why_pod_not_ready};
-use tsinfra_model::observed::LiveObject;
+use tsinfra_model::diagnosis::pod::why_pod_not_ready;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::invocation::{Invocation, kubectl};
 use tsinfra_model::plan::upgrade::UpgradeProgress;
@@ -55,14 +54,14 @@ fn failing_member(
 ) -> Option<String> {
     cluster.members().find_map(|member| {
         let (name, pod) = (&member.key.name, member.pod?);
-        let has_node = member.node.is_some() && member.live_node().is_none_or(LiveObject::is_ready);
+        let has_node = member.node_condition().is_some_and(|node| !node.is_down());
         if upgrade.is_behind(name) || !has_node {
             return None;
         }
         let why = why_pod_not_ready(&member.key, pod, observed)?.why;
         let (what, arguments) = match upgrade::started_version(pod) {
             None => ("events", format!("describe pod {name}")),
-            Some(_) if is_crashing(pod) => ("log", format!("logs {name} --previous")),
+            Some(_) if pod.pod_state().has_crashed() => ("log", format!("logs {name} --previous")),
             Some(_) => ("log", format!("logs {name}")),
         };
         let command = kubectl(&connection(stack), &stack.namespace, &arguments);

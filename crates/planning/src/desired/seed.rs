@@ -3,7 +3,7 @@
 //! cluster, so it contacts a peer until it has rejoined.
 
 use db_engine::drivers::driver;
-use db_engine::engine::{MemberState, Topology, host};
+use db_engine::engine::{Topology, host};
 use serde_json::{Value, json};
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -99,9 +99,7 @@ pub fn temporary_seed_address(
             let voters = topology.voters.iter();
             let mut others =
                 voters.filter(|(address, _)| !own.contains(*address) && !is_surplus(address));
-            others
-                .find(|(_, voter)| voter.state == MemberState::Running)
-                .map(|(address, _)| address.clone())
+            others.find(|(_, voter)| voter.is_active()).map(|(address, _)| address.clone())
         }
     }
 }

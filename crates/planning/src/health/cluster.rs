@@ -2,8 +2,9 @@
 //! sync.
 
 use tsinfra_model::backup::parse_time;
+use tsinfra_model::diagnosis::pod_state::readiness_changed_at;
+use tsinfra_model::observed::DatabaseView;
 use tsinfra_model::observed::shutdown::Shutdown;
-use tsinfra_model::observed::{DatabaseView, LiveObject};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::wording::summarize_names;
 
@@ -40,7 +41,7 @@ pub fn rejected_login(survey: &StackSurvey) -> Option<String> {
     survey.model().clusters.iter().find_map(|cluster| {
         let why = cluster.outage.filter(|why| why.is_login_rejected())?;
         let (address, fix) = (&cluster.address, cluster.database.login_fix());
-        let is_up = cluster.members().all(|member| member.is_serving());
+        let is_up = cluster.members().all(|member| member.has_ready_pod());
         is_up
             .then(|| format!("The database of {address} runs, but rejects the login: {why}. {fix}"))
     })
@@ -72,11 +73,14 @@ pub fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> {
         let groups: Vec<&str> = topology.leaderless.iter().map(String::as_str).collect();
         return Some(format!("Writes to {address} can fail: {}", summarize_names(&groups)));
     }
-    let changed = cluster.members().filter_map(|member| readiness_changed(member.pod?)).max();
+    let changed = cluster
+        .members()
+        .filter_map(|member| parse_time(readiness_changed_at(member.pod?.as_pod())?))
+        .max();
     let is_recent =
         changed.zip(parse_time(now)).is_some_and(|(at, now)| now - at < CATCH_UP_SECONDS);
     // A pod that is not ready is the better explanation.
-    let is_unexplained = !is_recent && cluster.members().all(|member| member.is_serving());
+    let is_unexplained = !is_recent && cluster.members().all(|member| member.has_ready_pod());
     let elected =
         topology.leader_since.as_deref().and_then(parse_time).filter(|_| changed.is_some());
     let age = elected.zip(parse_time(now)).map(|(at, now)| now - at);
@@ -88,9 +92,4 @@ pub fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> {
     }
     let unsynced = topology.out_of_sync.first().filter(|_| is_unexplained)?;
     Some(format!("The replicas of {address} are not in sync: {unsynced}"))
-}
-
-/// Returns the Unix time at which the pod's `Ready` condition last changed.
-fn readiness_changed(pod: &LiveObject) -> Option<i64> {
-    parse_time(pod.condition("Ready")?.get("lastTransitionTime")?.as_str()?)
 }

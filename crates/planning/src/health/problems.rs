@@ -1,6 +1,6 @@
 //! Finds problems with a stack's members and databases in the observed state.
 
-use db_engine::engine::{MemberState, host};
+use db_engine::engine::host;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -78,7 +78,7 @@ fn cluster_problems(
     for (address, entry) in listed.filter(|(address, _)| !cluster.declares(address)) {
         let is_blocked =
             topology.is_some_and(|topology| topology.blocked_removals.contains(address));
-        if entry.state == MemberState::Unknown || is_blocked {
+        if !entry.is_reachable() || is_blocked {
             let pod = ObjectKey::namespaced(Kind::Pod, &survey.stack.namespace, host(address));
             let why = format!("The database reports {} as {}", pod.name, entry.status);
             found.push(HealthProblem::lasting(Some(pod), why));
@@ -98,7 +98,7 @@ fn deletion_problem(member: &MemberModel<'_>, survey: &StackSurvey) -> Option<He
         let claim = &storage.key.name;
         match ClaimDiagnosis::new(&survey.observed, &storage.key, storage.claim?).condition {
             ClaimCondition::Deleting
-                if member.is_serving() && !survey.desired.names.is_log_claim(&storage.key) =>
+                if member.has_ready_pod() && !survey.desired.names.is_log_claim(&storage.key) =>
             {
                 Some(format!(
                     "Risk of data loss: PVC {claim} is being deleted while pod {pod} uses it. The \
@@ -132,6 +132,8 @@ fn member_problem(member: &MemberModel<'_>) -> Option<HealthProblem> {
         | MemberCondition::ReadOnly { .. }
         | MemberCondition::Orphaned
         | MemberCondition::Unknown => None,
+        // `degraded` reports a voter that is still out of sync after its time to catch up.
+        MemberCondition::NotVoting { .. } => None,
         MemberCondition::VolumeLost => Some(lasting(format!(
             "{name} has a new, empty volume, but the database still expects the member that used \
              the old volume"

@@ -108,12 +108,13 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
 pub fn of_member(pool: &PoolModel<'_>, member: &MemberModel<'_>) -> Option<Concern> {
     match member.condition() {
         MemberCondition::RestartingOften(crash) => Some(after_crash(pool, &member.key, crash)),
-        MemberCondition::ReadOnly { status, replicas } => {
+        MemberCondition::ReadOnly { status, replicas, .. } => {
             Some(read_only(pool, &member.key, status, replicas))
         }
         // The rules for members that are down or changing cover these.
         MemberCondition::Serving
         | MemberCondition::Orphaned
+        | MemberCondition::NotVoting { .. }
         | MemberCondition::Leaving { .. }
         | MemberCondition::Unreachable { .. }
         | MemberCondition::Joining

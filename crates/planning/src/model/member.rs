@@ -4,7 +4,6 @@ use std::ops::Deref;
 
 use db_engine::cluster::VolumeContent;
 use db_engine::engine::{TopologyMember, host};
-use tsinfra_model::diagnosis::member::MemberAvailability;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling::zone_of_volume;
 use tsinfra_model::names;
@@ -112,17 +111,6 @@ impl<'a> MemberModel<'a> {
     pub fn claim(&self, content: VolumeContent) -> Option<(&'a ObjectKey, &'a LiveObject)> {
         let names = self.observed.names();
         self.claims.iter().copied().find(|(key, _)| names.content_of_claim(key) == Some(content))
-    }
-
-    /// True if the database lists the member, but cannot reach it.
-    pub fn is_unreachable(&self) -> bool {
-        let listing = self.topology.zip(self.listed);
-        listing.is_some_and(|(topology, (address, _))| topology.is_unreachable(address))
-    }
-
-    /// True if the pod serves, and the database reports the member as running and reachable.
-    pub fn is_healthy(&self) -> bool {
-        self.condition().availability() == MemberAvailability::Available && !self.is_unreachable()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::engine::{MemberState, TopologyMember, host};
+use db_engine::engine::{TopologyMember, host};
 use db_engine::replication::{LinkState, links};
 use tsinfra_model::inventory::UncleanStop;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK};
@@ -39,7 +39,7 @@ pub fn lag(observed: &Observed, database: &DatabaseScope) -> Option<Lag> {
     let omits_member = topology.members.values().any(TopologyMember::is_down_with_replicas);
     let mut lag = Lag { omits_member, ..Lag::default() };
     for (address, member) in &topology.members {
-        if member.state == MemberState::ReadOnly && reports.contains_key(host(address)) {
+        if member.is_read_only() && reports.contains_key(host(address)) {
             lag.unknown.push(format!(
                 "{} is {}, and falls behind with every write",
                 host(address),

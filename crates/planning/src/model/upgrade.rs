@@ -51,7 +51,7 @@ pub fn towards(
         let record = cluster.state?.upgrade.as_ref().filter(|record| {
             !record.is_finished && version_numbers(&record.to) == version_numbers(to)
         })?;
-        cluster.members().find(|member| !member.is_serving())?;
+        cluster.members().find(|member| !member.has_ready_pod())?;
         &record.from
     };
     let mut started = pods().filter_map(|(_, pod)| possibly_started_version(pod));

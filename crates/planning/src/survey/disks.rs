@@ -10,7 +10,7 @@ use super::StackSurvey;
 pub async fn read(world: &dyn World, survey: &mut StackSurvey) -> Result<(), ReadError> {
     let mut scope = ReadScope::default();
     for cluster in &survey.model().clusters {
-        for member in cluster.members().filter(|member| member.is_serving()) {
+        for member in cluster.members().filter(|member| member.has_ready_pod()) {
             scope.mounts.extend(member.claims.iter().filter_map(|(claim, _)| {
                 Some(((*claim).clone(), VolumeMount::find(member.pod?, claim)?))
             }));

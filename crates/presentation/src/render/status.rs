@@ -100,7 +100,7 @@ impl MemberRow {
             pod,
             node: member.node.unwrap_or("-").to_owned(),
             zone: member.zone().or_else(|| member.volume_zone()).map(str::to_owned),
-            is_healthy: member.is_healthy() && member.condition() == MemberCondition::Serving,
+            is_healthy: member.condition() == MemberCondition::Serving,
             claim: claims(member, observed),
             disks: disks.of(pool, member),
             database,

@@ -11,6 +11,7 @@ use super::controllers::nodes;
 use super::databases;
 use super::databases::SimMember;
 use super::fault_state::{DatabaseFault, FaultTarget, InjectedFaults};
+use super::values::has_ready_condition;
 use super::values::{items_mut, node_name};
 
 impl SimCluster {
@@ -55,7 +56,10 @@ impl SimCluster {
     /// Makes a member's process stop responding while its container keeps running. Only a restart
     /// ends the fault.
     pub fn hang(&mut self, pod: &ObjectKey) {
-        let Some(live) = self.get_shared(pod).filter(|live| live.is_ready()) else { return };
+        let Some(live) = self.get_shared(pod).filter(|live| has_ready_condition(&live.value))
+        else {
+            return;
+        };
         databases::notify_killed(self, pod, &live.value);
         databases::notify_exited(self, pod, &live.value);
         nodes::fail_readiness(self, pod);

@@ -59,7 +59,9 @@ impl PodFixture {
         }
         self.voters_checked.set(Instant::now());
         let pods = self.client.objects(Kind::Pod);
-        let unready = pods.iter().find(|(key, pod)| key.name.contains("config") && !pod.is_ready());
+        let unready = pods
+            .iter()
+            .find(|(key, pod)| key.name.contains("config") && !pod.pod_state().passes_probe());
         let started = unready
             .and_then(|(_, pod)| pod.text("/status/containerStatuses/0/state/running/startedAt"));
         let started = started.and_then(|it| it.parse::<jiff::Timestamp>().ok());

@@ -82,8 +82,9 @@ impl PodFixture {
     fn time_until_in_sync(&self, member: &str, stop: impl FnOnce()) -> Duration {
         let container = || {
             let pods = self.client.objects(Kind::Pod);
-            let (_, pod) =
-                pods.into_iter().find(|(key, pod)| key.name == member && pod.is_serving())?;
+            let (_, pod) = pods
+                .into_iter()
+                .find(|(key, pod)| key.name == member && pod.pod_state().serves())?;
             pod.text("/status/containerStatuses/0/containerID").map(str::to_owned)
         };
         let (old, started) = (container(), Instant::now());

@@ -114,7 +114,8 @@ impl PodFixture {
             assert!(!apply.is_finished(), "{member} did not become ready");
             pause(Duration::from_millis(100));
         };
-        let (created, ready) = (time_until(|_| true), time_until(LiveObject::is_ready));
+        let (created, ready) =
+            (time_until(|_| true), time_until(|pod| pod.pod_state().passes_probe()));
         let (run, total) = apply.join().expect("the apply ends");
         let run = self.assert_success("scaled out", &["apply"], run);
         let added = (total - (ready - created)).as_secs_f64();

@@ -81,7 +81,7 @@ fn terminating_pod_counts_as_down() {
     apply_all(&world, &two_pools(0));
     let change = plan_edited(&world, &two_pools(1), PlanPurpose::Apply, |observed| {
         let pod = within(Kind::Pod, "alpha-hot-0");
-        assert!(observed.objects[&pod].is_ready());
+        assert!(observed.objects[&pod].pod_state().passes_probe());
         value(observed, &pod)["metadata"]["deletionTimestamp"] = json!("t");
     });
     let rejoin = id("join/alpha/hot/broken");

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::backup::{ExportMethod, ExportUnit, FileExport};
-use db_engine::engine::{MemberState, Topology, host};
+use db_engine::engine::{Topology, host};
 use db_engine::replication::CatchUp;
 use futures_util::future::try_join_all;
 use tsinfra_model::backup::catalog::Catalog;
@@ -58,9 +58,8 @@ async fn export(
     unchecked: &BTreeSet<String>,
 ) -> Result<Vec<ExportUnit>, StepOutcome> {
     let (topology, units) = read_units(run, engine, manifest).await?;
-    let is_writable = |address: &&String| {
-        topology.members.get(*address).is_some_and(|member| member.state == MemberState::Running)
-    };
+    let is_writable =
+        |address: &&String| topology.members.get(*address).is_some_and(|member| member.is_active());
     if let Some(address) = unchecked.iter().find(is_writable) {
         return Err(failed(format!(
             "{} became writable during the cut, and may lack rows",
@@ -119,7 +118,7 @@ async fn read_units(
     for (address, member) in &mut topology.members {
         // A member that has recovered since the plan has no Job.
         if manifest.down_members.contains(host(address)) {
-            member.state = MemberState::Unknown;
+            member.assume_unreachable();
         }
     }
     for before in run.members() {
@@ -157,7 +156,7 @@ async fn await_replicas(run: TaskRun<'_>) -> Result<ReplicaCheck, StepOutcome> {
     let poll = async |is_last: bool| {
         let (topology, observed) = databases::observe(run).await?;
         let mut members = topology.members;
-        members.retain(|_, member| member.state == MemberState::ReadOnly);
+        members.retain(|_, member| member.is_read_only());
         let read_only = members.into_keys().collect();
         Ok(match catch_up::check_lag(run.context, Some(all), &observed, &mut replicas).await {
             Ok(None) => Polled::Ready(ReplicaCheck { is_in_sync: true, read_only }),

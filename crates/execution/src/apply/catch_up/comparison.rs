@@ -11,7 +11,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::{Replication, host};
 use db_engine::replication::comparison::{ComparisonVerdict, ReplicaComparison, ReplicaGap, Round};
 use db_engine::statement::Answer;
-use db_engine::topology::{DataGroup, MemberState};
+use db_engine::topology::DataGroup;
 use futures_util::future::join_all;
 use tsinfra_model::backup::request::{DataRequest, DataResponse};
 use tsinfra_model::observed::{DatabaseScope, Observed};
@@ -77,10 +77,7 @@ impl Comparisons {
         // A read-only member rejects replicated writes. The senders keep those writes, and send
         // them to a new replica too.
         let is_read_only = |address: &String| {
-            topology
-                .members
-                .get(address)
-                .is_some_and(|member| member.state == MemberState::ReadOnly)
+            topology.members.get(address).is_some_and(|member| member.is_read_only())
         };
         groups.retain(|_, group| {
             group.holders.retain(|address| !is_read_only(address));

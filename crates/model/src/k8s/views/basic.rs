@@ -26,9 +26,11 @@ view! {
         annotations: Option<&'a Value> = "/metadata/annotations",
         finalizers: ListItems<'a, &'a Value> = "/metadata/finalizers",
         owners: ListItems<'a, &'a Value> = "/metadata/ownerReferences",
-        conditions: ListItems<'a, &'a Value> = "/status/conditions",
         /// Returns the entries of a Secret or a ConfigMap.
         data: Option<&'a Value> = "/data",
+    }
+    diagnosed {
+        conditions: ListItems<'a, &'a Value> = "/status/conditions",
     }
 }
 
@@ -38,7 +40,7 @@ impl<'a> ObjectView<'a> {
     }
 
     /// Returns the status condition of this type, whatever its status.
-    pub fn condition(self, name: &str) -> Option<&'a Value> {
+    pub(crate) fn condition(self, name: &str) -> Option<&'a Value> {
         self.conditions().find(|condition| condition["type"] == name)
     }
 }

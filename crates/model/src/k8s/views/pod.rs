@@ -216,23 +216,25 @@ view! {
 view! {
     ContainerStatusView {
         name: Option<&'a str> = "/name",
-        restarts: Option<i64> = "/restartCount",
         /// Returns whether the startup probe has succeeded.
         has_started: bool = "/started",
-        is_ready: bool = "/ready",
         running: Option<&'a Value> = "/state/running",
         started_at: Option<&'a str> = "/state/running/startedAt",
-        waiting_reason: Option<&'a str> = "/state/waiting/reason",
-        waiting_message: Option<&'a str> = "/state/waiting/message",
         termination: Option<&'a Value> = "/state/terminated",
         last_termination: Option<&'a Value> = "/lastState/terminated",
+    }
+    diagnosed {
+        restarts: Option<i64> = "/restartCount",
+        is_ready: bool = "/ready",
+        waiting_reason: Option<&'a str> = "/state/waiting/reason",
+        waiting_message: Option<&'a str> = "/state/waiting/message",
         last_exit_code: Option<i64> = "/lastState/terminated/exitCode",
     }
 }
 
 impl ContainerStatusView<'_> {
     /// True if the container's previous run ended because it ran out of memory.
-    pub fn was_oom_killed(self) -> bool {
+    pub(crate) fn was_oom_killed(self) -> bool {
         self.last_termination().is_some_and(|end| end["reason"] == "OOMKilled")
     }
 }

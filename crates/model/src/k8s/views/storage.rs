@@ -14,8 +14,10 @@ view! {
         class_name: Option<&'a str> = "/spec/storageClassName",
         access_modes: ListItems<'a, &'a Value> = "/spec/accessModes",
         request: Option<&'a str> = REQUEST,
-        phase: Option<&'a str> = "/status/phase",
         capacity: Option<&'a str> = "/status/capacity/storage",
+    }
+    diagnosed {
+        phase: Option<&'a str> = "/status/phase",
         /// Returns the size that the resizer last attempted.
         allocated: Option<&'a str> = "/status/allocatedResources/storage",
         resize_status: Option<&'a str> = "/status/allocatedResourceStatuses/storage",
@@ -39,6 +41,8 @@ view! {
         /// only one.
         first_node: Option<&'a str> =
             "/spec/nodeAffinity/required/nodeSelectorTerms/0/matchExpressions/0/values/0",
+    }
+    diagnosed {
         phase: Option<&'a str> = "/status/phase",
         phase_since: Option<&'a str> = "/status/lastPhaseTransitionTime",
         message: Option<&'a str> = "/status/message",

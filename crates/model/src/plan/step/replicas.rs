@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
-use db_engine::engine::{MemberState, Topology};
+use db_engine::engine::Topology;
 use db_engine::topology::FollowerProgress;
 
 use super::{Action, Expect, Step, StepId, StepName, Until};
@@ -152,7 +152,7 @@ impl GroupSelection<'_> {
         let is_gone = |address: &String| {
             let member = topology.members.get(address);
             self.selector == GroupSelector::Removal(address)
-                && member.is_none_or(|member| member.state == MemberState::Unknown)
+                && member.is_none_or(|member| !member.is_reachable())
         };
         if !self.moves_replicas() {
             return BTreeSet::new();

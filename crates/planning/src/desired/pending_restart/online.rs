@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{self, ANNOTATION_ONLINE_REVISIONS, ObjectKey};
 use tsinfra_model::k8s::views::{PodView, StatefulSetView};
+use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Cluster;
 
@@ -45,8 +46,7 @@ impl OnlineChanges {
             .get(set)
             .filter(|set| set.has_observed_generation() && !set.has_rolling_update());
         let container = live.and_then(|live| live.as_set().template().main_container());
-        let (Some(container), Some(topology)) = (container, observed.topology(&cluster.name))
-        else {
+        let (Some(container), Some(_)) = (container, observed.topology(&cluster.name)) else {
             return Self::default();
         };
         let mut changed = values(cluster, StatefulSetView(manifest).template());
@@ -56,11 +56,10 @@ impl OnlineChanges {
                 .variable(name)
                 .is_none_or(|variable| variable.value().is_some_and(|old| old != *value))
         });
-        let is_running = |(key, pod): (&ObjectKey, &LiveObject)| {
-            pod.is_serving()
-                && topology
-                    .on_host(&key.name)
-                    .is_some_and(|(address, _)| topology.running(address).is_ok())
+        let is_running = |(key, _): (&ObjectKey, &LiveObject)| {
+            let member =
+                names::ordinal(key).map(|ordinal| observed.member(&cluster.name, set, ordinal));
+            member.is_some_and(|member| member.is_in_service())
         };
         if changed.is_empty() || !observed.pods_of(set).all(is_running) {
             return Self::default();

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use tsinfra_model::diagnosis::affinity::node_of_volume;
+use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling::{self, NodeMismatch};
 use tsinfra_model::k8s::views::{PodView, StatefulSetView};
@@ -213,7 +214,9 @@ impl<'a> PoolLayout<'a> {
             self.broken_rule(node).is_some_and(|rule| rule.level == Spread::Node)
         };
         self.members.iter().find(|member| {
-            if member.is_new() || !member.pod.is_some_and(LiveObject::is_unschedulable) {
+            if member.is_new()
+                || !member.pod.is_some_and(|pod| pod.pod_state() == PodState::Unschedulable)
+            {
                 return false;
             }
             let mut nodes = self.eligible_nodes().filter(|node| member.reaches(node)).peekable();

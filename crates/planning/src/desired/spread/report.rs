@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use db_engine::drivers::driver;
-use db_engine::engine::MemberState;
 use tsinfra_model::k8s::object::{LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::observed::{LiveObject, Observed};
@@ -77,14 +76,14 @@ fn is_settled(
         let both = desired.objects.get(set).zip(observed.objects.get(set));
         both.is_some_and(|(wanted, live)| {
             live.is_fully_ready(pool.replicas().into()) && wanted.changed_fields(live).is_empty()
-        }) && observed.pods_of(set).all(|(_, pod)| pod.is_serving())
+        }) && observed.pods_of(set).all(|(_, pod)| pod.pod_state().serves())
             && observed.claims_of(set).all(|(_, claim)| !claim.is_terminating())
     };
     let members: usize = cluster.pools.iter().map(|pool| pool.addresses.len()).sum();
-    observed.topology(name).is_some_and(|topology| {
-        topology.members.len() == members
-            && topology.members.values().all(|member| member.state == MemberState::Running)
-    }) && cluster.pools.iter().all(is_unchanged)
+    observed
+        .topology(name)
+        .is_some_and(|topology| topology.members.len() == members && topology.all_running())
+        && cluster.pools.iter().all(is_unchanged)
 }
 
 /// Returns the warnings about crowded members, and about members whose database does not know their

@@ -9,6 +9,7 @@ use db_engine::placement::layout::RegionKind;
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::replication::{Gauges, LinkState, links};
 use tsinfra_model::diagnosis::member::{MemberAvailability, MemberCondition};
+use tsinfra_model::diagnosis::node::NodeCondition;
 use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
 use tsinfra_model::k8s::object::{Kind, LABEL_SERVES, ObjectKey};
 use tsinfra_model::observed::replication::holders;
@@ -185,10 +186,10 @@ fn placement<'a>(
 
 /// True if the pod serves, and neither its Node's status nor the database contradicts that.
 fn is_up(member: &MemberModel<'_>) -> bool {
-    let node_ready = member.live_node().and_then(|node| node.condition("Ready"));
-    member.condition().availability() != MemberAvailability::Down
-        && node_ready.is_none_or(|ready| ready["status"] == "True")
-        && !member.is_unreachable()
+    let condition = member.condition();
+    condition.availability() != MemberAvailability::Down
+        && !matches!(condition, MemberCondition::NotVoting { .. })
+        && !member.node_condition().is_some_and(NodeCondition::is_down)
 }
 
 fn unknown_zone(observed: &Observed, members: &[DeployedMember<'_>]) -> Option<String> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
-use db_engine::engine::{MemberState, host};
+use db_engine::engine::host;
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 use tsinfra_model::wording::count;
 
@@ -137,7 +137,7 @@ pub fn joined_step(
         let is_kept = |id: i64| pool.engine().cancel_removal(id).is_some();
         let is_departing = |address: &&String| {
             let member = topology.members.get(*address);
-            member.is_some_and(|member| member.state == MemberState::Leaving && !is_kept(member.id))
+            member.is_some_and(|member| member.is_draining() && !is_kept(member.id))
         };
         let departing: Vec<&str> =
             addresses.iter().filter(is_departing).map(|address| host(address)).collect();

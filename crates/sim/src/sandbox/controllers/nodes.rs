@@ -451,8 +451,9 @@ fn write_status(
         }
         status
     });
-    let unchanged =
-        live.condition("Ready").filter(|condition| condition["status"] == status_of(ready));
+    let unchanged = list(&live.value, "/status/conditions")
+        .iter()
+        .find(|condition| condition["type"] == "Ready" && condition["status"] == status_of(ready));
     let ready_since =
         unchanged.and_then(|condition| condition["lastTransitionTime"].as_str()).unwrap_or(&now);
     let mut status = json!({

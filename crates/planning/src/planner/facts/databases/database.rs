@@ -77,8 +77,9 @@ pub fn foreign_cluster_id<'a>(input: &PlanInput<'_>, claim: &'a LiveObject) -> O
 /// database that is only temporarily unresponsive therefore counts as queryable.
 pub fn is_queryable(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     reported_id(input.observed, cluster.name).is_some()
-        || serving_pods(input, cluster)
-            .any(|(_, pod)| pod.is_ready() || cluster.engine.info().responds_before_ready)
+        || serving_pods(input, cluster).any(|(_, pod)| {
+            pod.pod_state().passes_probe() || cluster.engine.info().responds_before_ready
+        })
 }
 
 /// Returns the pods of all pools except control pools.

@@ -2,7 +2,7 @@
 
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
-use db_engine::engine::{MemberState, Topology, Unsupported};
+use db_engine::engine::{Topology, Unsupported};
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
@@ -58,10 +58,10 @@ impl<'a> DeadMember<'a> {
         let claims = self.claims(input);
         let is_force_removed =
             claims.iter().any(|(_, live)| live.label(LABEL_FORCE_REMOVED).is_some());
-        let is_ready = pod.is_some_and(LiveObject::is_ready);
+        let is_ready = pod.is_some_and(|pod| pod.pod_state().passes_probe());
         let had_joined = self.member.claim_with_member_id().is_some();
         match member {
-            Some(member) if is_ready && member.state == MemberState::Running => {
+            Some(member) if is_ready && member.is_active() => {
                 return Ok(ReplacementStatus::Running);
             }
             // The member was removed, so the running pod is no longer part of the database.

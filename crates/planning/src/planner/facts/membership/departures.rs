@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use db_engine::engine::{MemberState, Topology};
+use db_engine::engine::Topology;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
@@ -158,8 +158,7 @@ impl<'a> ShrinkingPool<'a> {
     ) -> Result<DepartingMember, DepartureError> {
         let pod = self.pod(ordinal);
         let address = members::address(input.stack, &self.desired.stateful_set.name, ordinal);
-        let is_running =
-            topology.members.get(&address).is_some_and(|entry| entry.state == MemberState::Running);
+        let is_running = topology.members.get(&address).is_some_and(|entry| entry.is_active());
         if is_running || input.observed.objects.contains_key(&pod) {
             return Err(DepartureError::StoppedEarly(pod));
         }
@@ -178,11 +177,12 @@ impl<'a> ShrinkingPool<'a> {
         let listed = match topology.members.get(&address) {
             None => None,
             Some(member) => {
-                let removal = match member.state {
-                    MemberState::Leaving => None,
-                    _ => Some(self.removal(input, topology, &address, &pod)?),
+                let removal = if member.is_draining() {
+                    None
+                } else {
+                    Some(self.removal(input, topology, &address, &pod)?)
                 };
-                let is_down = member.state != MemberState::Running;
+                let is_down = !member.is_active();
                 let down_status = is_down.then(|| member.status.clone());
                 Some(ListedMember { id: member.id, regions: member.regions, down_status, removal })
             }
@@ -330,9 +330,9 @@ impl ShrinkingPool<'_> {
                     topology.members.insert(member.address.clone(), future_member(pool));
                 } else if member.is_joining()
                     && let Some(entry) = topology.members.get_mut(member.address)
-                    && entry.state == MemberState::Unknown
+                    && !entry.is_reachable()
                 {
-                    entry.state = MemberState::Running;
+                    entry.assume_running();
                 }
             }
         }

@@ -50,13 +50,6 @@ impl<'a> LivePool<'a> {
     pub fn address(&self, input: &PlanInput<'_>, member: &Member<'_>) -> String {
         members::address(input.stack, &self.key.name, member.ordinal)
     }
-
-    /// True if a member's pod is ready and the database reports the member as running.
-    pub fn serves(&self, input: &PlanInput<'_>, member: &Member<'_>) -> bool {
-        let address = self.address(input, member);
-        member.is_serving()
-            && self.cluster.topology.is_some_and(|topology| topology.running(&address).is_ok())
-    }
 }
 
 /// True if the node of a member's pod or of one of its volumes is down.

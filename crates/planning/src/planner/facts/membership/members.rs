@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
-use db_engine::engine::{MemberState, Topology, TopologyMember, host};
+use db_engine::engine::{Topology, TopologyMember, host};
 use tsinfra_model::k8s::object::{
     ANNOTATION_DATABASE, ANNOTATION_MEMBER, FIELD_MANAGER, LABEL_DOMAIN, ObjectKey,
 };
@@ -26,15 +26,7 @@ pub const DOMAIN_CONTROL: &str = "control";
 
 /// Returns a placeholder for a future member of a pool. It has no ID yet.
 pub fn future_member(pool: &DesiredPool) -> TopologyMember {
-    TopologyMember {
-        id: -1,
-        kind: pool.title.to_owned(),
-        state: MemberState::Running,
-        status: "Running".to_owned(),
-        regions: 0,
-        regions_max: pool.role.stores_data().then_some(u64::MAX),
-        since: None,
-    }
+    TopologyMember::expected(pool.title, pool.role.stores_data().then_some(u64::MAX))
 }
 
 /// Returns the topology at the start of a scale-in. By then, every member that the plan creates, or
@@ -58,15 +50,15 @@ pub fn with_future_members<'a>(
         };
         for address in pool.addresses.iter().filter(is_created) {
             let new = future_member(pool);
-            let member = topology.members.entry(address.clone()).or_insert_with(|| new.clone());
-            (member.state, member.status) = (new.state, new.status);
+            let member = topology.members.entry(address.clone()).or_insert(new);
+            member.assume_running();
         }
     }
     topology
 }
 
 pub fn is_ready(input: &PlanInput<'_>, pod: &ObjectKey) -> bool {
-    input.observed.objects.get(pod).is_some_and(LiveObject::is_ready)
+    input.observed.objects.get(pod).is_some_and(|pod| pod.pod_state().passes_probe())
 }
 
 /// Returns whether all members of a pool exist and are Ready, and none needs a restart.
@@ -228,8 +220,7 @@ pub fn decommissioning<'a>(input: &PlanInput<'_>, pool: &PoolModel<'a>) -> BTree
             members::address(input.stack, &pool.stateful_set.name, ordinal) == *address
         })
     };
-    let decommissioning =
-        topology.members.iter().filter(|(_, member)| member.state == MemberState::Leaving);
+    let decommissioning = topology.members.iter().filter(|(_, member)| member.is_draining());
     decommissioning.map(|(address, _)| address).filter(|address| is_surplus(address)).collect()
 }
 
@@ -261,5 +252,7 @@ pub fn pool_bytes(input: &PlanInput<'_>, pool: &DesiredPool) -> u64 {
 /// down its StatefulSet. The plan starts them again.
 pub fn has_stopped_members(pool: &PoolModel<'_>) -> bool {
     let mut stopped = pool.members.iter().skip(usize::try_from(pool.live_replicas()).unwrap_or(0));
-    stopped.any(|member| member.entry.is_some() && !member.pod.is_some_and(LiveObject::is_ready))
+    stopped.any(|member| {
+        member.entry.is_some() && !member.pod.is_some_and(|pod| pod.pod_state().passes_probe())
+    })
 }

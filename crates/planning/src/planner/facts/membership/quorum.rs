@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::engine::{MemberState, Topology, host};
+use db_engine::engine::{Topology, host};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
@@ -19,7 +19,7 @@ use crate::planner::input::PlanInput;
 pub fn not_running(cluster: &ClusterModel<'_>, pool: &DesiredPool) -> Option<BTreeSet<String>> {
     let topology = cluster.topology?;
     let is_down = |address: &&String| {
-        topology.members.get(*address).is_some_and(|member| member.state != MemberState::Running)
+        topology.members.get(*address).is_some_and(|member| !member.is_active())
     };
     let addresses = cluster.quorum_peers(pool).flat_map(|peer| &peer.addresses);
     Some(addresses.filter(is_down).map(|address| host(address).to_owned()).collect())
@@ -39,7 +39,7 @@ pub fn members_to_restore(
         names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) >= replicas)
     });
     let is_down = |address: &&String| {
-        topology.members.get(*address).is_some_and(|member| member.state != MemberState::Running)
+        topology.members.get(*address).is_some_and(|member| !member.is_active())
     };
     scaled_down.filter(is_down).map(|address| host(address).to_owned()).collect()
 }
@@ -91,8 +91,9 @@ pub fn not_ready(input: &PlanInput<'_>, pool: &DesiredPool, live: &LiveObject) -
     let replicas = live.as_set().replicas().unwrap_or(0);
     let pods = (0..u32::try_from(replicas).unwrap_or(0))
         .map(|ordinal| names::pod(&pool.stateful_set, ordinal));
-    let is_ready =
-        |pod: &ObjectKey| input.observed.objects.get(pod).is_some_and(LiveObject::is_serving);
+    let is_ready = |pod: &ObjectKey| {
+        input.observed.objects.get(pod).is_some_and(|pod| pod.pod_state().serves())
+    };
     pods.filter(|pod| !is_ready(pod)).map(|pod| pod.name).collect()
 }
 

@@ -3,6 +3,7 @@
 use db_engine::cluster::Role;
 use serde_json::Value;
 use tsinfra_model::diagnosis::affinity::{node_of_claim, node_of_volume};
+use tsinfra_model::diagnosis::node::NodeCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
@@ -24,16 +25,22 @@ pub enum PodNodeState {
 
 pub fn node_state(input: &PlanInput<'_>, pod: &LiveObject) -> PodNodeState {
     let Some(node) = pod.as_pod().node_name() else { return PodNodeState::Unscheduled };
-    match input.observed.node(node) {
-        Some(live) if !live.is_some_and(LiveObject::is_ready) => PodNodeState::Down,
-        _ => PodNodeState::Ready,
+    if NodeCondition::named(input.observed, node).is_down() {
+        PodNodeState::Down
+    } else {
+        PodNodeState::Ready
     }
 }
 
 /// Returns whether a node is `NotReady` or deleted. False if no nodes were observed.
 fn is_node_down(input: &PlanInput<'_>, node_name: &str) -> bool {
     let has_nodes = input.observed.of_kind(Kind::Node).next().is_some();
-    has_nodes && !input.observed.objects.nodes_named(node_name).any(|(_, live)| live.is_ready())
+    has_nodes
+        && input
+            .observed
+            .objects
+            .nodes_named(node_name)
+            .all(|(_, node)| NodeCondition::new(node).is_down())
 }
 
 /// Returns whether a PVC's volume is on a node that is `NotReady` or deleted.
@@ -75,15 +82,13 @@ pub fn has_node_local_volumes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bo
 /// because of failed nodes. Waiting would not restore those members, and nothing else needs them.
 pub fn has_quorum_despite_failed_nodes(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
     let members = input.model.pool(&pool.stateful_set).into_iter().flat_map(|pool| &pool.members);
-    let (ready, down): (Vec<_>, Vec<_>) = members.partition(|member| member.is_serving());
+    let (ready, down): (Vec<_>, Vec<_>) = members.partition(|member| member.has_ready_pod());
     pool.role == Role::Control
         && !down.is_empty()
         && ready.len() > down.len()
         && down.into_iter().all(|member| {
             // Once the Node object is deleted, Kubernetes starts the member elsewhere.
-
-            is_lost_with_node(input, pool, member.ordinal)
-                || member.live_node().is_some_and(|node| !node.is_ready())
+            is_lost_with_node(input, pool, member.ordinal) || member.failed_node().is_some()
         })
 }
 

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use tsinfra_model::diagnosis::affinity::node_of_volume;
+use tsinfra_model::diagnosis::node::NodeCondition;
 use tsinfra_model::k8s::object::LABEL_HOSTNAME;
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::k8s::views::{PodView, VolumeView};
@@ -70,5 +71,5 @@ pub fn find_node<'a>(observed: &'a Observed, name: &str) -> Option<&'a LiveObjec
 pub fn is_on_unready_node(input: &PlanInput<'_>, volume: &Value) -> bool {
     let directory = preparation::directory(volume);
     let node = directory.and_then(|directory| find_node(input.observed, &directory.node));
-    node.and_then(|node| node.condition("Ready")).is_some_and(|ready| ready["status"] != "True")
+    node.is_some_and(|node| NodeCondition::new(node).is_down())
 }

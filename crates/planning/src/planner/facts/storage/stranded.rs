@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::Role;
 use jiff::Timestamp;
+use tsinfra_model::diagnosis::volume::released_at;
 use tsinfra_model::k8s::object::{ANNOTATION_REBOUND, Kind, ObjectKey};
 use tsinfra_model::k8s::views::ClaimView;
 use tsinfra_model::observed::LiveObject;
@@ -46,10 +47,8 @@ impl StrandedVolume<'_> {
             || state.is_some_and(|state| state.stranded_volumes.contains(&self.key.name))
     }
 
-    /// `None` if the volume is not `Released`, or if Kubernetes is older than 1.29.
     pub fn released_at(&self) -> Option<Timestamp> {
-        let volume = self.live.as_volume();
-        volume.phase_since().filter(|_| volume.phase() == Some("Released"))?.parse().ok()
+        released_at(self.live)
     }
 }
 

@@ -7,7 +7,7 @@ use db_engine::engine::{Topology, TopologyPart, host};
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::summary::BackupSummary;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
-use tsinfra_model::diagnosis::member::MemberAvailability;
+use tsinfra_model::diagnosis::member::{MemberAvailability, MemberCondition};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::BackupSpec;
@@ -66,12 +66,13 @@ pub(super) fn storage_members(
                 MemberModel::named(input.observed, &cluster.database, address).condition();
             match condition.availability() {
                 MemberAvailability::Available => members.running.push(name),
-                // A member with a full disk, or one that is being drained, cannot export.
-                MemberAvailability::Limited if topology.running(address).is_ok() => {
-                    members.read_only.push(name.clone());
+                MemberAvailability::Limited => {
+                    if matches!(condition, MemberCondition::ReadOnly { .. }) {
+                        members.read_only.push(name.clone());
+                    }
                     members.running.push(name);
                 }
-                MemberAvailability::Limited
+                MemberAvailability::SourceOnly
                 | MemberAvailability::Unconfirmed
                 | MemberAvailability::Down => {
                     members.down.insert(name);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::ClusterSpec;
 use db_engine::database_change::{DatabaseChange, DatabaseCondition};
 use db_engine::drivers::driver;
-use db_engine::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
+use db_engine::engine::{Topology, TopologyMember, Unsupported, host};
 use db_engine::statement::Statement;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
@@ -65,7 +65,7 @@ pub fn defer_unsafe_changes(
     let is_declared =
         |address: &String| cluster.pools.iter().any(|pool| pool.addresses.contains(address));
     let is_lost = |(address, member): &(&String, &TopologyMember)| {
-        member.state == MemberState::Unknown && !is_declared(address)
+        !member.is_reachable() && !is_declared(address)
     };
     let lost = topology.members.iter().find(is_lost).filter(|_| topology.busy_reason().is_some());
     let is_down = |address: &&String| topology.running(address).is_err();
@@ -140,7 +140,7 @@ pub fn expected_topology(
         for address in &pool.addresses {
             let member =
                 topology.members.entry(address.clone()).or_insert_with(|| future_member(pool));
-            if member.id < 0 || restarts || member.state != MemberState::Running {
+            if member.id < 0 || restarts || !member.is_active() {
                 member.regions_max = max_regions;
             }
         }

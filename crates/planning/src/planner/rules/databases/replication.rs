@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::{Durability, Role};
 use db_engine::database_change::DatabaseChange;
-use db_engine::engine::{LagSource, MemberState, Topology, host};
+use db_engine::engine::{LagSource, Topology, host};
 use db_engine::replication::{UNDETECTED_STALLS, UNMETERED_WAIT};
 use tsinfra_model::observed::replication::{durability, lag_source};
 use tsinfra_model::plan::rule::Rule;
@@ -210,7 +210,7 @@ fn reachable_topology<'a>(cluster: &ClusterModel<'a>) -> Result<&'a Topology, Re
     let help = "recover all members first. Run `tsinfra status STACK` to see what is wrong";
     let topology =
         cluster.topology.ok_or_else(|| RefusalDraft::new("the database does not respond", help))?;
-    match topology.members.iter().find(|(_, member)| member.state != MemberState::Running) {
+    match topology.members.iter().find(|(_, member)| !member.is_active()) {
         Some((address, member)) => Err(RefusalDraft::new(
             format!(
                 "a repair requires all members to be running, but {} is {}",

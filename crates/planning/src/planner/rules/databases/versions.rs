@@ -141,7 +141,7 @@ pub fn check_version_changes(input: &PlanInput<'_>, model: &ClusterModel<'_>) ->
 /// is not refused, because the new release may be what fixes them.
 fn warn_unready_members(input: &PlanInput<'_>, model: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let unready = model.members().filter(|member| member.pod.is_some() && !member.is_serving());
+    let unready = model.members().filter(|member| member.pod.is_some() && !member.has_ready_pod());
     let names = Vec::from_iter(unready.map(|member| member.key.name.as_str()));
     let is_irreversible = |upgrade: UpgradeProgress| {
         !upgrade.has_begun() && upgrade.downgrade == DowngradeSupport::Unsupported

@@ -77,7 +77,7 @@ pub fn why_degraded(
         for member in &pool.members {
             if pool.replicas == 0 {
                 down.remove(member.key.name.as_str());
-            } else if !pool.serves(input, member) {
+            } else if !member.is_in_service() {
                 down.insert(&member.key.name);
             }
         }

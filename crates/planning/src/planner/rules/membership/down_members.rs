@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::engine::{MemberState, host};
+use db_engine::engine::host;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::selection::{ObjectOwners, Selection};
@@ -28,9 +28,7 @@ pub fn find(
                 && !targets.objects.contains(&pool.stateful_set)
         };
         for member in cluster.pools.iter().filter(is_left).flat_map(|pool| &pool.members) {
-            let serves = member.is_serving()
-                && cluster.topology.is_none_or(|topology| topology.running(member.address).is_ok());
-            if !serves && !targets.names.contains(member.key.name.as_str()) {
+            if member.is_out_of_service() && !targets.names.contains(member.key.name.as_str()) {
                 missing.insert(member.key.name.clone());
             }
         }
@@ -38,7 +36,7 @@ pub fn find(
         let lost = listed.filter(|(address, member)| {
             let removes_member =
                 |step: &Step| matches!(&step.until, Until::MemberRemoved { address: departing, .. } if departing == *address);
-            member.state == MemberState::Unknown
+            !member.is_reachable()
                 && !cluster.declares(address)
                 && selection.is_all()
                 && !plan.steps.values().any(removes_member)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
-use db_engine::engine::{MemberState, host};
+use db_engine::engine::host;
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::remedy::MemberFix;
@@ -94,7 +94,7 @@ fn report_member(
     member: &MemberModel<'_>,
 ) {
     let pod = &member.key;
-    let runs = member.entry.is_some_and(|entry| entry.state != MemberState::Unknown);
+    let runs = member.entry.is_some_and(|entry| entry.is_reachable());
     if runs || input.is_declared_lost(pod) {
         return;
     }
@@ -284,7 +284,7 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
 /// finishes its replacement.
 pub fn refuse_running_member(input: &PlanInput<'_>, plan: Plan) -> Plan {
     let Some(pod) = input.operation.replaced_pod() else { return plan };
-    let is_ready = input.observed.objects.get(pod).is_some_and(|live| live.is_serving());
+    let is_ready = input.observed.objects.get(pod).is_some_and(|live| live.pod_state().serves());
     let is_own =
         |claim: &ObjectKey| input.observed.names().member_of_claim(claim) == Some(&pod.name);
     // The new member of an interrupted replacement has no IDs on its PVCs yet.

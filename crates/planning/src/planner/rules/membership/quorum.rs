@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::engine::{MemberState, Topology, TopologyMember, host};
+use db_engine::engine::{Topology, TopologyMember, host};
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::observed::LiveObject;
@@ -143,7 +143,7 @@ pub fn restart_refusals(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
 fn refuse_during_drain(found: &mut Findings, pool: &PoolModel<'_>) -> bool {
     let Some(topology) = pool.topology else { return false };
     let mut members = topology.members.iter();
-    let draining = members.find(|(_, member)| member.state == MemberState::Leaving);
+    let draining = members.find(|(_, member)| member.is_draining());
     if let Some((address, member)) = draining {
         found.block(
             &pool.stateful_set,

@@ -108,7 +108,7 @@ pub fn refuse_rollout(input: &PlanInput<'_>, plan: &Plan) -> Option<Refusal> {
                  continue it with {}",
                 key.name
             ),
-            _ if pod.is_ready() && !is_requested => format!(
+            _ if pod.pod_state().passes_probe() && !is_requested => format!(
                 "a rollout is unfinished, and the restart would continue it with {}",
                 key.name
             ),

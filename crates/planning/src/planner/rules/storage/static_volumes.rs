@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{Kind, NO_PROVISIONER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::expansion::bytes;
@@ -85,15 +86,15 @@ fn free<'a>(
     class: &'a str,
     needed: &'a BTreeSet<&ObjectKey>,
 ) -> impl Iterator<Item = u64> + 'a {
-    let is_free = move |live: &LiveObject| {
+    let is_free = move |key: &ObjectKey, live: &LiveObject| {
         live.as_volume().class_name() == Some(class)
-            && live.as_volume().phase() == Some("Available")
+            && VolumeCondition::new(input.observed, key, live) == VolumeCondition::Available
             && !live.is_terminating()
             // A reserved volume counts only for the PVC in its `claimRef`.
             && live.claim_ref().is_none_or(|claim| needed.contains(&claim))
             && !nodes::is_volume_on_down_node(input, &live.value)
     };
     let volumes = input.observed.of_kind(Kind::PersistentVolume);
-    let free = volumes.filter(move |(_, live)| is_free(live));
+    let free = volumes.filter(move |(key, live)| is_free(key, live));
     free.map(|(_, live)| bytes(live.as_volume().capacity().unwrap_or_default()))
 }

@@ -49,7 +49,7 @@ pub fn steps(
             .and_then(|topology| topology.running(topology.on_host(&key.name)?.0).ok());
         let statement =
             member.and_then(|member| cluster.engine.online_statement(&settings.values, member.id));
-        let Some(statement) = statement.filter(|_| pod.is_ready()) else {
+        let Some(statement) = statement.filter(|_| pod.pod_state().passes_probe()) else {
             down.push(key.name.as_str());
             continue;
         };

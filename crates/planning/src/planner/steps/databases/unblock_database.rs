@@ -173,8 +173,8 @@ fn suspects<'a>(
     if u32::try_from(pods.len()) != Ok(voters) {
         return Vec::new();
     }
-    let are_all_ready = pods.iter().all(|(_, pod)| pod.is_ready());
-    pods.retain(|(_, pod)| pod.is_ready());
+    let are_all_ready = pods.iter().all(|(_, pod)| pod.pod_state().passes_probe());
+    pods.retain(|(_, pod)| pod.pod_state().passes_probe());
     let since =
         |(_, pod): &(&ObjectKey, &'a LiveObject)| pod.as_pod().started_at().unwrap_or_default();
     if pods.len() < 2 {

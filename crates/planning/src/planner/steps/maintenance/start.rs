@@ -49,7 +49,7 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
         pools.iter().flat_map(|pool| pool.members.iter().map(move |member| (pool, member)));
     let (lost, awaited): (Vec<_>, Vec<_>) =
         members.partition(|(_, member)| is_on_down_node(input, member));
-    if is_marked || awaited.iter().any(|(pool, member)| !pool.serves(input, member)) {
+    if is_marked || awaited.iter().any(|(_, member)| !member.is_in_service()) {
         let addresses = awaited.iter().map(|(pool, member)| pool.address(input, member)).collect();
         let title = format!(
             "wait for the database to report {} of cluster `{}` as running",
@@ -83,7 +83,7 @@ fn start_pool(
     pool: &LivePool<'_>,
     after: &BTreeSet<StepId>,
 ) -> Option<StepId> {
-    let serving = pool.members.iter().filter(|member| member.is_serving()).count();
+    let serving = pool.members.iter().filter(|member| member.has_ready_pod()).count();
     let is_awaited =
         pool.is_control && !pool.members.iter().any(|member| is_on_down_node(input, member));
     let ready = Until::RolledOut { object: pool.key.clone(), replicas: pool.size() };

@@ -36,10 +36,7 @@ pub fn recover(
     let resident = |member: &MemberModel<'_>| {
         residents.iter().find(|resident| resident.member.key == member.key)
     };
-    let is_down = |member: &&MemberModel<'_>| {
-        !member.is_serving()
-            || cluster.topology.is_some_and(|topology| topology.running(member.address).is_err())
-    };
+    let is_down = |member: &&MemberModel<'_>| member.is_out_of_service();
     let members = cluster.pools.iter().flat_map(|pool| {
         pool.members.iter().filter(move |member| i64::from(member.ordinal) < pool.live_replicas())
     });
@@ -48,7 +45,7 @@ pub fn recover(
     let (mut awaited, mut failed, mut after) = (Vec::new(), Vec::new(), BTreeSet::new());
     for member in down {
         let (name, is_lost) = (&member.key.name, is_on_down_node(input, member));
-        let unready = member.pod.filter(|pod| !pod.is_ready() && !pod.is_terminating());
+        let unready = member.pod.filter(|pod| !pod.pod_state().serves() && !pod.is_terminating());
         let is_starting = member.is_joining() || member.pod.is_none_or(LiveObject::is_terminating);
         match (resident(member), unready) {
             (Some(resident), _) if is_lost || resident.is_pinned && !member.is_joining() => {

@@ -3,10 +3,8 @@
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
-use db_engine::engine::MemberState;
 use db_engine::statement::Statement;
 use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepName, Until};
 
 use crate::model::cluster::ClusterModel;
@@ -25,14 +23,14 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
     }
 
     for pool in &cluster.pools {
-        let ready =
-            pool.members.iter().filter(|member| member.pod.is_some_and(LiveObject::is_ready));
+        let ready = pool
+            .members
+            .iter()
+            .filter(|member| member.pod.is_some_and(|pod| pod.pod_state().passes_probe()));
         for member in ready {
             let address = member.address.clone();
             let decommissioned_id = match member.listed {
-                Some((_, listed)) => {
-                    Some(listed.id).filter(|_| listed.state == MemberState::Leaving)
-                }
+                Some((_, listed)) => listed.is_draining().then_some(listed.id),
                 // A restored volume brings back a removed member under a new PVC, which has no
                 // member ID.
                 None => member

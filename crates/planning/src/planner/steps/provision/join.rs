@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use db_engine::engine::host;
-use tsinfra_model::observed::LiveObject;
+use tsinfra_model::diagnosis::node::NodeCondition;
+use tsinfra_model::diagnosis::pod_state::failing_probe_since;
 use tsinfra_model::plan::remedy::MemberFix;
 
 use crate::model::cluster::ClusterModel;
@@ -53,7 +54,7 @@ fn note_unlisted(plan: &mut PlanDraft, pool: &PoolModel<'_>) {
     for member in pool.members.iter().filter(|member| member.listed.is_none()) {
         // A member that has never run may still be starting.
         let was_member = member.claim_with_member_id().is_some();
-        if member.pod.is_some_and(|pod| pod.is_ready() || was_member) {
+        if member.pod.is_some_and(|pod| pod.pod_state().passes_probe() || was_member) {
             let name = &member.key.name;
             let text = format!(
                 "Pod {name} exists, but the database does not list it as a member. If this \
@@ -74,20 +75,18 @@ pub fn note_unreachable_voter(input: &PlanInput<'_>, plan: &mut PlanDraft, pool:
     }
     let leader = topology.voters.iter().find(|(_, voter)| voter.is_leader);
     let Some(leader) = leader.map(|(address, _)| host(address)) else { return };
-    let is_unready = |member: &&MemberModel<'_>| !member.pod.is_some_and(LiveObject::is_ready);
+    let is_unready = |member: &&MemberModel<'_>| !member.has_ready_pod();
     let unready: Vec<&MemberModel<'_>> = pool.members.iter().filter(is_unready).collect();
     // With a second voter down, restarting the leader would lose the quorum.
     let [member] = unready.as_slice() else { return };
 
     // Restarting the leader also loses the quorum if the voter's node is still down. An unreadable
     // Node counts as down.
-    let is_on_ready_node = |live: &&LiveObject| {
-        let host_node = live.as_pod().node_name().and_then(|node| input.observed.node(node));
-        !live.is_terminating() && host_node.flatten().is_some_and(LiveObject::is_ready)
-    };
-    // A Node that was NotReady leaves its pods unready for a while, although their probes succeed.
-    let status = member.pod.filter(is_on_ready_node).and_then(|live| live.as_pod().main_status());
-    let since = status.filter(|status| !status.is_ready()).and_then(|status| status.started_at());
+    if member.node_condition() != Some(NodeCondition::Ready) {
+        return;
+    }
+    let live = member.pod.filter(|live| !live.is_terminating());
+    let since = live.and_then(|live| failing_probe_since(live.as_pod()));
     let (pod, was_member) = (&member.key, member.claim_with_member_id().is_some());
     if let Some(since) = since.filter(|_| was_member && pod.name != leader && pool.replicas() > 2) {
         plan.findings.note(format!(

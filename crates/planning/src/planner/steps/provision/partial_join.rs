@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use db_engine::engine::host;
+use db_engine::topology::TopologyMember;
 use serde_json::Value;
 use tsinfra_model::names;
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
@@ -87,16 +88,15 @@ pub fn skip_lost_members(
     cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
 ) -> bool {
-    let down = pool
-        .members
-        .iter()
-        .filter(|member| !member.is_serving() || member.has_topology && !member.is_running());
+    let down = pool.members.iter().filter(|member| member.is_impaired());
     let (lost, starting): (Vec<&MemberModel<'_>>, Vec<&MemberModel<'_>>) =
         down.partition(|member| nodes::is_lost_with_node(input, pool, member.ordinal));
     if lost.is_empty() {
         return false;
     }
-    if lost[0].has_topology && starting.iter().all(|member| member.is_running()) {
+    if lost[0].has_topology
+        && starting.iter().all(|member| member.entry.is_some_and(TopologyMember::is_active))
+    {
         return true;
     }
     let is_queryable = pool.role != Role::Control || is_queryable(input, cluster);

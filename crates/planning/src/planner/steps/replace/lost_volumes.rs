@@ -100,7 +100,7 @@ fn describe_claim(input: &PlanInput<'_>, claim: &ObjectKey) -> String {
 /// Returns a precondition that a failed member's pod is still not ready, or `None` if the pod is
 /// ready or missing.
 fn expect_not_ready(lost: &DeadMember<'_>, work: &ReplacementWork<'_>) -> Option<Expect> {
-    let uid = work.pod.filter(|pod| !pod.is_ready())?.uid().to_owned();
+    let uid = work.pod.filter(|pod| !pod.pod_state().passes_probe())?.uid().to_owned();
     Some(Expect::NotReady { object: lost.pod.clone(), uid })
 }
 
@@ -118,7 +118,8 @@ fn delete_pod(
         return force_delete_pod(plan, &pod, live, BECAUSE, member_removed, after.clone(), until);
     }
     let not_ready = Expect::NotReady { object: pod.clone(), uid };
-    let expects = (!live.is_ready()).then_some(not_ready).into_iter().chain([member_removed]);
+    let expects =
+        (!live.pod_state().passes_probe()).then_some(not_ready).into_iter().chain([member_removed]);
     let title = format!("delete {pod} so that Kubernetes re-creates it");
     let step = Step { title, until, ..delete_step(&pod, live, BECAUSE, after.clone()) };
     let step =

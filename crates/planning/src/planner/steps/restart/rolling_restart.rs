@@ -70,7 +70,7 @@ impl<'a> RollingRestart<'a> {
             .filter(|(_, pod)| has_old_template(input, pool, pod, because.is_some()));
         let unreachable = unreachable_members(cluster);
         let is_healthy = |(key, pod): &OldPod<'_>| {
-            pod.is_ready() && !unreachable.contains(address(input, key).as_str())
+            pod.pod_state().passes_probe() && !unreachable.contains(address(input, key).as_str())
         };
         let (ready, broken): (Vec<OldPod<'_>>, Vec<OldPod<'_>>) = old.partition(is_healthy);
         if ready.is_empty() && broken.is_empty() {
@@ -130,7 +130,7 @@ impl<'a> RollingRestart<'a> {
         let existing =
             pool.members.iter().filter(|member| i64::from(member.ordinal) < live_replicas);
         let down: BTreeSet<String> = existing
-            .filter(|member| !member.is_serving())
+            .filter(|member| !member.has_ready_pod())
             .map(|member| member.address.clone())
             .chain(broken.iter().map(|(key, _)| address(input, key)))
             .collect();
@@ -236,7 +236,7 @@ pub fn restart_broken(
 ) -> BTreeSet<StepId> {
     for (key, pod) in broken {
         let object = (*key).clone();
-        let (symptom, expect) = if pod.is_ready() {
+        let (symptom, expect) = if pod.pod_state().passes_probe() {
             let (cluster, address) = (pool.cluster.name.clone(), address(input, key));
             (
                 "unreachable from the database",

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::engine::{MemberState, Topology, host};
+use db_engine::engine::{Topology, host};
 use db_engine::placement::layout::MoveRole;
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::placement::separation::Separation;
@@ -95,7 +95,7 @@ fn cause(topology: &Topology, removed: &BTreeSet<String>, why: &str) -> Colocati
     let names =
         summarize_names(&removed.iter().map(|address| host(address)).collect::<Vec<&str>>());
     let has_failed = |address: &String| {
-        topology.members.get(address).is_some_and(|member| member.state == MemberState::Unknown)
+        topology.members.get(address).is_some_and(|member| !member.is_reachable())
     };
     if removed.iter().any(has_failed) {
         ColocationCause::Failed(names)

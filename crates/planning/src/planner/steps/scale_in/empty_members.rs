@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::engine::{MemberState, host};
+use db_engine::engine::host;
 use tsinfra_model::plan::region_impact::MoveSummary;
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 
@@ -86,11 +86,8 @@ pub fn check(
     }
     move_blocker(plan, regions.cluster.name, &expected, regions, layout, outcome)
         .map_or(Ok(()), Err)?;
-    // A read-only member hands over its replicas like any other; that includes IoTDB's compute
-    // nodes.
-    let is_down = |state| !matches!(state, MemberState::Running | MemberState::ReadOnly);
     if let Some((address, member)) =
-        topology.members.iter().find(|(_, member)| is_down(member.state))
+        topology.members.iter().find(|(_, member)| !member.can_hand_over())
     {
         return Err(EmptyingError::MemberDown {
             pod: host(address).to_owned(),

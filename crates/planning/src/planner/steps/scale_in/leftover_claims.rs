@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::drivers::terms_for_member;
-use db_engine::engine::MemberState;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::remedy::MemberFix;
@@ -88,7 +87,7 @@ fn remove_leftover_member(
     }
     let address = members::address(input.stack, &desired.stateful_set.name, ordinal);
     let member = topology.members.get(&address);
-    if member.is_some_and(|member| member.state == MemberState::Running) {
+    if member.is_some_and(|member| member.is_active()) {
         // The pod was deleted moments ago, or the member runs somewhere other than its name
         // suggests.
         return None;

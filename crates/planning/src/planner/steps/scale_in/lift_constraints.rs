@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::engine::{MemberState, Topology, host};
+use db_engine::engine::{Topology, host};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::step::StepId;
 
@@ -36,8 +36,7 @@ fn step(
             drain_id(ObjectKey::namespaced(Kind::Pod, &input.stack.namespace, host(address)));
         if plan.steps.contains(&drain) {
             after.insert(drain);
-        } else if topology.compute_members.contains(address) || member.state == MemberState::Unknown
-        {
+        } else if topology.compute_members.contains(address) || !member.is_reachable() {
             // Defer to a later plan: this member would receive data, or keep the database from
             // becoming idle.
             plan.findings.has_follow_up = true;

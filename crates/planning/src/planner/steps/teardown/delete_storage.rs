@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey, claim_templates};
 use tsinfra_model::k8s::views::ClaimView;
 use tsinfra_model::observed::LiveObject;
@@ -29,8 +30,15 @@ pub fn steps(
     let (mut by_class, unknown_class) = releasing_steps(input, plan);
     let mut classes = BTreeSet::new();
     for (key, live) in objects {
-        let phase = live.as_volume().phase().unwrap_or("Available");
-        let is_claimed = live.as_volume().claim_ref().is_some();
+        let condition = VolumeCondition::new(input.observed, key, live);
+        let may_hold_data = match condition {
+            VolumeCondition::Bound
+            | VolumeCondition::ReleasedWithData
+            | VolumeCondition::Deleting(_) => true,
+            VolumeCondition::Available | VolumeCondition::Unknown { .. } => {
+                live.as_volume().claim_ref().is_some()
+            }
+        };
         let class = match key.kind {
             Kind::StorageClass => key.name.as_str(),
             _ => live.as_volume().class_name().unwrap_or_default(),
@@ -38,8 +46,8 @@ pub fn steps(
         if let Some(claim) = foreign.get(class).filter(|_| key.kind == Kind::StorageClass) {
             let why = format!("it is used by {claim}, which is not part of this stack");
             keep(plan, key, live, &why);
-        } else if key.kind == Kind::PersistentVolume && (is_claimed || phase == "Failed") {
-            let why = if phase == "Bound" {
+        } else if key.kind == Kind::PersistentVolume && may_hold_data {
+            let why = if condition == VolumeCondition::Bound {
                 "the volume is bound to a PVC"
             } else {
                 "the volume may hold data"
@@ -110,7 +118,9 @@ fn foreign_claims<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, ObjectKey> {
     };
     let volumes = input.observed.of_kind(Kind::PersistentVolume);
     let bound = volumes
-        .filter(|(_, live)| live.as_volume().phase() == Some("Bound"))
+        .filter(|(key, live)| {
+            VolumeCondition::new(input.observed, key, live) == VolumeCondition::Bound
+        })
         .filter_map(|(_, live)| Some((live.as_volume().class_name()?, live.claim_ref()?)));
     let claims = input.observed.of_kind(Kind::PersistentVolumeClaim);
     let existing =

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::engine::{MemberState, Topology};
+use db_engine::engine::Topology;
 use db_engine::placement::layout::RegionKind;
 use db_engine::placement::replica_map::ReplicaMap;
 use tsinfra_model::stack::Cluster;
@@ -58,7 +58,7 @@ fn replicas(declared: &Cluster, topology: &Topology, name: &str, kind: RegionKin
         return Some(database.replicas);
     }
     let mut members = topology.members.values();
-    let is_decommissioning = members.any(|member| member.state == MemberState::Leaving);
+    let is_decommissioning = members.any(|member| member.is_draining());
     (topology.databases.is_empty() && is_decommissioning).then_some(match kind {
         RegionKind::Schema => declared.schema_replication,
         RegionKind::Data => declared.data_replication,

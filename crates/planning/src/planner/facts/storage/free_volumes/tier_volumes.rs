@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::Tier;
@@ -37,10 +38,10 @@ impl<'a> TierVolumes<'a> {
         let (mut free, mut released, mut on_down_nodes) = (Vec::new(), Vec::new(), Vec::new());
         for (key, object) in desired_volumes {
             let live = input.observed.objects.get(key);
-            match live.and_then(|live| Some((live, live.as_volume().phase()?))) {
+            match live.map(|live| (live, VolumeCondition::new(input.observed, key, live))) {
                 // A volume becomes Bound shortly before its PVC does, and stays Bound briefly after
                 // the PVC is deleted.
-                Some((live, "Bound")) => match live.claim_ref() {
+                Some((live, VolumeCondition::Bound)) => match live.claim_ref() {
                     Some(claim) if all.contains(&claim) && is_claim_gone(input, &claim, live) => {
                         released.push(key);
                     }
@@ -50,7 +51,9 @@ impl<'a> TierVolumes<'a> {
                     }
                     None => {}
                 },
-                Some((_, "Released" | "Failed")) => released.push(key),
+                Some((_, VolumeCondition::ReleasedWithData | VolumeCondition::Deleting(_))) => {
+                    released.push(key)
+                }
                 // `rules::directories` reports missing nodes for volumes that do not exist yet.
                 _ if match live {
                     Some(live) => nodes::is_volume_on_down_node(input, &live.value),

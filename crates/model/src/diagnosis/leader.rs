@@ -1,0 +1,46 @@
+//! Diagnoses a database that does not respond although its pods are Ready.
+
+use db_engine::drivers::driver;
+
+use super::pod_state::PodState;
+use crate::k8s::object::{ANNOTATION_MEMBER, ObjectKey};
+use crate::names;
+use crate::observed::{DatabaseScope, DatabaseView, Observed};
+
+impl Observed {
+    /// True if a database's leader appears to hang: the database does not respond, although all
+    /// pods of `sets` exist and most are ready. Unready pods must be new or crash-looping, because
+    /// a hung leader stops new members from joining and crashes members that log in at startup.
+    pub fn is_leader_hung<'a>(
+        &self,
+        database: &DatabaseScope,
+        mut sets: impl Iterator<Item = &'a ObjectKey>,
+    ) -> bool {
+        let Some(DatabaseView::Unreachable { why }) = self.databases.get(&database.cluster) else {
+            return false;
+        };
+        let is_fully_ready = |set: &ObjectKey| {
+            let is_new = |pod: &ObjectKey| {
+                let mut claims = self
+                    .claims_of(set)
+                    .filter(|(claim, _)| names::ordinal(claim) == names::ordinal(pod))
+                    .peekable();
+                claims.peek().is_some()
+                    && claims.all(|(_, claim)| claim.annotation(ANNOTATION_MEMBER).is_none())
+            };
+            let pods = self.pods_of(set).filter(|(_, pod)| !pod.is_terminating());
+            let (ready, others): (Vec<_>, Vec<_>) =
+                pods.partition(|(_, pod)| pod.pod_state().serves());
+            let blocked = others.iter().filter(|(key, pod)| {
+                is_new(key) || matches!(pod.pod_state(), PodState::CrashLooping { .. })
+            });
+            let blocked = blocked.count();
+            let wanted = self.objects.get(set).and_then(|set| set.as_set().replicas());
+            // If most members are blocked, the cause is not the leader.
+            blocked < ready.len().max(1)
+                && wanted.is_some_and(|wanted| i64::try_from(ready.len() + blocked) == Ok(wanted))
+        };
+        why.causes.iter().any(|cause| driver(database.engine).may_lack_leader(*cause))
+            && sets.all(is_fully_ready)
+    }
+}
