@@ -144,6 +144,16 @@ fn link_state<'a>(
     })
 }
 
+impl ReplicationLink<'_> {
+    /// The number of write requests that the peer lacks, if it was measured.
+    pub fn lag(&self) -> Option<u64> {
+        match self.state {
+            LinkState::Measured(progress) => Some(progress.lag()),
+            LinkState::Unmetered(_) | LinkState::Unknown(_) => None,
+        }
+    }
+}
+
 impl fmt::Display for ReplicationLink<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (group, sender, peer) = (self.group, host(self.sender), host(self.peer));

@@ -74,7 +74,8 @@ pub struct Topology {
     /// leader.
     #[serde(skip)]
     pub data_groups: Arc<BTreeMap<i64, DataGroup>>,
-    /// The progress of each running follower, or `None` if the release reports none (TDengine).
+    /// The progress of each running follower, or `None` if it is not reported or was not
+    /// requested (TDengine, KaiwuDB).
     #[serde(skip)]
     pub followers: Option<Arc<[FollowerProgress]>>,
     /// The number of data region groups that each database is configured to reach as data is
@@ -145,6 +146,8 @@ pub enum TopologyPart {
     /// step disturbs a member.
     Regions,
     Settings,
+    /// `followers`.
+    Followers,
     Streams,
 }
 
@@ -333,6 +336,9 @@ pub struct FollowerProgress {
     pub address: String,
     pub index: i64,
     pub leader_index: i64,
+    /// True if the database reports that the follower is loading its data or needs a snapshot. Its
+    /// index stands still meanwhile.
+    pub is_restoring: bool,
 }
 
 /// A data region group and the members that hold a complete replica of it.

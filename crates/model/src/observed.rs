@@ -61,7 +61,7 @@ pub struct Observed {
     #[serde(skip)]
     pub metrics: BTreeMap<ObjectKey, Result<Streams, String>>,
     /// The replication streams whose peer did not confirm its backlog within a few seconds. Read
-    /// only by `status`.
+    /// only by `status` and unattended runs.
     #[serde(skip)]
     pub overdue: BTreeSet<replication::Stream>,
     /// The followers that are not current, for each cluster whose progress was checked.

@@ -118,13 +118,44 @@ pub async fn observe(
     Ok(StackSurvey { stack, naming, desired, observed })
 }
 
+/// Reads everything that the diagnosis uses, and the objects in `extra`.
+pub async fn observe_health(
+    world: &dyn World,
+    stack: &Stack,
+    extra: &[ObjectKey],
+) -> Result<StackSurvey, ReadError> {
+    let extend_scope = |scope: &mut ReadScope| {
+        scope.events_in = Some(stack.namespace.clone());
+        scope.volume_events = true;
+        scope.followers = true;
+        scope.nodes = !scope.lists.iter().any(|list| list.kind == Kind::Node);
+        scope.gets.extend_from_slice(extra);
+    };
+    let mut survey = observe(world, stack, extend_scope).await?;
+    metrics::read(world, &survey.desired, &mut survey.observed).await?;
+    placement::read_replica_maps(world, &survey.desired, &mut survey.observed).await?;
+    placement::read_overdue(world, &survey.desired, &mut survey.observed).await?;
+    disks::read(world, &mut survey).await?;
+    Ok(survey)
+}
+
 pub async fn observe_for_plan(
     world: &dyn World,
     stack: &Stack,
     operation: &Operation,
 ) -> Result<StackSurvey, ReadError> {
+    observe_with_progress(world, stack, operation, None).await
+}
+
+/// Takes the replicas' progress from `progress`, if given. Reading it can take 10 seconds.
+async fn observe_with_progress(
+    world: &dyn World,
+    stack: &Stack,
+    operation: &Operation,
+    progress: Option<&Observed>,
+) -> Result<StackSurvey, ReadError> {
     let purpose = operation.purpose();
-    let mut survey = observe(world, stack, |_| ()).await?;
+    let mut survey = observe(world, stack, |scope| scope.followers = progress.is_none()).await?;
     if purpose == PlanPurpose::Apply {
         takeover::read(world, &survey.stack, &mut survey.observed).await?;
     }
@@ -159,7 +190,10 @@ pub async fn observe_for_plan(
     }
     // The backup before a destroy waits for the replicas, so its plan must detect a stall too.
     let backs_up = survey.stack.backups.values().any(|backup| backup.before_risky_steps);
-    if purpose == PlanPurpose::Apply || purpose == PlanPurpose::Destroy && backs_up {
+    if let Some(progress) = progress {
+        survey.observed.metrics.clone_from(&progress.metrics);
+        survey.observed.followers.clone_from(&progress.followers);
+    } else if purpose == PlanPurpose::Apply || purpose == PlanPurpose::Destroy && backs_up {
         metrics::read(world, &survey.desired, &mut survey.observed).await?;
     }
     if operation.is_restart() {
@@ -226,9 +260,27 @@ pub async fn plan_selection(
     request: &PlanRequest<'_>,
     selection: &Selection,
 ) -> Result<Plan, PlanError> {
+    plan_with_progress(world, request, selection, None).await
+}
+
+/// Creates a plan that agrees with the result of [`observe_health`] about the replicas' progress.
+pub async fn plan_for_advice(
+    world: &dyn World,
+    request: &PlanRequest<'_>,
+    health: &StackSurvey,
+) -> Result<Plan, PlanError> {
+    plan_with_progress(world, request, &Selection::default(), Some(&health.observed)).await
+}
+
+async fn plan_with_progress(
+    world: &dyn World,
+    request: &PlanRequest<'_>,
+    selection: &Selection,
+    progress: Option<&Observed>,
+) -> Result<Plan, PlanError> {
     let consents: BTreeSet<String> = request.consents.iter().cloned().collect();
     let DryRunSurvey { survey, previews, .. } =
-        observe_and_dry_run(world, request, &consents).await?;
+        observe_and_dry_run(world, request, &consents, progress).await?;
     let StackSurvey { stack, naming, desired, observed } = survey;
     if !selection.is_all() {
         let purpose = request.operation.purpose();
@@ -312,14 +364,17 @@ async fn observe_and_dry_run(
     world: &dyn World,
     request: &PlanRequest<'_>,
     consents: &BTreeSet<String>,
+    progress: Option<&Observed>,
 ) -> Result<DryRunSurvey, ReadError> {
-    let mut seen = observe_and_dry_run_once(world, request, consents).await?;
+    let mut seen = observe_and_dry_run_once(world, request, consents, progress).await?;
     for _ in 1..OBSERVATIONS_MAX {
         if seen.changed.is_empty() {
             break;
         }
-        let before =
-            std::mem::replace(&mut seen, observe_and_dry_run_once(world, request, consents).await?);
+        let before = std::mem::replace(
+            &mut seen,
+            observe_and_dry_run_once(world, request, consents, progress).await?,
+        );
         if seen.changed == before.changed {
             break;
         }
@@ -336,8 +391,9 @@ async fn observe_and_dry_run_once(
     world: &dyn World,
     request: &PlanRequest<'_>,
     consents: &BTreeSet<String>,
+    progress: Option<&Observed>,
 ) -> Result<DryRunSurvey, ReadError> {
-    let survey = observe_for_plan(world, request.stack, &request.operation).await?;
+    let survey = observe_with_progress(world, request.stack, &request.operation, progress).await?;
     let candidates = planner::dry_run_requests(
         &survey.stack,
         &survey.desired,

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::followers::FollowerWatch;
+use super::followers::{FollowerWatch, LaggingFollowers};
 use super::{LinkState, ReplicationLink, StreamProgress};
-use crate::topology::host;
+use crate::topology::{FollowerProgress, host};
 
 /// Without replication metrics, replicas count as caught up once sender and peer have both been
 /// running this long. The longest lag measured after a restart of IoTDB 2.0.1-beta was about 140 s.
@@ -57,7 +57,7 @@ pub enum Verdict {
 
 #[derive(Clone, Debug, Default)]
 pub struct CatchUp {
-    pub followers: FollowerWatch,
+    followers: FollowerWatch,
     marks: BTreeMap<(i64, String, String), Mark>,
     marked_at: Option<Duration>,
     renewals: u32,
@@ -80,18 +80,40 @@ impl CatchUp {
         seen: &mut FirstSeen,
         now: Duration,
     ) -> Verdict {
-        let marked_at = *self.marked_at.get_or_insert(now);
+        self.marked_at.get_or_insert(now);
         let verdicts: Vec<Verdict> =
             links.iter().map(|link| self.evaluate_link(link, seen, now)).collect();
         let open = verdicts.into_iter().filter(|verdict| *verdict != Verdict::CaughtUp);
         match open.min_by_key(|verdict| matches!(verdict, Verdict::Waiting(_))) {
             Some(verdict) => verdict,
-            None if now.saturating_sub(marked_at) > FRESH_MARK && self.renewals < MAX_RENEWALS => {
-                *self = Self { renewals: self.renewals + 1, ..Self::default() };
-                self.evaluate(links, seen, now)
-            }
+            None if self.renew_old_marks(now) => self.evaluate(links, seen, now),
             None => Verdict::CaughtUp,
         }
+    }
+
+    /// Returns the Raft followers that have not caught up, from log indexes read at `now`.
+    pub fn lagging_followers(
+        &mut self,
+        followers: &[&FollowerProgress],
+        now: Duration,
+    ) -> LaggingFollowers {
+        self.marked_at.get_or_insert(now);
+        let lagging = self.followers.lagging(followers.iter().copied(), now);
+        if lagging == LaggingFollowers::default() && self.renew_old_marks(now) {
+            return self.lagging_followers(followers, now);
+        }
+        lagging
+    }
+
+    /// Discards the marks, and returns true, if a replica may have fallen behind since it reached
+    /// its mark.
+    fn renew_old_marks(&mut self, now: Duration) -> bool {
+        let is_fresh = self.marked_at.is_none_or(|at| now.saturating_sub(at) <= FRESH_MARK);
+        if is_fresh || self.renewals >= MAX_RENEWALS {
+            return false;
+        }
+        *self = Self { renewals: self.renewals + 1, ..Self::default() };
+        true
     }
 
     fn evaluate_link(

@@ -4,7 +4,7 @@
 //! `follower` and takes no row. One reading proves little either, because the indexes of healthy
 //! replicas differ while clients write.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::topology::{FollowerProgress, host};
@@ -52,6 +52,12 @@ impl FollowerWatch {
                 FollowerCondition::Stuck => lagging.stuck.push(follower.clone()),
             }
         }
+        // A member with a backlog may work through its groups one at a time.
+        let busy = BTreeSet::from_iter(
+            lagging.catching_up.iter().map(|follower| follower.address.clone()),
+        );
+        let queued = lagging.stuck.extract_if(.., |follower| busy.contains(&follower.address));
+        lagging.catching_up.extend(queued);
         lagging
     }
 
@@ -64,10 +70,15 @@ impl FollowerWatch {
             .or_default()
             .entry(follower.address.clone())
             .or_insert(first);
+        if follower.is_restoring {
+            *mark = first;
+            return FollowerCondition::CatchingUp;
+        }
         // A diverged follower can be ahead of the leader, so a high index alone is no evidence.
         mark.is_current |= index == leader_index || index > mark.index && index >= mark.goal;
         if index != mark.index {
-            (mark.index, mark.since) = (index, now);
+            mark.index = index;
+            mark.since = now;
         }
         if mark.is_current {
             FollowerCondition::Current
@@ -82,7 +93,7 @@ impl FollowerWatch {
 impl FollowerProgress {
     /// Describes the follower. `term` is the engine's word for a group.
     pub fn describe(&self, term: &str, condition: FollowerCondition) -> String {
-        let Self { group, address, index, leader_index } = self;
+        let Self { group, address, index, leader_index, .. } = self;
         let state = match condition {
             FollowerCondition::Current => "is current",
             FollowerCondition::CatchingUp => "is catching up",

@@ -164,7 +164,7 @@ pub(super) fn stable(
 
 /// Returns the progress of each follower whose vgroup has a leader, or `None` if the release has no
 /// `applied/committed` columns. `is_restoring` selects, by vgroup and dnode, the vnodes that report
-/// themselves as out of sync. Their index stands still while they receive a snapshot.
+/// themselves as out of sync.
 pub(super) fn followers(
     rows: &Rows<'_>,
     members: &BTreeMap<String, TopologyMember>,
@@ -185,15 +185,14 @@ pub(super) fn followers(
     let mut followers = Vec::new();
     for vnode in vnodes.iter().filter(|vnode| vnode.role == "follower") {
         let group = groups[vnode.row];
-        if let Some((leader_index, address)) = leaders[vnode.row].zip(addresses.get(&vnode.dnode))
-            && !is_restoring(group, vnode.dnode)
-        {
+        if let Some((leader_index, address)) = leaders[vnode.row].zip(addresses.get(&vnode.dnode)) {
             let index = indexes[vnode.slot][vnode.row]?;
             followers.push(FollowerProgress {
                 group,
                 address: (*address).clone(),
                 index,
                 leader_index,
+                is_restoring: is_restoring(group, vnode.dnode),
             });
         }
     }

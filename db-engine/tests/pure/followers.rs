@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use db_engine::replication::CatchUp;
 use db_engine::replication::followers::{FollowerCondition, FollowerWatch};
 use db_engine::topology::FollowerProgress;
 
@@ -18,6 +19,7 @@ fn condition(
             address: "a".to_owned(),
             index: follower(second),
             leader_index: leader(second),
+            is_restoring: false,
         };
         let lagging = watch.lagging([&reading], Duration::from_secs(second.unsigned_abs()));
         condition = match (lagging.stuck.len(), lagging.catching_up.len()) {
@@ -54,4 +56,39 @@ fn follower_that_stands_still_is_stuck_whether_behind_or_ahead() {
 #[test]
 fn slow_follower_is_not_stuck() {
     assert_eq!(condition(60, |second| second / 9, |_| 1129), FollowerCondition::CatchingUp);
+}
+
+fn reading(group: i64, address: &str, index: i64, leader_index: i64) -> FollowerProgress {
+    FollowerProgress {
+        group,
+        address: address.to_owned(),
+        index,
+        leader_index,
+        is_restoring: false,
+    }
+}
+
+#[test]
+fn restoring_follower_and_the_replicas_queued_behind_it_are_catching_up() {
+    let restoring = FollowerProgress { is_restoring: true, ..reading(1, "a", 9, 9) };
+    let followers = [restoring, reading(2, "a", 5, 9), reading(3, "b", 5, 9)];
+    let mut watch = FollowerWatch::default();
+    watch.lagging(&followers, Duration::ZERO);
+    let lagging = watch.lagging(&followers, Duration::from_secs(600));
+    assert_eq!(lagging.catching_up, followers[..2]);
+    assert_eq!(lagging.stuck, followers[2..]);
+}
+
+#[test]
+fn follower_that_gets_stuck_while_another_catches_up_is_found() {
+    let mut wait = CatchUp::default();
+    let result = (0..60_i64).find_map(|second| {
+        let leader = 100 + second;
+        let slow = reading(1, "a", leader.min(5 * second), leader);
+        let failing = reading(1, "b", leader.min(103), leader);
+        let lagging =
+            wait.lagging_followers(&[&slow, &failing], Duration::from_secs(second.unsigned_abs()));
+        lagging.catching_up.is_empty().then_some(lagging.stuck)
+    });
+    assert_eq!(Vec::from_iter(result.unwrap().into_iter().map(|follower| follower.address)), ["b"]);
 }

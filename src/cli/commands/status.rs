@@ -11,11 +11,9 @@ use crate::cli::planning;
 use crate::cli::stack_choice::StackChoice;
 use crate::cli::worlds::AccessMode;
 use crate::desired::spread;
-use crate::k8s::object::Kind;
 use crate::lock::StackLock;
 use crate::model::tolerance::deployment::Deployment;
 use crate::model::tolerance::outage::AssumedOutage;
-use crate::observed::ReadScope;
 use crate::plan::operation::Operation;
 use crate::plan::rule::Rule;
 use crate::render::status::tolerance;
@@ -68,23 +66,14 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
     let source = options.stack.source(env)?;
     let stack = &source.stack;
     let world = env.open(stack, AccessMode::ReadOnly)?;
-    let extend_scope = |scope: &mut ReadScope| {
-        scope.events_in = Some(stack.namespace.clone());
-        scope.volume_events = true;
-        scope.nodes = !scope.lists.iter().any(|list| list.kind == Kind::Node);
-        scope.gets.push(StackLock::key(&stack.namespace, &stack.name));
-        scope.gets.extend(advice::unattended::keys(stack));
-    };
+    let mut extra = vec![StackLock::key(&stack.namespace, &stack.name)];
+    extra.extend(advice::unattended::keys(stack));
     let request =
         PlanRequest { stack, digest: &source.digest, operation: Operation::Apply, consents: &[] };
     let observe = async {
-        let mut survey = survey::observe(&world, stack, extend_scope).await?;
-        survey::metrics::read(&world, &survey.desired, &mut survey.observed).await?;
-        survey::placement::read_replica_maps(&world, &survey.desired, &mut survey.observed).await?;
-        survey::placement::read_overdue(&world, &survey.desired, &mut survey.observed).await?;
-        survey::disks::read(&world, &mut survey).await?;
+        let survey = survey::observe_health(&world, stack, &extra).await?;
         // A status without advice is better than none.
-        let plan = survey::plan(&world, &request).await.ok();
+        let plan = survey::plan_for_advice(&world, &request, &survey).await.ok();
         Ok::<_, ReadError>((survey, plan))
     };
     let runtime = planning::runtime()?;
@@ -92,7 +81,8 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
     let mut next = advice::next(&survey, plan.as_ref(), &source.invocation, &world.timestamp());
     let plan_replacement = async |member: &str| {
         let operation = survey::requested::replace(&world, stack, member).await?;
-        survey::plan(&world, &PlanRequest { operation, ..request.clone() }).await
+        survey::plan_for_advice(&world, &PlanRequest { operation, ..request.clone() }, &survey)
+            .await
     };
     let mut other_fixes = Vec::new();
     // Do not suggest a command that would be refused.

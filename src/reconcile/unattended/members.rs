@@ -13,7 +13,7 @@ use crate::inventory::history::{CommandKind, History};
 use crate::k8s::object::ObjectKey;
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
-use crate::model::replication::{lag, unrepaired};
+use crate::model::replication::unrepaired;
 use crate::observed::{LiveObject, Observed};
 use crate::stack::quantity::Quantity;
 use crate::survey::StackSurvey;
@@ -65,16 +65,10 @@ pub(super) fn failed(survey: &StackSurvey) -> Vec<FailedMember<'_>> {
 /// down.
 pub(super) fn is_in_sync(observed: &Observed, cluster: &ClusterModel<'_>) -> Option<bool> {
     let topology = cluster.topology?;
+    let replicas = ReplicaDiagnosis::new(observed, &cluster.database)?;
     down(cluster).is_empty().then(|| {
-        let lag = lag(observed, &cluster.database).unwrap_or_default();
         topology.busy_reason().is_none()
-            && !matches!(
-                ReplicaDiagnosis::new(observed, &cluster.database),
-                ReplicaDiagnosis::Lagging(_)
-            )
-            && lag.stalled.is_empty()
-            && lag.unknown.is_empty()
-            && lag.unmetered.is_empty()
+            && replicas.is_in_sync()
             && unrepaired(observed, &cluster.database).is_empty()
     })
 }

@@ -8,9 +8,9 @@ use crate::desired::unattended::cron_job_key;
 use crate::inventory::control::Control;
 use crate::inventory::history::History;
 use crate::inventory::record::ClusterRecord as _;
-use crate::k8s::object::{ANNOTATION_STACK_DIGEST, Kind, ObjectKey};
+use crate::k8s::object::{ANNOTATION_STACK_DIGEST, ObjectKey};
 use crate::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
-use crate::observed::{LiveObject, ReadScope};
+use crate::observed::LiveObject;
 use crate::plan::Plan;
 use crate::plan::operation::Operation;
 use crate::plan::policy::{Policy, StepKind};
@@ -82,15 +82,8 @@ impl Situation {
         let StackRecords { world, namespace, stack } = records;
         let (control, lease) = Self::check_may_act(records, installation).await?;
         let mut plan = survey::plan(world, &installation.planning()).await?;
-        let extend = |scope: &mut ReadScope| {
-            scope.events_in = Some(namespace.to_owned());
-            scope.gets.push(Control::key(namespace, stack));
-            scope.nodes = !scope.lists.iter().any(|list| list.kind == Kind::Node);
-        };
-        let mut survey = survey::observe(world, &installation.stack, extend).await?;
-        survey::metrics::read(world, &survey.desired, &mut survey.observed).await?;
-        survey::placement::read_replica_maps(world, &survey.desired, &mut survey.observed).await?;
-        survey::disks::read(world, &mut survey).await?;
+        let extra = [Control::key(namespace, stack)];
+        let survey = survey::observe_health(world, &installation.stack, &extra).await?;
         let history: History = records.read().await?;
         // The observations of an apply's intermediate state would cause false alerts.
         if Self::check_may_act(records, installation).await?.1 != lease {

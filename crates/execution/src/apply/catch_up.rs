@@ -6,8 +6,7 @@ pub(super) mod comparison;
 use std::time::Duration;
 
 use db_engine::drivers::driver;
-use db_engine::engine::{Topology, host};
-use db_engine::replication::followers::FollowerWatch;
+use db_engine::engine::{Topology, TopologyPart, host};
 use db_engine::replication::{BLOCKED, CatchUp, STALL, Verdict, links};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::replication::{holders, unclean_stop};
@@ -92,8 +91,8 @@ pub(super) async fn check_lag(
     }
 }
 
-/// Checks the followers that a step relies on. Returns `None` if they are current, or else the reason
-/// to wait.
+/// Checks the followers that a step relies on. Returns `None` if they are current, or else the
+/// reason to wait.
 ///
 /// # Errors
 /// [`StepOutcome::Stale`] if one is stuck. The next plan then names the fix.
@@ -101,15 +100,19 @@ pub(super) fn check_followers(
     context: &StepContext<'_>,
     step: &Step,
     observed: &Observed,
-    watch: &mut FollowerWatch,
+    tracker: &mut CatchUp,
 ) -> Result<Option<String>, StepOutcome> {
     let database =
         step.catch_up_before().and_then(|replicas| context.plan.database(replicas.cluster));
     let Some(database) = database else { return Ok(None) };
     let Some(topology) = observed.topology(&database.cluster) else { return Ok(None) };
-    let followers = topology.followers.as_deref().unwrap_or_default().iter();
-    let needed = followers.filter(|follower| step.relies_on(follower, topology));
-    let lagging = watch.lagging(needed, context.world.elapsed());
+    if let Some(why) = topology.unknown.get(&TopologyPart::Followers) {
+        return Ok(Some(format!("the progress of the replicas is unknown: {why}")));
+    }
+    let Some(followers) = &topology.followers else { return Ok(None) };
+    let needed =
+        Vec::from_iter(followers.iter().filter(|follower| step.relies_on(follower, topology)));
+    let lagging = tracker.lagging_followers(&needed, context.world.elapsed());
     match lagging.describe(driver(database.engine).info().terms.group).into_iter().next() {
         Some(why) if !lagging.stuck.is_empty() => Err(StepOutcome::Stale(why)),
         why => Ok(why),

@@ -128,7 +128,9 @@ async fn act(
     };
     let mut action = Cow::Borrowed(&step.action);
     if !step.expects.is_empty() {
-        let observed = context.world.observe(&expect::scope(step, context.plan)).await?;
+        let mut scope = expect::scope(step, context.plan);
+        scope.followers = step.catch_up_before().is_some();
+        let observed = context.world.observe(&scope).await?;
         if let Some(cluster_ids) = context.cluster_ids
             && cluster_ids.compare(&observed)?
         {
@@ -161,9 +163,7 @@ async fn act(
         {
             return Ok(ActionAttempt::Lagging(why));
         }
-        if let Some(why) =
-            catch_up::check_followers(context, step, &observed, &mut replicas.followers)?
-        {
+        if let Some(why) = catch_up::check_followers(context, step, &observed, replicas)? {
             return Ok(ActionAttempt::Lagging(why));
         }
         if let Some(groups) = comparisons.pending(context.plan, step, &observed) {

@@ -1,39 +1,195 @@
-//! Diagnoses the replicas of a database that replicates through Raft.
+//! Diagnoses replicas from the database's own progress figures: the log indexes of Raft followers,
+//! and the counters of asynchronous replication.
+
+use std::collections::BTreeMap;
 
 use db_engine::drivers::driver;
-use db_engine::replication::followers::LaggingFollowers;
-use db_engine::topology::FollowerProgress;
+use db_engine::replication::followers::FollowerCondition;
+use db_engine::replication::{Gauges, LinkState, ReplicationLink, ReplicationReport, links};
+use db_engine::topology::{FollowerProgress, Topology, TopologyPart, host};
 
+use crate::k8s::object::{Kind, ObjectKey};
+use crate::observed::replication::holders;
 use crate::observed::{DatabaseScope, Observed};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplicaDiagnosis<'a> {
-    /// The database has no running follower, does not respond, or has its lag in its metrics.
-    NoFollowers,
-    /// tsinfra has no progress figures. That alone is no reason for an alert.
-    Unchecked,
+pub enum ReplicaCondition {
     Current,
-    Lagging(&'a LaggingFollowers),
+    CatchingUp,
+    /// The replica is behind, and takes no new rows.
+    Stuck,
+    /// The replica's member is down.
+    Absent,
+    /// The progress figures should exist, but could not be read.
+    Unknown,
+    /// tsinfra has no source of progress figures. That alone is no reason for an alert.
+    Unchecked,
+}
+
+/// The replicas that a condition applies to, and the figures that show it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReplicaEvidence<'a> {
+    Follower(&'a FollowerProgress),
+    /// All running Raft followers. `error` is that of a failed query.
+    AllFollowers {
+        error: Option<&'a str>,
+    },
+    /// One asynchronous replica, compared with one of its senders.
+    Link(ReplicationLink<'a>),
+    /// All replicas on a member, with the status that the database reports.
+    Member {
+        address: &'a str,
+        status: &'a str,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DiagnosedReplicas<'a> {
+    pub condition: ReplicaCondition,
+    pub evidence: ReplicaEvidence<'a>,
+}
+
+impl DiagnosedReplicas<'_> {
+    /// Describes the condition of Raft followers as a clause, or returns `None` for other evidence.
+    /// `term` is the engine's word for a group.
+    pub fn describe_followers(&self, term: &str) -> Option<String> {
+        Some(match (&self.evidence, self.condition) {
+            (ReplicaEvidence::Follower(follower), ReplicaCondition::Stuck) => {
+                follower.describe(term, FollowerCondition::Stuck)
+            }
+            (ReplicaEvidence::Follower(follower), _) => {
+                follower.describe(term, FollowerCondition::CatchingUp)
+            }
+            (ReplicaEvidence::AllFollowers { error: Some(error) }, _) => {
+                format!("the log indexes could not be read: {error}")
+            }
+            (ReplicaEvidence::AllFollowers { .. }, ReplicaCondition::Current) => {
+                "all running followers are current".to_owned()
+            }
+            (ReplicaEvidence::AllFollowers { .. }, _) => {
+                "unchecked (tsinfra reads no log indexes from this database)".to_owned()
+            }
+            (ReplicaEvidence::Link(_) | ReplicaEvidence::Member { .. }, _) => return None,
+        })
+    }
+}
+
+/// The progress figures of one cluster.
+pub struct ReplicaDiagnosis<'a> {
+    observed: &'a Observed,
+    database: &'a DatabaseScope,
+    topology: &'a Topology,
+    /// The replication metrics by pod name.
+    reports: BTreeMap<String, ReplicationReport>,
 }
 
 impl<'a> ReplicaDiagnosis<'a> {
-    pub fn new(observed: &'a Observed, database: &DatabaseScope) -> Self {
-        let has_followers = driver(database.engine).info().replication.is_none();
-        let Some(topology) = observed.topology(&database.cluster).filter(|_| has_followers) else {
-            return Self::NoFollowers;
-        };
-        match (&topology.followers, observed.followers.get(&database.cluster)) {
-            (Some(followers), _) if followers.is_empty() => Self::NoFollowers,
-            (None, _) | (_, None) => Self::Unchecked,
-            (_, Some(lagging)) if *lagging == LaggingFollowers::default() => Self::Current,
-            (_, Some(lagging)) => Self::Lagging(lagging),
-        }
+    /// Returns `None` if the database did not respond.
+    pub fn new(observed: &'a Observed, database: &'a DatabaseScope) -> Option<Self> {
+        let topology = observed.topology(&database.cluster)?;
+        let pods = holders(database, topology, topology.data_groups.keys().copied());
+        Some(Self {
+            observed,
+            database,
+            topology,
+            reports: observed.replication_reports(database, &pods),
+        })
     }
 
-    pub fn stuck(self) -> &'a [FollowerProgress] {
-        match self {
-            Self::Lagging(lagging) => &lagging.stuck,
-            Self::NoFollowers | Self::Unchecked | Self::Current => &[],
+    /// True if one replica acknowledges a write of data, rather than a majority.
+    pub fn is_asynchronous(&self) -> bool {
+        driver(self.database.engine).info().replication.is_some()
+            && self.reports.values().all(|report| report.gauges != Gauges::Synchronous)
+    }
+
+    pub fn all(&self) -> Vec<DiagnosedReplicas<'_>> {
+        let groups = self.topology.data_groups.keys().copied();
+        let links = links(self.topology, groups, &self.reports, None).into_iter();
+        let links = links.map(|link| DiagnosedReplicas {
+            condition: self.link_condition(&link),
+            evidence: ReplicaEvidence::Link(link),
+        });
+        self.members().chain(self.followers()).chain(links).collect()
+    }
+
+    /// True if any one member can be lost without the loss of an acknowledged row.
+    pub fn is_in_sync(&self) -> bool {
+        self.all().iter().all(|replicas| match replicas.condition {
+            ReplicaCondition::Current => true,
+            // Raft acknowledges a write only after a majority has it.
+            ReplicaCondition::Unchecked => {
+                matches!(replicas.evidence, ReplicaEvidence::AllFollowers { .. })
+            }
+            ReplicaCondition::CatchingUp
+            | ReplicaCondition::Stuck
+            | ReplicaCondition::Absent
+            | ReplicaCondition::Unknown => false,
+        })
+    }
+
+    /// Diagnoses the Raft followers, the stuck ones first.
+    pub fn followers(&self) -> Vec<DiagnosedReplicas<'a>> {
+        let all = |condition, error| {
+            vec![DiagnosedReplicas { condition, evidence: ReplicaEvidence::AllFollowers { error } }]
+        };
+        if let Some(error) = self.topology.unknown.get(&TopologyPart::Followers) {
+            return all(ReplicaCondition::Unknown, Some(error));
+        }
+        if self.is_asynchronous() || self.topology.followers.as_deref().is_some_and(<[_]>::is_empty)
+        {
+            return Vec::new();
+        }
+        let Some(lagging) = self.observed.followers.get(&self.database.cluster) else {
+            return all(ReplicaCondition::Unchecked, None);
+        };
+        let each = |followers: &'a [FollowerProgress], condition| {
+            followers.iter().map(move |follower| DiagnosedReplicas {
+                condition,
+                evidence: ReplicaEvidence::Follower(follower),
+            })
+        };
+        let mut found = Vec::from_iter(each(&lagging.stuck, ReplicaCondition::Stuck));
+        found.extend(each(&lagging.catching_up, ReplicaCondition::CatchingUp));
+        if found.is_empty() { all(ReplicaCondition::Current, None) } else { found }
+    }
+
+    fn members(&self) -> impl Iterator<Item = DiagnosedReplicas<'_>> {
+        self.topology.members.iter().filter_map(|(address, member)| {
+            let condition = if member.is_down_with_replicas() {
+                ReplicaCondition::Absent
+            } else if member.is_read_only() && self.reports.contains_key(host(address)) {
+                ReplicaCondition::Stuck
+            } else {
+                return None;
+            };
+            Some(DiagnosedReplicas {
+                condition,
+                evidence: ReplicaEvidence::Member { address, status: &member.status },
+            })
+        })
+    }
+
+    fn link_condition(&self, link: &ReplicationLink<'_>) -> ReplicaCondition {
+        let is_overdue = || {
+            let sender =
+                ObjectKey::namespaced(Kind::Pod, &self.database.namespace, host(link.sender));
+            self.observed.overdue.contains(&(sender, (link.group, link.peer.to_owned())))
+        };
+        match link.state {
+            LinkState::Measured(progress) if progress.is_stalled => ReplicaCondition::Stuck,
+            LinkState::Measured(progress) if progress.lag() > 0 && is_overdue() => {
+                ReplicaCondition::CatchingUp
+            }
+            LinkState::Measured(_) => ReplicaCondition::Current,
+            LinkState::Unmetered(_) => ReplicaCondition::Unchecked,
+            LinkState::Unknown(_) => ReplicaCondition::Unknown,
         }
     }
+}
+
+pub fn stuck_followers<'a>(
+    observed: &'a Observed,
+    database: &DatabaseScope,
+) -> &'a [FollowerProgress] {
+    observed.followers.get(&database.cluster).map_or(&[], |lagging| &lagging.stuck)
 }

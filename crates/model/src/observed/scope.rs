@@ -35,6 +35,9 @@ pub struct ReadScope {
     pub volume_events: bool,
     /// The databases to query for their topology.
     pub databases: Vec<DatabaseScope>,
+    /// Whether the topologies must include the followers' progress, which costs KaiwuDB one more
+    /// request for each member.
+    pub followers: bool,
     /// The databases to query for replica locations, each with the topology that it reported.
     pub replica_maps: Vec<(DatabaseScope, Topology)>,
     /// Pods whose replication metrics are read, with their database. See

@@ -1,5 +1,6 @@
 //! The findings of `status` about replication and pending restarts.
 
+use tsinfra_model::diagnosis::replica::{DiagnosedReplicas, ReplicaDiagnosis};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::invocation::Invocation;
 
@@ -15,6 +16,7 @@ use super::Advice;
 pub struct ReplicationHealth<'a> {
     /// The replication lag; `None` if nothing replicates asynchronously.
     pub lag: Option<Lag>,
+    pub followers: Vec<DiagnosedReplicas<'a>>,
     /// The pods that stopped uncleanly or failed a comparison of replicas, and have not been
     /// repaired.
     pub unclean_stops: Vec<String>,
@@ -32,6 +34,9 @@ pub fn health<'a>(
         .flat_map(|pool| desired.pending_restarts(observed, &pool.stateful_set));
     ReplicationHealth {
         lag: lag(observed, &cluster.database),
+        followers: ReplicaDiagnosis::new(observed, &cluster.database)
+            .map(|replicas| replicas.followers())
+            .unwrap_or_default(),
         unclean_stops: unrepaired(observed, &cluster.database),
         pending_restart: pending.collect(),
     }

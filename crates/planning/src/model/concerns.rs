@@ -6,7 +6,7 @@ use db_engine::engine::host;
 use db_engine::replication::followers::FollowerCondition;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
 use tsinfra_model::diagnosis::member::{CrashCause, MemberCondition, RecentCrash};
-use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
+use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
@@ -89,8 +89,7 @@ pub fn of_pool(pool: &PoolModel<'_>, observed: &Observed) -> Vec<Concern> {
 }
 
 pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Concern> {
-    let (first, others) =
-        ReplicaDiagnosis::new(observed, &cluster.database).stuck().split_first()?;
+    let (first, others) = stuck_followers(observed, &cluster.database).split_first()?;
     let replica = first.describe(cluster.engine.info().terms.group, FollowerCondition::Stuck);
     let more = match others.len() {
         0 => String::new(),

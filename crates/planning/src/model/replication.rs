@@ -3,11 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::engine::{TopologyMember, host};
-use db_engine::replication::{LinkState, links};
+use db_engine::engine::host;
+use db_engine::replication::ReplicationLink;
+use tsinfra_model::diagnosis::replica::{
+    DiagnosedReplicas, ReplicaCondition, ReplicaDiagnosis, ReplicaEvidence,
+};
 use tsinfra_model::inventory::UncleanStop;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK};
-use tsinfra_model::observed::replication::{holders, unclean_stop};
+use tsinfra_model::observed::replication::unclean_stop;
 use tsinfra_model::observed::{DatabaseScope, Observed};
 use tsinfra_model::wording::summarize_names;
 
@@ -32,39 +35,49 @@ pub struct Lag {
 
 /// Returns the lag of a cluster, or `None` if nothing in it replicates asynchronously.
 pub fn lag(observed: &Observed, database: &DatabaseScope) -> Option<Lag> {
-    let topology = observed.topology(&database.cluster)?;
-    let groups = || topology.data_groups.keys().copied();
-    let reports = observed.replication_reports(database, &holders(database, topology, groups()));
-    let links = links(topology, groups(), &reports, None);
-    let omits_member = topology.members.values().any(TopologyMember::is_down_with_replicas);
-    let mut lag = Lag { omits_member, ..Lag::default() };
-    for (address, member) in &topology.members {
-        if member.is_read_only() && reports.contains_key(host(address)) {
-            lag.unknown.push(format!(
-                "{} is {}, and falls behind with every write",
-                host(address),
-                member.status
-            ));
+    let diagnosis = ReplicaDiagnosis::new(observed, database)?;
+    let mut lag = Lag::default();
+    let mut has_links = false;
+    for DiagnosedReplicas { condition, evidence } in diagnosis.all() {
+        match evidence {
+            ReplicaEvidence::Link(link) => {
+                has_links = true;
+                lag.add(&link, condition);
+            }
+            ReplicaEvidence::Member { .. } if condition == ReplicaCondition::Absent => {
+                lag.omits_member = true
+            }
+            ReplicaEvidence::Member { address, status } => {
+                let name = host(address);
+                lag.unknown.push(format!("{name} is {status}, and falls behind with every write"));
+            }
+            ReplicaEvidence::Follower(_) | ReplicaEvidence::AllFollowers { .. } => {}
         }
     }
-    for link in &links {
-        match link.state {
-            LinkState::Measured(stream) => {
-                if lag.largest.as_ref().is_none_or(|(most, _)| stream.lag() > *most) {
-                    lag.largest = Some((stream.lag(), link.to_string()));
-                }
-                if stream.is_stalled {
-                    lag.stalled.push(link.to_string());
-                    lag.stalled_senders.insert(link.sender.to_owned());
-                }
+    has_links.then_some(lag)
+}
+
+impl Lag {
+    fn add(&mut self, link: &ReplicationLink<'_>, condition: ReplicaCondition) {
+        if let Some(requests) = link.lag()
+            && self.largest.as_ref().is_none_or(|(most, _)| requests > *most)
+        {
+            self.largest = Some((requests, link.to_string()));
+        }
+        match condition {
+            ReplicaCondition::Current | ReplicaCondition::CatchingUp => {}
+            ReplicaCondition::Stuck => {
+                self.stalled.push(link.to_string());
+                self.stalled_senders.insert(link.sender.to_owned());
             }
-            LinkState::Unmetered(_) => {
-                lag.unmetered.insert(host(link.sender).to_owned());
+            ReplicaCondition::Unchecked => {
+                self.unmetered.insert(host(link.sender).to_owned());
             }
-            LinkState::Unknown(_) => lag.unknown.push(link.to_string()),
+            ReplicaCondition::Unknown | ReplicaCondition::Absent => {
+                self.unknown.push(link.to_string())
+            }
         }
     }
-    (!links.is_empty()).then_some(lag)
 }
 
 /// Returns a cluster's unclean stops by pod name: the entries in the state, updated from the pods

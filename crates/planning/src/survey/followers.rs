@@ -21,7 +21,8 @@ pub(super) async fn read(
     let mut watches: BTreeMap<&String, FollowerWatch> = BTreeMap::new();
     let mut found = BTreeMap::new();
     let mut open = Vec::from_iter(desired.clusters.values().map(|cluster| &cluster.database));
-    let (started, mut later) = (world.elapsed(), None);
+    let started = world.elapsed();
+    let mut later = None;
     let mut now = started;
     loop {
         let reading: &Observed = later.as_ref().unwrap_or(observed);
@@ -32,7 +33,7 @@ pub(super) async fn read(
             // A failed query leaves the earlier result in place.
             let Some(followers) = followers else { return found.contains_key(name) };
             let lagging = watches.entry(name).or_default().lagging(followers, now);
-            let is_open = !lagging.catching_up.is_empty();
+            let is_open = lagging.catching_up.iter().any(|follower| !follower.is_restoring);
             found.insert(name.clone(), lagging);
             is_open
         });
@@ -42,7 +43,11 @@ pub(super) async fn read(
         pause(world, POLL_INTERVAL).await;
         now = world.elapsed();
         let databases = open.iter().copied().cloned().collect();
-        later = Some(world.observe(&ReadScope { databases, ..ReadScope::default() }).await?);
+        later = Some(
+            world
+                .observe(&ReadScope { databases, followers: true, ..ReadScope::default() })
+                .await?,
+        );
     }
     observed.followers = found;
     Ok(())

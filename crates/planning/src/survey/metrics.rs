@@ -15,8 +15,8 @@ use crate::desired::Desired;
 /// that is assembling a batch. Under a writing client, the first pause is usually enough.
 const CONFIRMATION_PAUSES_MS: [u64; 3] = [100, 400, 1500];
 
-/// Adds the progress of followers and the replication metrics to `observed`. If a sender has a backlog but no batch in flight, reads
-/// them again to detect a stall.
+/// Adds the progress of followers and the replication metrics to `observed`. If a sender has a
+/// backlog but no batch in flight, reads the metrics again to detect a stall.
 pub async fn read(
     world: &dyn World,
     desired: &Desired,

@@ -1,16 +1,16 @@
 //! The lines and JSON fields of `status` about replication and pending restarts.
 
-use db_engine::topology::{FollowerProgress, host};
+use db_engine::topology::host;
 use serde_json::{Value, json};
-use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
+use tsinfra_model::diagnosis::replica::{DiagnosedReplicas, ReplicaCondition, ReplicaEvidence};
 use tsinfra_model::wording::summarize_names;
 use tsinfra_planning::advice::replication::{Lag, ReplicationHealth};
 
 use super::text::{escape_untrusted, paragraph};
 
 /// Formats the replication lag, unclean stops and pending restarts that `status` prints below a
-/// cluster's table.
-pub(super) fn text(health: &ReplicationHealth<'_>) -> String {
+/// cluster's table. `term` is the engine's word for a group.
+pub(super) fn text(health: &ReplicationHealth<'_>, term: &str) -> String {
     let mut lines: Vec<String> = health.lag.iter().flat_map(lag).collect();
     if !health.unclean_stops.is_empty() {
         lines.push(format!(
@@ -23,6 +23,13 @@ pub(super) fn text(health: &ReplicationHealth<'_>) -> String {
         lines.push(format!(
             "Pending restart: {names} (run `tsinfra restart` to roll out the new pod template)"
         ));
+    }
+    let followers =
+        health.followers.iter().filter_map(|followers| followers.describe_followers(term));
+    let followers = Vec::from_iter(followers);
+    if !followers.is_empty() {
+        let state = summarize_names(&Vec::from_iter(followers.iter().map(String::as_str)));
+        lines.push(format!("Replica progress: {state}"));
     }
     lines.iter().map(|line| paragraph(&escape_untrusted(line), "  ", "    ")).collect()
 }
@@ -57,37 +64,29 @@ pub(super) fn json(lag: Option<&Lag>) -> Value {
     }))
 }
 
-/// Formats the progress of a cluster's followers. `term` is the engine's word for a group.
-pub(super) fn followers_text(diagnosis: ReplicaDiagnosis<'_>, term: &str) -> String {
-    let state = match diagnosis {
-        ReplicaDiagnosis::NoFollowers => return String::new(),
-        ReplicaDiagnosis::Unchecked => {
-            "unchecked (tsinfra reads no log indexes from this release)".to_owned()
-        }
-        ReplicaDiagnosis::Current => "all running followers are current".to_owned(),
-        ReplicaDiagnosis::Lagging(lagging) => {
-            summarize_names(&Vec::from_iter(lagging.describe(term).iter().map(String::as_str)))
-        }
-    };
-    paragraph(&escape_untrusted(&format!("Replica progress: {state}")), "  ", "    ")
-}
-
 /// Returns a cluster's `followers` JSON field, which is null unless their progress was checked.
-pub(super) fn followers_json(diagnosis: ReplicaDiagnosis<'_>) -> Value {
-    let entry = |follower: &FollowerProgress| {
-        json!({
-            "group": follower.group,
-            "member": host(&follower.address),
-            "index": follower.index,
-            "leader_index": follower.leader_index,
-        })
-    };
-    match diagnosis {
-        ReplicaDiagnosis::NoFollowers | ReplicaDiagnosis::Unchecked => Value::Null,
-        ReplicaDiagnosis::Current => json!({ "stuck": [], "catching_up": [] }),
-        ReplicaDiagnosis::Lagging(lagging) => json!({
-            "stuck": Value::from_iter(lagging.stuck.iter().map(entry)),
-            "catching_up": Value::from_iter(lagging.catching_up.iter().map(entry)),
-        }),
+pub(super) fn followers_json(followers: &[DiagnosedReplicas<'_>]) -> Value {
+    let mut stuck = Vec::new();
+    let mut catching_up = Vec::new();
+    for DiagnosedReplicas { condition, evidence } in followers {
+        let entries = match condition {
+            ReplicaCondition::Stuck => &mut stuck,
+            ReplicaCondition::CatchingUp => &mut catching_up,
+            ReplicaCondition::Current | ReplicaCondition::Absent => continue,
+            ReplicaCondition::Unknown | ReplicaCondition::Unchecked => return Value::Null,
+        };
+        if let ReplicaEvidence::Follower(follower) = evidence {
+            entries.push(json!({
+                "group": follower.group,
+                "member": host(&follower.address),
+                "index": follower.index,
+                "leader_index": follower.leader_index,
+            }));
+        }
+    }
+    if followers.is_empty() {
+        Value::Null
+    } else {
+        json!({ "stuck": stuck, "catching_up": catching_up })
     }
 }

@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::diagnosis::pod::{PodProblem, why_pod_not_ready};
-use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
 use tsinfra_model::k8s::object::LABEL_STACK;
 use tsinfra_model::lock::StackLock;
 use tsinfra_model::observed::shutdown::Shutdown;
@@ -350,9 +349,8 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed, paint: Paint)
             let counts = colocation::colocated_groups(observed, &stack.namespace, topology);
             reasons.push_str(&colocated(counts, terms));
         }
-        reasons.push_str(&replication::text(&health(desired, cluster.desired, observed)));
-        let followers = ReplicaDiagnosis::new(observed, &cluster.database);
-        reasons.push_str(&replication::followers_text(followers, terms.group));
+        reasons
+            .push_str(&replication::text(&health(desired, cluster.desired, observed), terms.group));
         let deployment = Deployment::observe(observed, &cluster.database);
         reasons.extend(
             deployment.map(|deployment| tolerance::text(&deployment, cluster.declared.spread)),
@@ -396,7 +394,6 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
             .collect();
         let health = health(desired, cluster.desired, observed);
         let upgrade = upgrade::unfinished(stack, observed, cluster).map(upgrade_json);
-        let followers = ReplicaDiagnosis::new(observed, &cluster.database);
         let tolerance = Deployment::observe(observed, &cluster.database)
             .map(|deployment| tolerance::json(&deployment, cluster.declared.spread));
         (
@@ -406,7 +403,7 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
                 "database": observed.databases.get(cluster.name),
                 "id_on_record": observed.stored_cluster_id(cluster.name),
                 "replication": replication::json(health.lag.as_ref()),
-                "followers": replication::followers_json(followers),
+                "followers": replication::followers_json(&health.followers),
                 "shutdown": shutdown(cluster, observed),
                 "unclean_stops": health.unclean_stops,
                 "pending_restart": health.pending_restart,

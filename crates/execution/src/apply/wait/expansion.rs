@@ -16,7 +16,13 @@ pub(super) fn progress(claim: &ObjectKey, size: &str, observed: &Observed) -> St
     let ClaimDiagnosis { condition, capacity, .. } = ClaimDiagnosis::new(observed, claim, live);
     let capacity = capacity.unwrap_or("not reported yet");
     let why = match condition {
-        ClaimCondition::Settled if bytes(capacity) >= bytes(size) => return StepProgress::Done,
+        ClaimCondition::Settled
+        | ClaimCondition::Deleting
+        | ClaimCondition::VolumeDeleting { .. }
+            if bytes(capacity) >= bytes(size) =>
+        {
+            return StepProgress::Done;
+        }
         ClaimCondition::Expanding(state @ ExpansionState::Rejected { .. }) => {
             return StepProgress::Failed(format!(
                 "{state}. The volume still has {capacity}. Set `size` to a value that the driver \

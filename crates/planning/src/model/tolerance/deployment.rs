@@ -7,12 +7,12 @@ use db_engine::drivers::driver;
 use db_engine::engine::{EngineTerms, Topology, host};
 use db_engine::placement::layout::RegionKind;
 use db_engine::placement::replica_map::ReplicaMap;
-use db_engine::replication::{Gauges, LinkState, links};
 use tsinfra_model::diagnosis::member::{MemberAvailability, MemberCondition};
 use tsinfra_model::diagnosis::node::NodeCondition;
-use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
-use tsinfra_model::k8s::object::{Kind, LABEL_SERVES, ObjectKey};
-use tsinfra_model::observed::replication::holders;
+use tsinfra_model::diagnosis::replica::{
+    DiagnosedReplicas, ReplicaCondition, ReplicaDiagnosis, ReplicaEvidence,
+};
+use tsinfra_model::k8s::object::{Kind, LABEL_SERVES};
 use tsinfra_model::observed::{DatabaseScope, Observed, ReplicaMapView};
 
 use crate::model::member::{MemberModel, labeled_pods};
@@ -119,18 +119,23 @@ impl<'a> Deployment<'a> {
         let unsettled = topology
             .and_then(|topology| topology.out_of_sync.iter().chain(&topology.leaderless).next());
         let terms = driver(database.engine).info().terms;
-        let lagging = match ReplicaDiagnosis::new(observed, database) {
-            ReplicaDiagnosis::Lagging(lagging) => lagging.describe(terms.group).into_iter().next(),
-            ReplicaDiagnosis::NoFollowers
-            | ReplicaDiagnosis::Unchecked
-            | ReplicaDiagnosis::Current => None,
-        };
+        let replicas = ReplicaDiagnosis::new(observed, database);
+        let lagging = replicas.iter().flat_map(ReplicaDiagnosis::followers).find_map(|followers| {
+            match followers.condition {
+                ReplicaCondition::CatchingUp
+                | ReplicaCondition::Stuck
+                | ReplicaCondition::Unknown => followers.describe_followers(terms.group),
+                ReplicaCondition::Current
+                | ReplicaCondition::Unchecked
+                | ReplicaCondition::Absent => None,
+            }
+        });
         Some(Self {
             terms,
             voters: voters.map(|address| indexes[host(address)]).collect(),
-            groups: topology
+            groups: replicas
                 .zip(map)
-                .map(|(topology, map)| groups(observed, database, topology, map, &indexes))
+                .map(|(replicas, map)| groups(&replicas, map, &indexes))
                 .unwrap_or_default(),
             doubt: placement
                 .err()
@@ -204,43 +209,41 @@ fn unknown_zone(observed: &Observed, members: &[DeployedMember<'_>]) -> Option<S
 /// Returns each group with its holders and its lag. `indexes` has the index of each member by pod
 /// name.
 fn groups<'a>(
-    observed: &Observed,
-    database: &DatabaseScope,
-    topology: &Topology,
+    replicas: &ReplicaDiagnosis<'_>,
     map: &'a ReplicaMap,
     indexes: &BTreeMap<&str, usize>,
 ) -> Vec<PlacedGroup<'a>> {
-    let replicated = || topology.data_groups.keys().copied();
-    let reports =
-        observed.replication_reports(database, &holders(database, topology, replicated()));
-    let is_asynchronous = driver(database.engine).info().replication.is_some()
-        && reports.values().all(|report| report.gauges != Gauges::Synchronous);
+    let is_asynchronous = replicas.is_asynchronous();
     let mut lags: BTreeMap<i64, BTreeMap<(usize, usize), PeerLag>> = BTreeMap::new();
-    for link in links(topology, replicated(), &reports, None) {
-        let is_overdue = || {
-            let sender = ObjectKey::namespaced(Kind::Pod, &database.namespace, host(link.sender));
-            observed.overdue.contains(&(sender, (link.group, link.peer.to_owned())))
-        };
-        let lag = match link.state {
-            LinkState::Measured(progress)
-                if progress.is_stalled || progress.lag() > 0 && is_overdue() =>
-            {
-                PeerLag::Lasting(progress.lag())
+    let mut stuck: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
+    let index_of = |address: &str| indexes.get(host(address)).copied();
+    for DiagnosedReplicas { condition, evidence } in replicas.all() {
+        match evidence {
+            ReplicaEvidence::Link(link) => {
+                let requests = link.lag().unwrap_or(0);
+                let lag = match condition {
+                    ReplicaCondition::Current => PeerLag::Momentary(requests),
+                    ReplicaCondition::CatchingUp | ReplicaCondition::Stuck => {
+                        PeerLag::Lasting(requests)
+                    }
+                    ReplicaCondition::Absent
+                    | ReplicaCondition::Unknown
+                    | ReplicaCondition::Unchecked => PeerLag::Unknown(link.to_string()),
+                };
+                if let Some(pair) = index_of(link.sender).zip(index_of(link.peer)) {
+                    lags.entry(link.group).or_default().insert(pair, lag);
+                }
             }
-            LinkState::Measured(progress) => PeerLag::Momentary(progress.lag()),
-            LinkState::Unmetered(_) | LinkState::Unknown(_) => PeerLag::Unknown(link.to_string()),
-        };
-        if let Some((sender, peer)) =
-            indexes.get(host(link.sender)).zip(indexes.get(host(link.peer)))
-        {
-            lags.entry(link.group).or_default().insert((*sender, *peer), lag);
+            ReplicaEvidence::Follower(follower) if condition == ReplicaCondition::Stuck => {
+                stuck.entry(follower.group).or_default().extend(index_of(&follower.address));
+            }
+            // The deployment's members and its `doubt` cover these.
+            ReplicaEvidence::Follower(_)
+            | ReplicaEvidence::AllFollowers { .. }
+            | ReplicaEvidence::Member { .. } => {}
         }
     }
     let members: Vec<usize> = map.members.iter().map(|address| indexes[host(address)]).collect();
-    let mut stuck: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
-    for follower in ReplicaDiagnosis::new(observed, database).stuck() {
-        stuck.entry(follower.group).or_default().extend(indexes.get(host(&follower.address)));
-    }
     let group = |(index, id): (u32, &i64)| {
         let group = map.layout.group(index);
         PlacedGroup {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use db_engine::engine::host;
 use db_engine::replication::followers::FollowerCondition;
 use db_engine::topology::FollowerProgress;
-use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
+use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 
@@ -25,7 +25,7 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     for cluster in &input.model.clusters {
         let concern = concerns::of_replicas(cluster, input.observed);
         let Some((concern, topology)) = concern.zip(cluster.topology) else { continue };
-        let stuck = ReplicaDiagnosis::new(input.observed, &cluster.database).stuck();
+        let stuck = stuck_followers(input.observed, &cluster.database);
         let mut steps = steps_of(input, draft, cluster).into_iter();
         let needed = steps
             .find_map(|(_, step)| stuck.iter().find(|follower| step.relies_on(follower, topology)));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use db_engine::engine::{GroupMove, host};
 use db_engine::replication::followers::FollowerCondition;
-use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
+use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::plan::step::{Expect, Risk, Step};
 
 use super::change_database;
@@ -17,7 +17,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::stuck_replicas::{self, SpareMember};
 
 pub(super) fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
-    let stuck = ReplicaDiagnosis::new(input.observed, &cluster.database).stuck();
+    let stuck = stuck_followers(input.observed, &cluster.database);
     let (term, version) =
         (cluster.engine.info().terms.group, versions::release(input, cluster.declared));
     let mut after = BTreeSet::new();

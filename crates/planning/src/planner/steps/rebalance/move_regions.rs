@@ -12,7 +12,7 @@ use db_engine::placement::layout::{Layout, MoveRole};
 use db_engine::placement::rounds::space_dependencies;
 use db_engine::placement::separation::Separation;
 use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
-use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
+use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::region_impact::{MoveSummary, RegionMove};
 use tsinfra_model::plan::step::{Expect, Risk, Step, StepId, StepName, Until};
@@ -150,7 +150,7 @@ pub fn runnable_moves(
 /// are known.
 pub fn is_group_stable(topology: &Topology, regions: &RegionContext<'_>, group: u32) -> bool {
     let id = regions.replica_map.groups.get(group as usize);
-    let stuck = ReplicaDiagnosis::new(regions.input.observed, &regions.cluster.database).stuck();
+    let stuck = stuck_followers(regions.input.observed, &regions.cluster.database);
     if stuck.iter().any(|follower| Some(&follower.group) == id) {
         return false;
     }
