@@ -14,6 +14,7 @@ pub mod decommission;
 mod info;
 mod nodes;
 mod ranges;
+mod followers;
 pub mod releases;
 pub mod replicas;
 pub mod rpc;
@@ -37,6 +38,7 @@ use crate::kaiwudb::dialect::KaiwudbDialect;
 use crate::placement::layout::InvalidGroup;
 use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, Statement, sqlstate};
+use crate::topology::FollowerProgress;
 use crate::workload::Workload;
 
 /// The engine that manages replicated clusters of one product of the KaiwuDB family, such as KWDB
@@ -173,6 +175,20 @@ impl TopologyQueries for Kaiwudb {
             Some(_) => Ok(topology),
             None => commands::read_details(responses, topology),
         }
+    }
+
+    fn follower_statements(&self, topology: &Topology) -> Vec<Statement> {
+        let is_supported =
+            self.dialect.direct.as_ref().is_some_and(|direct| direct.calls.ranges.is_some());
+        if is_supported { followers::statements(topology) } else { Vec::new() }
+    }
+
+    fn read_followers(
+        &self,
+        responses: &[Answer],
+        topology: &Topology,
+    ) -> Result<Vec<FollowerProgress>, ResponseError> {
+        followers::read(responses, topology)
     }
 
     /// A dialect without direct SQL access has no such queries, and its map is empty.

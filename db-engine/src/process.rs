@@ -275,3 +275,14 @@ pub enum SimulatedRestoreError {
     #[error("Out of dnodes")]
     OutOfDnodes,
 }
+
+/// A simulated fault of the Raft followers on one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FollowerFault {
+    Stuck,
+    /// The followers wait for a snapshot (KaiwuDB).
+    Restoring,
+    /// The query for their progress fails (KaiwuDB).
+    Unreadable,
+}

@@ -12,6 +12,7 @@ use crate::iotdb::sim::IotdbSim;
 use crate::kaiwudb::sim::KaiwudbSim;
 use crate::placement::replica_map::ReplicaMap;
 pub use crate::placement::replica_map::{Load, LoadError};
+use crate::process::FollowerFault;
 pub use crate::process::{
     DatabaseProcess, ProcessKind, RemovalReaction, RestoredOptions, environment, variable,
 };
@@ -73,9 +74,12 @@ impl Simulated {
         }
     }
 
-    pub fn diverge_followers(&mut self, address: &str) {
-        if let Self::Tdengine(sim) = self {
-            sim.diverge_followers(address);
+    /// Keeps the Raft followers on a member behind their leaders.
+    pub fn hold_back_followers(&mut self, address: &str, fault: FollowerFault) {
+        match self {
+            Self::Tdengine(sim) if fault == FollowerFault::Stuck => sim.diverge_followers(address),
+            Self::Kaiwudb(sim) => sim.hold_back_followers(address, fault),
+            Self::Tdengine(_) | Self::Iotdb(_) => {}
         }
     }
 

@@ -178,6 +178,12 @@ impl Topology {
         })
     }
 
+    /// Adds the result of the separate queries for the followers' progress.
+    pub fn set_followers(&mut self, read: Result<Vec<FollowerProgress>, impl ToString>) {
+        self.followers =
+            self.or_unknown(TopologyPart::Followers, read.map(|followers| Some(followers.into())));
+    }
+
     /// The reason not to change a member now: another operation is running, or replicas are out of
     /// sync or moving.
     pub fn busy_reason(&self) -> Option<String> {

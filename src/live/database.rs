@@ -134,8 +134,35 @@ pub(crate) async fn read_replica_map(
 ) -> Result<ReplicaMap, Outage> {
     let engine = driver(scope.engine);
     let statements = engine.replica_map_statements(topology);
+    let parse = |answers: &[Answer]| engine.read_replica_map(answers, topology);
+    query_any_member(api, scope, objects, &statements, parse).await
+}
+
+/// Adds the followers' progress to a topology, if the engine has separate queries for it.
+pub(crate) async fn add_followers(
+    api: &ApiClient,
+    scope: &DatabaseScope,
+    objects: &Objects,
+    topology: &mut Topology,
+) {
+    let engine = driver(scope.engine);
+    let statements = engine.follower_statements(topology);
+    if !statements.is_empty() {
+        let parse = |answers: &[Answer]| engine.read_followers(answers, topology);
+        let read = query_any_member(api, scope, objects, &statements, parse).await;
+        topology.set_followers(read);
+    }
+}
+
+async fn query_any_member<T>(
+    api: &ApiClient,
+    scope: &DatabaseScope,
+    objects: &Objects,
+    statements: &[Statement],
+    parse: impl Fn(&[Answer]) -> Result<T, ResponseError>,
+) -> Result<T, Outage> {
     let time_limit =
-        MEMBER_TIMEOUT + PER_STATEMENT_TIMEOUT.saturating_mul(statement_count(&statements));
+        MEMBER_TIMEOUT + PER_STATEMENT_TIMEOUT.saturating_mul(statement_count(statements));
     let transports = transport::from_objects(scope, objects);
     let logins = logins(api, scope).await.map_err(|error| error.to_string())?;
     if transports.is_empty() {
@@ -143,10 +170,9 @@ pub(crate) async fn read_replica_map(
     }
     let query = DatabaseQuery { api, scope, transports: &transports, logins: &logins };
     let read = async |_: &mut Session<'_>, answers: Vec<Answer>, _| {
-        let replica_map = engine.read_replica_map(&answers, topology);
-        replica_map.map_err(QueryError::all_members)
+        parse(&answers).map_err(QueryError::all_members)
     };
-    query.run(&statements, time_limit, read).await
+    query.run(statements, time_limit, read).await
 }
 
 /// Queries the database for the reason why a draining member is not handing over its data.

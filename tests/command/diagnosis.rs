@@ -8,6 +8,7 @@ mod replicas;
 use std::fs;
 use std::time::Duration;
 
+use db_engine::process::FollowerFault;
 use db_engine::statement::{Answer, Statement};
 use serde_json::{Value, json};
 use tempfile::TempDir;

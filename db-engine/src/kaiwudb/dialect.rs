@@ -101,6 +101,7 @@ macro_rules! calls {
             status: concat!("/", $package, ".Admin/DecommissionStatus"),
             decommission: concat!("/", $package, ".Admin/Decommission"),
             enqueue: concat!("/", $package, ".Admin/EnqueueRange"),
+            ranges: None,
         }
     };
 }

@@ -3,6 +3,8 @@
 //! SQL has no statements for these operations. Each call is identified by its CLI command, which is
 //! the same in every dialect.
 
+pub(super) mod replicas;
+
 use prost::Message as _;
 use serde_json::{Value, json};
 
@@ -16,6 +18,8 @@ pub struct GrpcPaths {
     pub status: &'static str,
     pub decommission: &'static str,
     pub enqueue: &'static str,
+    /// `None` if the format of the response has not been checked against a server of the dialect.
+    pub ranges: Option<&'static str>,
 }
 
 const LIST_NODES: &str = "node status";
@@ -109,8 +113,8 @@ impl DecommissionStatus {
 }
 
 impl GrpcPaths {
-    /// The gRPC call for `init`, `node status`, `node decommission ID`, `node recommission ID` or
-    /// `allocate range ID`. `None` for any other text, which may be SQL.
+    /// The gRPC call for `init`, `node status`, `node decommission ID`, `node recommission ID`,
+    /// `node ranges ID` or `allocate range ID`. `None` for any other text, which may be SQL.
     pub fn call(&self, text: &str) -> Option<GrpcCall> {
         if text == LIST_NODES {
             return Some(GrpcCall {
@@ -136,6 +140,9 @@ impl GrpcPaths {
             let message = request.encode_to_vec();
             return Some(GrpcCall { path: self.enqueue, message, parse_response: read_enqueued });
         }
+        if let Some(id) = text.strip_prefix(replicas::QUERY.text) {
+            return Some(replicas::call(self.ranges?, id.trim().parse().ok()?));
+        }
         let (request, id) = text.strip_prefix("node ")?.split_once(' ')?;
         let decommissioning = match request {
             "decommission" => true,
@@ -159,6 +166,7 @@ impl GrpcPaths {
                 let word = if request.decommissioning { "decommission" } else { "recommission" };
                 Some(format!("node {word} {id}"))
             }
+            _ if Some(path) == self.ranges => replicas::decode_command(message),
             _ if path == self.enqueue => {
                 let request = EnqueueRangeRequest::decode(message).ok()?;
                 (request.queue == "replicate").then(|| format!("{ALLOCATE}{}", request.range_id))
@@ -228,6 +236,11 @@ pub fn encode_reply(text: &str, answer: &Answer) -> (i64, String, Vec<u8>) {
             String::new(),
             EnqueueRangeResponse { details: details.collect() }.encode_to_vec(),
         );
+    }
+    if let Answer::ResultTable(table) = answer
+        && text.starts_with(replicas::QUERY.text)
+    {
+        return (0, String::new(), replicas::encode(table));
     }
     let nodes = match answer {
         Answer::Refused { code, message } => return (*code, message.clone(), Vec::new()),

@@ -22,6 +22,7 @@ use super::dialect::znbase::ZNBASE;
 use crate::cluster::KaiwudbVariant;
 use crate::engine::{MemberState, Topology, host};
 use crate::placement::replica_map::{Load, LoadError};
+use crate::process::FollowerFault;
 use crate::statement::HIDDEN;
 use crate::topology::Login;
 
@@ -98,6 +99,9 @@ struct SimulatedNode {
     changed_ms: u64,
     is_decommissioning: bool,
     replicas: u64,
+    /// An injected fault, which lasts until the process stops.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lag: Option<FollowerFault>,
 }
 
 fn five() -> u64 {
@@ -145,6 +149,12 @@ impl KaiwudbSim {
         }
     }
 
+    pub fn hold_back_followers(&mut self, address: &str, fault: FollowerFault) {
+        for node in self.nodes.values_mut().filter(|node| node.address == address) {
+            node.lag = Some(fault);
+        }
+    }
+
     fn start_process(&mut self, address: &str, store: &str, now_ms: u64) {
         self.move_replicas(now_ms);
         let is_same_node =
@@ -164,6 +174,7 @@ impl KaiwudbSim {
         self.waiting.remove(address);
         for node in self.nodes.values_mut().filter(|node| node.address == address && node.is_up) {
             (node.is_up, node.changed_ms) = (false, now_ms);
+            node.lag = None;
         }
     }
 
@@ -182,6 +193,7 @@ impl KaiwudbSim {
                 changed_ms: now_ms,
                 is_decommissioning: false,
                 replicas,
+                lag: None,
             };
             self.nodes.insert(self.next_id, node);
             self.next_id += 1;

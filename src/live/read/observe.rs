@@ -19,7 +19,9 @@ use crate::live::read::reads::{self, ReadRequest};
 use crate::live::read::watch::{Watches, list_query};
 use crate::live::{database, exec};
 use crate::observed::replication::metrics_port;
-use crate::observed::{ListRequest, LiveObject, Objects, Observed, ReadScope, certificates};
+use crate::observed::{
+    DatabaseView, ListRequest, LiveObject, Objects, Observed, ReadScope, certificates,
+};
 use crate::world::ReadError;
 
 /// The maximum number of concurrent API reads in the process. The API server's capacity for an
@@ -122,8 +124,14 @@ impl Observer {
     /// pods, which were read earlier.
     async fn databases(&self, api: &ApiClient, scope: &ReadScope, found: &Objects) -> Observed {
         let views = scope.databases.iter().map(async |target| {
-            let view =
+            let mut view =
                 with_permit(&self.databases, database::view_from_objects(api, target, found)).await;
+            if scope.followers
+                && let DatabaseView::Available(topology) = &mut view
+            {
+                let read = Box::pin(database::add_followers(api, target, found, topology));
+                with_permit(&self.databases, read).await;
+            }
             (target.cluster.clone(), view)
         });
         let replica_maps = scope.replica_maps.iter().map(async |(target, topology)| {

@@ -15,7 +15,9 @@ fn tdengine(nodes: u32) -> Plant {
 }
 
 fn diverge(plant: &Plant) {
-    plant.change(0, |cluster| cluster.diverge_followers(&key(Kind::Pod, "db-data-1")));
+    plant.change(0, |cluster| {
+        cluster.hold_back_followers(&key(Kind::Pod, "db-data-1"), FollowerFault::Stuck)
+    });
 }
 
 #[test]

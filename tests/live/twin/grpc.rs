@@ -53,7 +53,7 @@ async fn answer(
     let (status, status_message, message) = match text {
         None => (UNIMPLEMENTED, format!("unknown call {}", head.uri.path()), Vec::new()),
         Some(text) => {
-            let reads = text == queries::STATUS.text;
+            let reads = text == queries::STATUS.text || text.starts_with("node ranges");
             let said = if reads { Statement::read(&text) } else { Statement::change(&text) };
             match shared.answer(ip, &said) {
                 Some(answer) => rpc::encode_reply(&text, &answer),

@@ -40,6 +40,13 @@ pub enum ConcernCommand {
 }
 
 impl ConcernCommand {
+    pub fn text(&self, connection: &Connection, namespace: &str) -> String {
+        match self {
+            Self::Tsinfra(arguments) => format!("tsinfra {arguments}"),
+            Self::Kubectl(arguments) => kubectl(connection, namespace, arguments),
+        }
+    }
+
     fn apply() -> Self {
         Self::Tsinfra("apply STACK".to_owned())
     }
@@ -48,10 +55,7 @@ impl ConcernCommand {
 impl Concern {
     /// Formats the fix with its command, without a full stop.
     pub fn help(&self, connection: &Connection, namespace: &str) -> String {
-        let command = match &self.command {
-            ConcernCommand::Tsinfra(arguments) => format!("tsinfra {arguments}"),
-            ConcernCommand::Kubectl(arguments) => kubectl(connection, namespace, arguments),
-        };
+        let command = self.command.text(connection, namespace);
         format!("{} `{command}`", self.fix.trim_end_matches(':'))
     }
 }
@@ -95,11 +99,20 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
         0 => String::new(),
         more => format!(", like {}", count(more, "other replica")),
     };
+    let name = host(&first.address);
+    let (fix, command) = if cluster.engine.info().can_move_groups {
+        ("To rebuild the stuck replicas, run:", "repair STACK".to_owned())
+    } else {
+        (
+            "Check the member's log, disk and network. If the replicas stay stuck, run:",
+            format!("restart STACK {name}"),
+        )
+    };
     Some(Concern {
-        object: ObjectKey::namespaced(Kind::Pod, &cluster.database.namespace, host(&first.address)),
+        object: ObjectKey::namespaced(Kind::Pod, &cluster.database.namespace, name),
         problem: format!("{replica}{more}. Writes stop if another member fails or restarts"),
-        fix: "To rebuild the stuck replicas, run:".to_owned(),
-        command: ConcernCommand::Tsinfra("repair STACK".to_owned()),
+        fix: fix.to_owned(),
+        command: ConcernCommand::Tsinfra(command),
         is_lasting: true,
     })
 }

@@ -350,6 +350,17 @@ pub(super) fn query_replica_map(
     engine.read_replica_map(&responses, topology).map_err(SimDataError::database)
 }
 
+pub(super) fn add_followers(cluster: &SimCluster, scope: &DatabaseScope, topology: &mut Topology) {
+    let engine = driver(scope.engine);
+    let statements = engine.follower_statements(topology);
+    if !statements.is_empty() {
+        let read = query(cluster, scope, None, &statements).and_then(|responses| {
+            engine.read_followers(&responses, topology).map_err(SimDataError::database)
+        });
+        topology.set_followers(read);
+    }
+}
+
 /// Returns why a decommissioning member is not draining, if the database reports a reason.
 pub(super) fn drain_blocker(
     cluster: &SimCluster,

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use db_engine::process::FollowerFault;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 
 use super::cluster::{SimCluster, millis};
@@ -73,12 +74,12 @@ impl SimCluster {
         }
     }
 
-    /// Makes the followers on a TDengine member stop replicating, although their status stays healthy.
-    pub fn diverge_followers(&mut self, pod: &ObjectKey) {
+    /// Keeps the Raft followers on a member behind their leaders.
+    pub fn hold_back_followers(&mut self, pod: &ObjectKey, fault: FollowerFault) {
         if let Some(member) = self.get(pod).and_then(|live| SimMember::of(pod, live))
             && let Some(database) = self.databases.get_mut(&member.database)
         {
-            database.diverge_followers(&member.address);
+            database.hold_back_followers(&member.address, fault);
         }
     }
 

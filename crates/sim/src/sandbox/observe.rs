@@ -6,7 +6,9 @@ use db_engine::cluster::VolumeContent;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::usage::VolumeUsage;
-use tsinfra_model::observed::{LiveObject, Observed, ReadScope, WarningEvent, certificates};
+use tsinfra_model::observed::{
+    DatabaseView, LiveObject, Observed, ReadScope, WarningEvent, certificates,
+};
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::world::ReadError;
 
@@ -64,7 +66,13 @@ pub(super) fn observe(
             .collect();
     }
     for database in &scope.databases {
-        observed.databases.insert(database.cluster.clone(), views.view(cluster, database));
+        let mut view = views.view(cluster, database);
+        if scope.followers
+            && let DatabaseView::Available(topology) = &mut view
+        {
+            databases::add_followers(cluster, database, topology);
+        }
+        observed.databases.insert(database.cluster.clone(), view);
     }
     for (database, topology) in &scope.replica_maps {
         let replica_map = databases::query_replica_map(cluster, database, topology);

@@ -52,7 +52,10 @@ const SETTINGS: &str = include_str!("kwdb.txt");
 
 /// KWDB's gRPC method paths. The messages are defined in `kwbase/pkg/server/serverpb/admin.proto`
 /// of KWDB/KWDB at 2cdb3881.
-pub const CALLS: GrpcPaths = calls!("kwbase.server.serverpb");
+pub const CALLS: GrpcPaths = GrpcPaths {
+    ranges: Some("/kwbase.server.serverpb.Status/Ranges"),
+    ..calls!("kwbase.server.serverpb")
+};
 
 /// The SQL queries that read a KWDB cluster's status, as observed on 3.2.1.
 pub const TABLES: StatusQueries = StatusQueries {

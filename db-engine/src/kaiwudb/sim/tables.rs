@@ -10,8 +10,10 @@ use super::{KaiwudbSim, cli_output};
 use crate::cluster::KaiwudbVariant;
 use crate::kaiwudb::compute::{EXCLUDE_COMPUTE, LOCALITY, UNCONSTRAINED};
 use crate::kaiwudb::queries::STATUS;
+use crate::kaiwudb::rpc::replicas;
 use crate::kaiwudb::workload::PORT;
-use crate::statement::ResultTable;
+use crate::process::FollowerFault;
+use crate::statement::{Answer, ResultTable};
 
 /// The result of a statement, or `None` if the statement is not simulated.
 pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultTable> {
@@ -65,6 +67,24 @@ pub(super) fn range_on_node(sim: &KaiwudbSim, text: &str) -> ResultTable {
     let node = id.and_then(|id: i64| sim.nodes.get(&id)).filter(|node| node.replicas > 0);
     let rows = node.map(|_| vec![json!("1")]).into_iter().collect();
     ResultTable { columns: vec!["range_id".to_owned()], rows }
+}
+
+/// Simulates the replica list of a node. One range, which is on every node, represents all ranges.
+pub(super) fn replicas_on_node(sim: &KaiwudbSim, id: &str) -> Answer {
+    let node = id.parse().ok().and_then(|id: i64| sim.nodes.get(&id));
+    let Some(node) = node.filter(|node| node.is_up && node.lag != Some(FollowerFault::Unreadable))
+    else {
+        return Answer::Refused { code: 14, message: format!("failed to connect to node {id}") };
+    };
+    let holders = || sim.nodes.iter().filter(|(_, node)| node.replicas > 0);
+    let restoring = holders().filter(|(_, node)| node.lag == Some(FollowerFault::Restoring));
+    let row = vec![
+        json!(1),
+        json!(if node.lag.is_some() { 925 } else { 1129 }),
+        holders().map(|(id, _)| *id).collect(),
+        restoring.map(|(id, _)| *id).collect(),
+    ];
+    Answer::ResultTable(replicas::QUERY.table(vec![row]))
 }
 
 fn status(sim: &KaiwudbSim, now_ms: u64) -> Vec<Vec<Value>> {

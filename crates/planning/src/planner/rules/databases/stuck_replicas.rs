@@ -19,10 +19,12 @@ use crate::planner::input::PlanInput;
 
 pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     let mut found = Findings::default();
-    if matches!(input.operation, Operation::Repair { .. }) {
-        return found;
-    }
     for cluster in &input.model.clusters {
+        if matches!(input.operation, Operation::Repair { .. })
+            && cluster.engine.info().can_move_groups
+        {
+            continue;
+        }
         let concern = concerns::of_replicas(cluster, input.observed);
         let Some((concern, topology)) = concern.zip(cluster.topology) else { continue };
         let stuck = stuck_followers(input.observed, &cluster.database);
@@ -35,7 +37,8 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
             let reason = format!(
                 "{replica}, so writes would stop while this plan takes another of its replicas away"
             );
-            found.block(&cluster.address, Rule::Quorum, reason, "run `tsinfra repair STACK` first");
+            let command = concern.command.text(&input.basis.connection, &input.stack.namespace);
+            found.block(&cluster.address, Rule::Quorum, reason, format!("run `{command}` first"));
         } else {
             let help = concern.help(&input.basis.connection, &input.stack.namespace);
             found.note_for(cluster.sets(), format!("Warning: {}. {help}.", concern.problem));

@@ -17,9 +17,12 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::stuck_replicas::{self, SpareMember};
 
 pub(super) fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
+    if !cluster.engine.info().can_move_groups {
+        return;
+    }
     let stuck = stuck_followers(input.observed, &cluster.database);
-    let (term, version) =
-        (cluster.engine.info().terms.group, versions::release(input, cluster.declared));
+    let term = cluster.engine.info().terms.group;
+    let version = versions::release(input, cluster.declared);
     let mut after = BTreeSet::new();
     for follower in stuck {
         let checked = stuck_replicas::check_rebuild(cluster, follower, stuck);
@@ -28,7 +31,8 @@ pub(super) fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &Clust
         else {
             return;
         };
-        let (group, because) = (follower.group, follower.describe(term, FollowerCondition::Stuck));
+        let group = follower.group;
+        let because = follower.describe(term, FollowerCondition::Stuck);
         let timeout_seconds = durations::drain_seconds(members::pool_bytes(input, pool));
         let mut from = holders.clone();
         for [source, target] in [[&follower.address, spare], [spare, &follower.address]] {

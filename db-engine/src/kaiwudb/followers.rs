@@ -1,0 +1,96 @@
+//! Compares the log indexes that the nodes have applied to their replicas of each range.
+//!
+//! The store metrics cannot replace this. `ranges.underreplicated` checks only liveness, and
+//! `raftlog.behind` omits a follower that has acknowledged nothing since the last election.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::rpc::replicas::QUERY;
+use crate::engine::ResponseError;
+use crate::rows::Rows;
+use crate::statement::{Answer, Statement};
+use crate::topology::{FollowerProgress, Topology, is_majority};
+
+/// The largest number of replicas on a node whose list fits into one response.
+const REPLICAS_MAX: u64 = 8_000;
+
+/// What the nodes report about one range. Nodes are identified by their IDs.
+#[derive(Default)]
+struct RangeReports {
+    applied: BTreeMap<i64, i64>,
+    /// The highest applied index. An idle range may have no leader to compare with.
+    newest: i64,
+    /// The voters according to the replica with that index.
+    voters: Vec<i64>,
+    awaiting_snapshot: BTreeSet<i64>,
+}
+
+/// Returns the addresses of the nodes to query, by ID.
+fn holders(topology: &Topology) -> BTreeMap<i64, &String> {
+    let members = topology.members.iter();
+    let holders = members.filter(|(_, member)| member.is_reachable() && member.regions > 0);
+    holders.map(|(address, member)| (member.id, address)).collect()
+}
+
+pub(super) fn statements(topology: &Topology) -> Vec<Statement> {
+    if topology.members.values().any(|member| member.regions > REPLICAS_MAX) {
+        return Vec::new();
+    }
+    holders(topology).keys().map(|id| Statement::read(format!("{} {id}", QUERY.text))).collect()
+}
+
+/// Returns every voter of each range, including the one that is furthest ahead.
+pub(super) fn read(
+    responses: &[Answer],
+    topology: &Topology,
+) -> Result<Vec<FollowerProgress>, ResponseError> {
+    let holders = holders(topology);
+    let mut ranges = BTreeMap::new();
+    for (position, node) in holders.keys().enumerate() {
+        add_reports(&mut ranges, *node, &Rows::new(QUERY, responses.get(position))?)?;
+    }
+    let mut followers = Vec::new();
+    for (group, range) in ranges {
+        // A node keeps the replica of a merged or moved range until its garbage collection.
+        let reporting = range.voters.iter().filter(|node| range.applied.contains_key(node));
+        if !is_majority(reporting.count(), range.voters.len()) {
+            continue;
+        }
+        for node in &range.voters {
+            let Some(address) = holders.get(node) else { continue };
+            followers.push(FollowerProgress {
+                group,
+                address: (*address).clone(),
+                // A node that has missed a split does not have the range yet.
+                index: range.applied.get(node).copied().unwrap_or(0),
+                leader_index: range.newest,
+                is_restoring: range.awaiting_snapshot.contains(node),
+            });
+        }
+    }
+    Ok(followers)
+}
+
+fn add_reports(
+    ranges: &mut BTreeMap<i64, RangeReports>,
+    node: i64,
+    rows: &Rows<'_>,
+) -> Result<(), ResponseError> {
+    let node_ids =
+        |cell: &Value| -> Option<Vec<i64>> { cell.as_array()?.iter().map(Value::as_i64).collect() };
+    let applied = rows.column("applied", Value::as_i64)?;
+    let voters = rows.column("voters", node_ids)?;
+    let awaiting = rows.column("awaiting_snapshot", node_ids)?;
+    for (row, id) in rows.ids("range_id")?.into_iter().enumerate() {
+        let range = ranges.entry(id).or_default();
+        range.applied.insert(node, applied[row]);
+        range.awaiting_snapshot.extend(&awaiting[row]);
+        if applied[row] > range.newest {
+            range.newest = applied[row];
+            range.voters.clone_from(&voters[row]);
+        }
+    }
+    Ok(())
+}
