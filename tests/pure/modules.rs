@@ -156,7 +156,7 @@ fn member_limit_counts_only_modules() {
 
 #[test]
 fn shipped_modules_accept_production_inputs() {
-    for name in ["iotdb-ha", "iotdb-elastic", "tdengine-ha"] {
+    for name in ["iotdb-ha", "iotdb-elastic", "iotdb-elastic-ha", "tdengine-ha"] {
         let module =
             fs::read_to_string(repo_path("modules").join(name).join("module.toml")).unwrap();
         let with = |inputs: &str| {
