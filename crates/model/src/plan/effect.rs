@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
 use serde::{Deserialize, Serialize};
 
@@ -67,7 +68,7 @@ impl Step {
             | Action::DeleteEmptySet { .. }
             | Action::Orphan { .. } => vec![DeletesObject],
             Action::Execute { database, .. } => {
-                let interrupts = self.risk == Risk::Moves
+                let interrupts = (self.risk == Risk::Moves || self.moved_group().is_some())
                     && !driver(database.engine).info().rebalances_automatically;
                 [Updates].into_iter().chain(interrupts.then_some(InterruptsRequests)).collect()
             }
@@ -81,6 +82,16 @@ impl Step {
             Risk::None | Risk::Restarts | Risk::Stops => None,
         };
         action_effects.into_iter().chain(risk_effect).collect()
+    }
+
+    /// Returns the region group whose replica the step moves.
+    pub fn moved_group(&self) -> Option<i64> {
+        match &self.until {
+            Until::Database { fact: DatabaseCondition::ReplicasOn { group, .. }, .. } => {
+                Some(*group)
+            }
+            _ => None,
+        }
     }
 
     /// Returns whether the step removes a failed member from its database, which then re-creates

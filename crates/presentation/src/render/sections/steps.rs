@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::Plan;
@@ -66,7 +65,11 @@ pub(crate) fn entries<'a>(
     is_full: bool,
 ) -> Vec<StepEntry<'a>> {
     let numbers = numbers(order);
-    let is_move = |id: &&&StepId| moved_group(&plan.steps[**id]).is_some();
+    // The summary would hide the warning of a move that deletes data.
+    let is_move = |id: &&&StepId| {
+        let step = &plan.steps[**id];
+        step.moved_group().is_some() && step.risk != Risk::Deletes
+    };
     let (mut entries, mut rest) = (Vec::new(), order);
     while !rest.is_empty() {
         let moves = if is_full { 0 } else { rest.iter().take_while(is_move).count() };
@@ -83,13 +86,6 @@ pub(crate) fn entries<'a>(
         rest = others;
     }
     entries
-}
-
-fn moved_group(step: &Step) -> Option<i64> {
-    match &step.until {
-        Until::Database { fact: DatabaseCondition::ReplicasOn { group, .. }, .. } => Some(*group),
-        _ => None,
-    }
 }
 
 fn entry<'a>(
@@ -176,7 +172,7 @@ fn collapsed_entry<'a>(
     numbers: &BTreeMap<&StepId, usize>,
 ) -> StepEntry<'a> {
     let all = || steps.iter().map(|id| &plan.steps[*id]);
-    let groups: BTreeSet<i64> = all().filter_map(moved_group).collect();
+    let groups: BTreeSet<i64> = all().filter_map(Step::moved_group).collect();
     let cluster = all().find_map(|step| match &step.until {
         Until::Database { cluster, .. } => Some(cluster.as_str()),
         _ => None,
