@@ -101,6 +101,12 @@ pub struct PoolLayout<'a> {
     fewest: [OnceCell<usize>; 2],
 }
 
+/// Describes the result of [`PoolLayout::stranded_member`], as a sentence.
+pub fn describe_stranded(member: &PlacedMember<'_>) -> String {
+    let name = &member.key.name;
+    format!("{name} is Pending, because other members use every node that can mount its volume.")
+}
+
 impl<'a> PoolLayout<'a> {
     /// Combines the desired StatefulSet `manifest` with the observed pods, volumes and nodes.
     pub fn new(

@@ -3,6 +3,7 @@
 use tsinfra_model::plan::remedy::MemberFix;
 
 use crate::desired::spread::layout::PoolLayout;
+use crate::desired::spread::layout::describe_stranded;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartureError;
 use crate::planner::facts::membership::retired_pools;
@@ -98,9 +99,9 @@ fn stranded_help(input: &PlanInput<'_>, shrinking: &ShrinkingPool<'_>) -> Option
     let layout =
         PoolLayout::new(input.observed, shrinking.cluster.name, set, &shrinking.live?.value);
     Some(format!(
-        "{} is Pending, because other members use every node that can mount its volume. Add such a \
+        "{} Add such a \
          node, or set nodes = {} and apply, which lets members share a node. Then scale in again",
-        layout.stranded_member()?.key.name,
+        describe_stranded(layout.stranded_member()?),
         shrinking.current_replicas
     ))
 }

@@ -10,6 +10,7 @@ use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::{count, summarize_names};
 
 use crate::desired::spread::constraints::{ZoneShares, is_applied, selected_zone};
+use crate::desired::spread::layout::describe_stranded;
 use crate::desired::spread::layout::{PoolLayout, domain};
 use crate::desired::spread::report;
 use crate::model::pool::PoolModel;
@@ -90,10 +91,10 @@ fn stranded_note(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<String> 
         PoolLayout::new(input.observed, &pool.cluster.name, &pool.stateful_set, &live.value);
     let member = current.stranded_member()?;
     Some(format!(
-        "{} is Pending, because other members use every node that can mount its volume. This plan \
+        "{} This plan \
          lets the members of {} share a node, which restarts them. To avoid the restart, add a \
          node to zone {}, or wait until its lost node is replaced.",
-        member.key.name,
+        describe_stranded(member),
         pool.address,
         current.volume_zone(member)?
     ))
