@@ -18,6 +18,8 @@ pub enum FollowerCondition {
     /// The follower has everything that the leader had committed at the first reading.
     Current,
     CatchingUp,
+    /// The index stands still. TDengine reports the same figures while a follower receives a
+    /// snapshot.
     Stuck,
 }
 
@@ -97,7 +99,7 @@ impl FollowerProgress {
         let state = match condition {
             FollowerCondition::Current => "is current",
             FollowerCondition::CatchingUp => "is catching up",
-            FollowerCondition::Stuck => "is stuck",
+            FollowerCondition::Stuck => "makes no progress",
         };
         format!(
             "{term} {group} on {} {state} (log index {index}, leader at {leader_index})",

@@ -91,32 +91,23 @@ pub(super) async fn check_lag(
     }
 }
 
-/// Checks the followers that a step relies on. Returns `None` if they are current, or else the
-/// reason to wait.
-///
-/// # Errors
-/// [`StepOutcome::Stale`] if one is stuck. The next plan then names the fix.
+/// Returns the reason to wait for the followers that a step relies on, or `None` if they are
+/// current. A stuck follower is awaited too, because it may be receiving a snapshot.
 pub(super) fn check_followers(
     context: &StepContext<'_>,
     step: &Step,
     observed: &Observed,
     tracker: &mut CatchUp,
-) -> Result<Option<String>, StepOutcome> {
-    let database =
-        step.catch_up_before().and_then(|replicas| context.plan.database(replicas.cluster));
-    let Some(database) = database else { return Ok(None) };
-    let Some(topology) = observed.topology(&database.cluster) else { return Ok(None) };
+) -> Option<String> {
+    let database = context.plan.database(step.catch_up_before()?.cluster)?;
+    let topology = observed.topology(&database.cluster)?;
     if let Some(why) = topology.unknown.get(&TopologyPart::Followers) {
-        return Ok(Some(format!("the progress of the replicas is unknown: {why}")));
+        return Some(format!("the progress of the replicas is unknown: {why}"));
     }
-    let Some(followers) = &topology.followers else { return Ok(None) };
-    let needed =
-        Vec::from_iter(followers.iter().filter(|follower| step.relies_on(follower, topology)));
+    let followers = topology.followers.as_deref()?.iter();
+    let needed = Vec::from_iter(followers.filter(|follower| step.relies_on(follower, topology)));
     let lagging = tracker.lagging_followers(&needed, context.world.elapsed());
-    match lagging.describe(driver(database.engine).info().terms.group).into_iter().next() {
-        Some(why) if !lagging.stuck.is_empty() => Err(StepOutcome::Stale(why)),
-        why => Ok(why),
-    }
+    lagging.describe(driver(database.engine).info().terms.group).into_iter().next()
 }
 
 /// Returns a member that a step copies data from, if that member had an unclean stop that the plan

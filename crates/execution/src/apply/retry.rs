@@ -163,7 +163,7 @@ async fn act(
         {
             return Ok(ActionAttempt::Lagging(why));
         }
-        if let Some(why) = catch_up::check_followers(context, step, &observed, replicas)? {
+        if let Some(why) = catch_up::check_followers(context, step, &observed, replicas) {
             return Ok(ActionAttempt::Lagging(why));
         }
         if let Some(groups) = comparisons.pending(context.plan, step, &observed) {

@@ -40,13 +40,6 @@ pub enum ConcernCommand {
 }
 
 impl ConcernCommand {
-    pub fn text(&self, connection: &Connection, namespace: &str) -> String {
-        match self {
-            Self::Tsinfra(arguments) => format!("tsinfra {arguments}"),
-            Self::Kubectl(arguments) => kubectl(connection, namespace, arguments),
-        }
-    }
-
     fn apply() -> Self {
         Self::Tsinfra("apply STACK".to_owned())
     }
@@ -55,7 +48,10 @@ impl ConcernCommand {
 impl Concern {
     /// Formats the fix with its command, without a full stop.
     pub fn help(&self, connection: &Connection, namespace: &str) -> String {
-        let command = self.command.text(connection, namespace);
+        let command = match &self.command {
+            ConcernCommand::Tsinfra(arguments) => format!("tsinfra {arguments}"),
+            ConcernCommand::Kubectl(arguments) => kubectl(connection, namespace, arguments),
+        };
         format!("{} `{command}`", self.fix.trim_end_matches(':'))
     }
 }
@@ -101,7 +97,11 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
     };
     let name = host(&first.address);
     let (fix, command) = if cluster.engine.info().can_move_groups {
-        ("To rebuild the stuck replicas, run:", "repair STACK".to_owned())
+        (
+            "If the member's log has `snapshot writer opened` and no later `closed`, wait for that \
+             transfer. Otherwise rebuild the stuck replicas with:",
+            "repair STACK".to_owned(),
+        )
     } else {
         (
             "Check the member's log, disk and network. If the replicas stay stuck, run:",

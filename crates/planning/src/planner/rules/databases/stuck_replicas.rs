@@ -31,16 +31,20 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
         let mut steps = steps_of(input, draft, cluster).into_iter();
         let needed = steps
             .find_map(|(_, step)| stuck.iter().find(|follower| step.relies_on(follower, topology)));
+        let help = concern.help(&input.basis.connection, &input.stack.namespace);
         if let Some(follower) = needed {
             let replica =
                 follower.describe(cluster.engine.info().terms.group, FollowerCondition::Stuck);
             let reason = format!(
                 "{replica}, so writes would stop while this plan takes another of its replicas away"
             );
-            let command = concern.command.text(&input.basis.connection, &input.stack.namespace);
-            found.block(&cluster.address, Rule::Quorum, reason, format!("run `{command}` first"));
+            found.block(
+                &cluster.address,
+                Rule::Quorum,
+                reason,
+                format!("fix the replica first. {help}"),
+            );
         } else {
-            let help = concern.help(&input.basis.connection, &input.stack.namespace);
             found.note_for(cluster.sets(), format!("Warning: {}. {help}.", concern.problem));
         }
     }
