@@ -281,8 +281,8 @@ pub enum SimulatedRestoreError {
 #[serde(rename_all = "snake_case")]
 pub enum FollowerFault {
     Stuck,
-    /// The followers wait for a snapshot (KaiwuDB).
-    Restoring,
+    /// The followers advance, but stay far behind (KaiwuDB).
+    Slow,
     /// The query for their progress fails (KaiwuDB).
     Unreadable,
 }

@@ -342,8 +342,8 @@ pub struct FollowerProgress {
     pub address: String,
     pub index: i64,
     pub leader_index: i64,
-    /// True if the database reports that the follower is loading its data or needs a snapshot. Its
-    /// index stands still meanwhile.
+    /// True if the database reports that the follower is still loading its data. Its index may
+    /// stand still meanwhile (TDengine).
     pub is_restoring: bool,
 }
 

@@ -3,7 +3,7 @@
 //! The store metrics cannot replace this. `ranges.underreplicated` checks only liveness, and
 //! `raftlog.behind` omits a follower that has acknowledged nothing since the last election.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde_json::Value;
 
@@ -13,7 +13,8 @@ use crate::rows::Rows;
 use crate::statement::{Answer, Statement};
 use crate::topology::{FollowerProgress, Topology, is_majority};
 
-/// The largest number of replicas on a node whose list fits into one response.
+/// The largest number of replicas on a node whose list fits into one response. A replica takes
+/// about 600 bytes.
 const REPLICAS_MAX: u64 = 8_000;
 
 /// What the nodes report about one range. Nodes are identified by their IDs.
@@ -24,7 +25,6 @@ struct RangeReports {
     newest: i64,
     /// The voters according to the replica with that index.
     voters: Vec<i64>,
-    awaiting_snapshot: BTreeSet<i64>,
 }
 
 /// Returns the addresses of the nodes to query, by ID.
@@ -66,7 +66,7 @@ pub(super) fn read(
                 // A node that has missed a split does not have the range yet.
                 index: range.applied.get(node).copied().unwrap_or(0),
                 leader_index: range.newest,
-                is_restoring: range.awaiting_snapshot.contains(node),
+                is_restoring: false,
             });
         }
     }
@@ -82,11 +82,9 @@ fn add_reports(
         |cell: &Value| -> Option<Vec<i64>> { cell.as_array()?.iter().map(Value::as_i64).collect() };
     let applied = rows.column("applied", Value::as_i64)?;
     let voters = rows.column("voters", node_ids)?;
-    let awaiting = rows.column("awaiting_snapshot", node_ids)?;
     for (row, id) in rows.ids("range_id")?.into_iter().enumerate() {
         let range = ranges.entry(id).or_default();
         range.applied.insert(node, applied[row]);
-        range.awaiting_snapshot.extend(&awaiting[row]);
         if applied[row] > range.newest {
             range.newest = applied[row];
             range.voters.clone_from(&voters[row]);

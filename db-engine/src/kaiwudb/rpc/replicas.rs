@@ -2,8 +2,6 @@
 //!
 //! The field numbers are those of `status.proto`, `state.proto` and `metadata.proto` in KWDB 3.2.1.
 
-use std::collections::BTreeMap;
-
 use prost::Message as _;
 use serde_json::{Value, json};
 
@@ -11,15 +9,9 @@ use super::read_status;
 use crate::engine::{GrpcCall, MalformedOutput};
 use crate::statement::{Answer, QuerySpec, ResultTable};
 
-/// A node ID follows the text. `voters` and `awaiting_snapshot` are arrays of node IDs. Only a
-/// leader reports the latter.
-pub(crate) const QUERY: QuerySpec = QuerySpec {
-    text: "node ranges",
-    columns: &["range_id", "applied", "voters", "awaiting_snapshot"],
-};
-
-/// The leader's state of a follower that needs more than the log.
-const SNAPSHOT: &str = "StateSnapshot";
+/// A node ID follows the text. `voters` is an array of node IDs.
+pub(crate) const QUERY: QuerySpec =
+    QuerySpec { text: "node ranges", columns: &["range_id", "applied", "voters"] };
 
 /// The type of a replica that is neither being added nor being removed.
 const FULL_VOTER: i32 = 0;
@@ -38,23 +30,8 @@ struct RangesResponse {
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct LocalReplica {
-    #[prost(message, required, tag = "2")]
-    raft: RaftState,
     #[prost(message, required, tag = "4")]
     storage: StorageInfo,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct RaftState {
-    /// The followers by replica ID.
-    #[prost(btree_map = "uint64, message", tag = "6")]
-    progress: BTreeMap<u64, RaftProgress>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct RaftProgress {
-    #[prost(string, tag = "3")]
-    state: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -84,8 +61,6 @@ struct RangeDescriptor {
 struct ReplicaDescriptor {
     #[prost(uint64, tag = "1")]
     node_id: u64,
-    #[prost(uint64, tag = "3")]
-    id: u64,
     #[prost(int32, tag = "4")]
     kind: i32,
 }
@@ -93,36 +68,19 @@ struct ReplicaDescriptor {
 impl LocalReplica {
     fn row(&self) -> Vec<Value> {
         let AppliedState { index, range } = &self.storage.state;
-        let mut voters = Vec::new();
-        let mut awaiting = Vec::new();
-        for replica in range.replicas.iter().filter(|replica| replica.kind == FULL_VOTER) {
-            voters.push(replica.node_id);
-            if self
-                .raft
-                .progress
-                .get(&replica.id)
-                .is_some_and(|progress| progress.state == SNAPSHOT)
-            {
-                awaiting.push(replica.node_id);
-            }
-        }
-        vec![json!(range.id), json!(index), json!(voters), json!(awaiting)]
+        let voters = range.replicas.iter().filter(|replica| replica.kind == FULL_VOTER);
+        vec![json!(range.id), json!(index), voters.map(|replica| replica.node_id).collect()]
     }
 
-    /// Uses each node's ID as the ID of its replica.
     fn from_row(row: &[Value]) -> Option<Self> {
-        let [id, index, Value::Array(voters), Value::Array(awaiting)] = row else { return None };
-        let voter = |node_id: u64| ReplicaDescriptor { node_id, id: node_id, kind: FULL_VOTER };
+        let [id, index, Value::Array(voters)] = row else { return None };
+        let voter = |node_id: u64| ReplicaDescriptor { node_id, kind: FULL_VOTER };
         let range = RangeDescriptor {
             id: id.as_u64()?,
             replicas: voters.iter().filter_map(Value::as_u64).map(voter).collect(),
         };
-        let awaiting = awaiting.iter().filter_map(Value::as_u64);
-        let progress = awaiting.map(|id| (id, RaftProgress { state: SNAPSHOT.to_owned() }));
-        Some(Self {
-            raft: RaftState { progress: progress.collect() },
-            storage: StorageInfo { state: AppliedState { index: index.as_u64()?, range } },
-        })
+        let state = AppliedState { index: index.as_u64()?, range };
+        Some(Self { storage: StorageInfo { state } })
     }
 }
 

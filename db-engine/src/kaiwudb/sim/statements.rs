@@ -35,7 +35,9 @@ impl KaiwudbSim {
             }
             (Some("node"), Some("decommission"), Some(id)) => Some(self.decommission(id, true)),
             (Some("node"), Some("recommission"), Some(id)) => Some(self.decommission(id, false)),
-            (Some("node"), Some("ranges"), Some(id)) => Some(tables::replicas_on_node(self, id)),
+            (Some("node"), Some("ranges"), Some(id)) => {
+                Some(tables::replicas_on_node(self, id, now_ms))
+            }
             (Some("CREATE"), Some("TS" | "DATABASE"), _) => Some(self.create_database(text)),
             (Some("ALTER"), Some("TS"), _) => Some(self.set_retentions(text)),
             (Some("ALTER"), Some("USER"), Some("root")) => {

@@ -70,20 +70,20 @@ pub(super) fn range_on_node(sim: &KaiwudbSim, text: &str) -> ResultTable {
 }
 
 /// Simulates the replica list of a node. One range, which is on every node, represents all ranges.
-pub(super) fn replicas_on_node(sim: &KaiwudbSim, id: &str) -> Answer {
+pub(super) fn replicas_on_node(sim: &KaiwudbSim, id: &str, now_ms: u64) -> Answer {
     let node = id.parse().ok().and_then(|id: i64| sim.nodes.get(&id));
     let Some(node) = node.filter(|node| node.is_up && node.lag != Some(FollowerFault::Unreadable))
     else {
         return Answer::Refused { code: 14, message: format!("failed to connect to node {id}") };
     };
-    let holders = || sim.nodes.iter().filter(|(_, node)| node.replicas > 0);
-    let restoring = holders().filter(|(_, node)| node.lag == Some(FollowerFault::Restoring));
-    let row = vec![
-        json!(1),
-        json!(if node.lag.is_some() { 925 } else { 1129 }),
-        holders().map(|(id, _)| *id).collect(),
-        restoring.map(|(id, _)| *id).collect(),
-    ];
+    // The range gets one entry a second.
+    let applied = match node.lag {
+        None | Some(FollowerFault::Unreadable) => 100_000 + now_ms / 1000,
+        Some(FollowerFault::Slow) => now_ms / 1000,
+        Some(FollowerFault::Stuck) => 925,
+    };
+    let holders = sim.nodes.iter().filter(|(_, node)| node.replicas > 0);
+    let row = vec![json!(1), json!(applied), holders.map(|(id, _)| *id).collect()];
     Answer::ResultTable(replicas::QUERY.table(vec![row]))
 }
 

@@ -101,3 +101,45 @@ fn repeated_init_succeeds() {
         assert_eq!(encode_reply(text, &answer), (14, waiting_message.to_owned(), Vec::new()));
     }
 }
+
+/// Returns the range and the member of each recorded replica that is behind. `edit` changes the
+/// responses first.
+fn lagging_replicas(edit: fn(&mut Vec<Answer>)) -> Result<Vec<String>, super::ResponseError> {
+    let engine = super::driver(super::KWDB_KIND);
+    let mut topology = super::topology(super::status("four nodes"));
+    topology.members.retain(|_, member| member.id <= 3);
+    let recorded = include_str!("../recorded/kaiwudb-ranges.hex").lines();
+    let mut responses = Vec::new();
+    for (statement, hex) in engine.follower_statements(&topology).into_iter().zip(recorded) {
+        let call = CALLS.call(&statement.text).expect("a call");
+        assert_eq!(CALLS.decode_command(call.path, &call.message).as_ref(), Some(&statement.text));
+        let response = (call.parse_response)(0, "", &bytes(hex)).expect("a table");
+        let (_, _, encoded) = encode_reply(&statement.text, &response);
+        assert_eq!((call.parse_response)(0, "", &encoded).expect("a table"), response);
+        responses.push(response);
+    }
+    edit(&mut responses);
+    let followers = engine.read_followers(&responses, &topology)?.into_iter();
+    let behind = followers.filter(|follower| follower.index != follower.leader_index);
+    Ok(behind.map(|follower| format!("{} {}", follower.group, follower.address)).collect())
+}
+
+#[test]
+fn replica_that_is_behind_or_missing_is_found() {
+    assert_eq!(lagging_replicas(|_| ()).unwrap(), ["63 power-data-2.x", "75 power-data-2.x"]);
+}
+
+#[test]
+fn leftover_replica_of_a_deleted_range_is_ignored() {
+    let found = lagging_replicas(|responses| {
+        if let Answer::ResultTable(table) = &mut responses[0] {
+            table.rows.retain(|row| row[0] != 75);
+        }
+    });
+    assert_eq!(found.unwrap(), ["63 power-data-2.x"]);
+}
+
+#[test]
+fn node_without_a_replica_list_is_an_error() {
+    assert!(lagging_replicas(|responses| responses[2] = refused(14, "unavailable")).is_err());
+}
