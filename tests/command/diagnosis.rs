@@ -13,7 +13,6 @@ use db_engine::statement::{Answer, Statement};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tsinfra::k8s::object::{Kind, ObjectKey};
-use tsinfra::observed::ReadScope;
 use tsinfra::render::text::unwrap_lines;
 use tsinfra::sandbox::{Sandbox, SimCluster};
 use tsinfra::survey::{self, StackSurvey};
@@ -51,6 +50,21 @@ secret     = "backup-login"
 image = "registry.plant.example/tsinfra:VERSION"
 allow = ["backup"]
 "#;
+
+const TDENGINE: &str =
+    "engine = \"tdengine\"\nversion = \"3.3.6.13\"\ndatabase.meters = { replica = 3, vgroups = 1 }";
+const KAIWUDB: &str = "engine = \"kaiwudb\"\nversion = \"3.2.1\"";
+
+/// Returns `STACK` with a cluster that has these keys and one pool.
+fn mixed_pool_stack(keys: &str, nodes: u32) -> String {
+    let (head, _) = STACK.split_once("[cluster.db]").expect("a cluster");
+    let (_, tail) = STACK.split_once("[backup").expect("a backup");
+    format!(
+        "{head}[cluster.db]\n{keys}\n\
+         pool.data = {{ role = \"mixed\", nodes = {nodes}, scale_out = \"migrate\", storage = {{ tier = \"disk\", size = \"100Gi\" }} }}\n\
+         [backup{tail}"
+    )
+}
 
 /// The member that the tests damage.
 const MEMBER: &str = "db-data-3";
@@ -139,11 +153,7 @@ impl Plant {
         let text = fs::read_to_string(self.0.path().join("stack.toml")).expect("the stack");
         let stack = tsinfra::language::read("stack.toml", &text).expect("a valid stack");
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        let like_status = |scope: &mut ReadScope| {
-            (scope.nodes, scope.volume_events) = (true, true);
-            scope.events_in = Some("plant".to_owned());
-        };
-        runtime.block_on(survey::observe(&self.sandbox(), &stack, like_status)).expect("a survey")
+        runtime.block_on(survey::observe_health(&self.sandbox(), &stack, &[])).expect("a survey")
     }
 
     fn field(&self, object: &ObjectKey, pointer: &str) -> String {

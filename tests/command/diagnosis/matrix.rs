@@ -1,7 +1,9 @@
-//! Crosses the conditions of a member and of its volume with the commands that depend on them.
+//! Crosses the conditions of members, replicas and volumes with the commands that depend on them.
 
 use tsinfra::diagnosis::claim::ClaimDiagnosis;
+use tsinfra::diagnosis::replica::{ReplicaCondition, ReplicaDiagnosis};
 use tsinfra::diagnosis::volume::VolumeCondition;
+use tsinfra::k8s::object::ANNOTATION_MEMBER;
 use tsinfra::sandbox::DatabaseFault;
 
 use super::*;
@@ -20,6 +22,8 @@ enum Subject {
     Member,
     Claim,
     Volume,
+    /// The first replica that is not current.
+    Replica,
 }
 
 struct Case {
@@ -35,7 +39,7 @@ struct Case {
 
 /// `status` needs no attention for an intended or passing condition. A restart waits for such a
 /// member, and times out with code 5 if the member does not recover.
-const CASES: &[Case] = &[
+const IOTDB_CASES: &[Case] = &[
     Case {
         subject: Subject::Member,
         condition: "Serving",
@@ -88,7 +92,7 @@ const CASES: &[Case] = &[
         subject: Subject::Member,
         condition: "Starting",
         codes: [0, 2, 0, 0, 0],
-        evidence: "is starting",
+        evidence: "is stopping",
         arrange: |plant| plant.change(1, |cluster| cluster.delete(&pod())),
     },
     Case {
@@ -224,6 +228,121 @@ const CASES: &[Case] = &[
         evidence: "failed to delete it: in use",
         arrange: |plant| fail_to_delete_volume(plant, Some("in use")),
     },
+    Case {
+        subject: Subject::Claim,
+        condition: "Lost",
+        codes: [2, 0, 4, 0, 2],
+        evidence: "Lost",
+        arrange: |plant| {
+            let volume = plant.volume();
+            plant.change(30, |cluster| cluster.force_delete(&volume));
+        },
+    },
+    Case {
+        subject: Subject::Replica,
+        condition: "Absent",
+        codes: [2, 2, 5, 0, 2],
+        evidence: "between the running members",
+        arrange: |plant| plant.change(600, |cluster| cluster.hang(&pod())),
+    },
+    Case {
+        subject: Subject::Member,
+        condition: "Unreachable",
+        codes: [2, 2, 5, 0, 2],
+        evidence: "reports db-data-3 as Unknown",
+        arrange: |plant| plant.change(120, |cluster| cluster.isolate(&pod())),
+    },
+    Case {
+        subject: Subject::Replica,
+        condition: "Stuck",
+        codes: [2, 2, 0, 0, 2],
+        evidence: "Replication is stalled",
+        arrange: |plant| {
+            plant.change(900, |cluster| cluster.crash(&pod(), Duration::from_secs(600)))
+        },
+    },
+];
+
+const TDENGINE_CASES: &[Case] = &[
+    Case {
+        subject: Subject::Member,
+        condition: "Joining",
+        codes: [0, 2, 4, 0, 2],
+        evidence: "not listed",
+        arrange: |plant| {
+            // A pod registers at once in the sandbox, so undo the registration.
+            plant.send(3600, MEMBER, "DROP DNODE <MEMBER>");
+            plant.patch(
+                0,
+                &claim(),
+                &json!({ "metadata": { "annotations": { ANNOTATION_MEMBER: null } } }),
+            );
+        },
+    },
+    Case {
+        subject: Subject::Member,
+        condition: "NotVoting",
+        codes: [0, 2, 4, 0, 2],
+        evidence: "creating",
+        arrange: |plant| {
+            plant.send(120, "db-data-2", "DROP MNODE ON DNODE <MEMBER>");
+            plant.send(5, MEMBER, "CREATE MNODE ON DNODE <MEMBER>");
+        },
+    },
+    Case {
+        subject: Subject::Member,
+        condition: "Removed",
+        codes: [2, 4, 4, 0, 2],
+        evidence: "no longer lists it",
+        arrange: |plant| plant.send(3600, MEMBER, "DROP DNODE <MEMBER>"),
+    },
+    Case {
+        subject: Subject::Replica,
+        condition: "Stuck",
+        codes: [2, 0, 4, 0, 2],
+        evidence: "makes no progress",
+        arrange: |plant| {
+            plant.change(0, |cluster| cluster.hold_back_followers(&pod(), FollowerFault::Stuck))
+        },
+    },
+];
+
+const KAIWUDB_CASES: &[Case] = &[
+    Case {
+        subject: Subject::Replica,
+        condition: "Current",
+        codes: [0, 0, 0, 0, 0],
+        evidence: "all running followers are current",
+        arrange: |_| (),
+    },
+    Case {
+        subject: Subject::Replica,
+        condition: "CatchingUp",
+        codes: [0, 0, 5, 0, 0],
+        evidence: "on db-data-3 is catching up",
+        arrange: |plant| {
+            plant.change(0, |cluster| cluster.hold_back_followers(&pod(), FollowerFault::Slow))
+        },
+    },
+    Case {
+        subject: Subject::Replica,
+        condition: "Stuck",
+        codes: [2, 0, 4, 0, 2],
+        evidence: "on db-data-3 makes no progress",
+        arrange: |plant| {
+            plant.change(0, |cluster| cluster.hold_back_followers(&pod(), FollowerFault::Stuck))
+        },
+    },
+    Case {
+        subject: Subject::Replica,
+        condition: "Unknown",
+        codes: [0, 0, 5, 0, 0],
+        evidence: "could not be read",
+        arrange: |plant| {
+            plant
+                .change(0, |cluster| cluster.hold_back_followers(&pod(), FollowerFault::Unreadable))
+        },
+    },
 ];
 
 fn scale_in(plant: &Plant, code: i32) {
@@ -241,8 +360,20 @@ fn fail_to_delete_volume(plant: &Plant, error: Option<&str>) {
 }
 
 fn diagnose(plant: &Plant, subject: &Subject, volume: &ObjectKey) -> String {
-    let (observed, claim) = (&plant.survey().observed, &claim());
+    let StackSurvey { desired, observed, .. } = &plant.survey();
+    let claim = &claim();
     match subject {
+        Subject::Replica => {
+            let replicas = ReplicaDiagnosis::new(observed, &desired.clusters["db"].database)
+                .expect("a response");
+            let conditions = replicas.all().into_iter().map(|replicas| replicas.condition);
+            format!(
+                "{:?}",
+                conditions
+                    .min_by_key(|condition| *condition == ReplicaCondition::Current)
+                    .expect("a replica")
+            )
+        }
         Subject::Member => format!("{:?}", observed.member("db", &stateful_set(), 3).condition()),
         Subject::Claim => format!(
             "{:?}",
@@ -255,14 +386,44 @@ fn diagnose(plant: &Plant, subject: &Subject, volume: &ObjectKey) -> String {
 }
 
 #[test]
-fn commands_agree_about_each_condition() {
-    let healthy = Plant::running(STACK);
+fn commands_agree_about_iotdb() {
+    check_cases(STACK, IOTDB_CASES);
+}
+
+#[test]
+fn commands_agree_about_tdengine() {
+    check_cases(&mixed_pool_stack(TDENGINE, 4), TDENGINE_CASES);
+}
+
+#[test]
+fn unchecked_replicas_raise_no_alert() {
+    let stack =
+        STACK.replace("pool.config", "iotdb.settings.dn_metric_level = \"OFF\"\npool.config");
+    check_cases(
+        &stack,
+        &[Case {
+            subject: Subject::Replica,
+            condition: "Unchecked",
+            codes: [0, 0, 0, 0, 0],
+            evidence: "unknown (no metrics from",
+            arrange: |_| (),
+        }],
+    );
+}
+
+#[test]
+fn commands_agree_about_kaiwudb() {
+    check_cases(&mixed_pool_stack(KAIWUDB, 4), KAIWUDB_CASES);
+}
+
+fn check_cases(stack: &str, cases: &[Case]) {
+    let healthy = Plant::running(stack);
     let volume = healthy.volume();
     let mut failures = Vec::new();
-    for Case { subject, condition, codes, evidence, arrange } in CASES {
+    for Case { subject, condition, codes, evidence, arrange } in cases {
         let plant = healthy.copy();
         arrange(&plant);
-        let diagnosis = diagnose(&plant, subject, &volume);
+        let diagnosis = diagnose(&plant.copy(), subject, &volume);
         if !diagnosis.starts_with(condition) {
             failures.push(format!("--- {condition}: the diagnosis is {diagnosis}"));
         }

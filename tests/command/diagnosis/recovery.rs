@@ -111,3 +111,29 @@ fn missing_eleventh_member_is_restored_before_a_restart() {
     plant.edit("nodes = 4", "nodes = 4, resources.cpu = \"3\"");
     plant.expect_text("plan", 0, "restart DataNode db-data-3");
 }
+
+#[test]
+fn new_pool_with_only_some_of_its_volumes_can_be_corrected() {
+    let early = "[storage.early]\nkind = \"csi\"\nprovisioner = \"sandbox.tsinfra.dev\"\nreclaim = \"delete\"\nbinding = \"immediate\"\n";
+    let plant = Plant::running(&format!("{STACK}{early}"));
+    let storage = r#"{ tier = "disk", size = "3000Gi", wal = { tier = "early", size = "10Gi" } }"#;
+    plant.edit(
+        "pool.config",
+        &format!("pool.new = {{ role = \"mixed\", nodes = 2, storage = {storage} }}\npool.config"),
+    );
+    plant.expect("apply --auto-approve", 5);
+    let wal_volume =
+        || plant.field(&key(Kind::PersistentVolumeClaim, "wal-db-new-0"), "/spec/volumeName");
+    let before = wal_volume();
+    plant.edit("3000Gi", "300Gi");
+    let output = plant.expect("apply --auto-approve", 4);
+    assert!(!output.contains("shut down"), "{output}");
+    // A bound volume may have been restored, so only a person deletes it.
+    assert_eq!(wal_volume(), before);
+    assert!(output.contains("delete them, and apply again"), "{output}");
+    for name in ["wal-db-new-0", "wal-db-new-1"] {
+        plant.change(30, |cluster| cluster.delete(&key(Kind::PersistentVolumeClaim, name)));
+    }
+    plant.expect("apply --auto-approve", 0);
+    plant.expect("plan --detailed-exitcode", 0);
+}

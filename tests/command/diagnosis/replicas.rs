@@ -4,14 +4,7 @@ use super::*;
 use crate::golden::check;
 
 fn tdengine(nodes: u32) -> Plant {
-    let (head, _) = STACK.split_once("[cluster.db]").expect("a cluster");
-    let (_, tail) = STACK.split_once("[backup").expect("a backup");
-    Plant::running(&format!(
-        "{head}[cluster.db]\nengine = \"tdengine\"\nversion = \"3.3.6.13\"\n\
-         database.meters = {{ replica = 3, vgroups = 1 }}\n\
-         pool.data = {{ role = \"mixed\", nodes = {nodes}, scale_out = \"migrate\", storage = {{ tier = \"disk\", size = \"100Gi\" }} }}\n\
-         [backup{tail}"
-    ))
+    Plant::running(&mixed_pool_stack(TDENGINE, nodes))
 }
 
 fn diverge(plant: &Plant) {
@@ -34,8 +27,8 @@ fn stuck_replica_is_reported_blocks_its_peers_and_is_rebuilt() {
     ] {
         text += &format!("$ tsinfra {line}\n{}\n", in_sandbox(plant.0.path(), line, code));
     }
-    plant.expect_text("backup --auto-approve", 0, "is stuck");
-    plant.expect_text("unattended", 2, "is stuck");
+    plant.expect_text("backup --auto-approve", 0, "makes no progress");
+    plant.expect_text("unattended", 2, "makes no progress");
     let status: Value =
         serde_json::from_str(&in_sandbox(plant.0.path(), "status --json", 0)).expect("JSON");
     assert_eq!(status["clusters"]["db"]["followers"]["stuck"][0]["member"], "db-data-1");
@@ -63,6 +56,15 @@ fn saved_plan_does_not_restart_the_peer_of_a_stuck_replica() {
     let before = uids();
     let output = crate::run(plant.0.path(), &["apply", "plan.json"]);
     let text = unwrap_lines(&(crate::out(&output) + &crate::err(&output)));
-    assert!(!output.status.success() && text.contains("on db-data-1 is stuck"), "{text}");
+    assert!(!output.status.success() && text.contains("on db-data-1 makes no progress"), "{text}");
     assert_eq!(uids(), before);
+}
+
+#[test]
+fn restart_of_its_member_frees_a_stuck_kaiwudb_replica() {
+    let plant = Plant::running(&mixed_pool_stack(KAIWUDB, 3));
+    diverge(&plant);
+    plant.expect_text("status --detailed-exitcode", 2, "tsinfra restart stack.toml db-data-1");
+    plant.expect("restart stack.toml db-data-1 --auto-approve", 0);
+    plant.expect_text("status --detailed-exitcode", 0, "all running followers are current");
 }

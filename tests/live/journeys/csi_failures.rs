@@ -30,7 +30,7 @@ pub(super) fn oversized(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     declare("2000Gi");
     run_until(stage, APPLY, "create StatefulSet/oversized/db-data: db-data-");
     declare("20Gi");
-    expect(stage, APPLY, 0, "The PVCs of cluster.db.pool.data hold no data");
+    expect(stage, APPLY, 0, "The deleted PVCs of cluster.db.pool.data hold no data");
     transcript.run(&["plan", "--detailed-exitcode"]);
 
     let pods = pods_in(stage, "oversized");

@@ -25,10 +25,10 @@ pub struct ClaimDiagnosis<'a> {
 pub enum ClaimCondition<'a> {
     /// The PVC has never had a volume, so it holds no data.
     NeverBound,
-    /// The PVC names a volume, but is not bound to it. The phase is `Lost` if the volume is gone.
-    Unbound {
-        phase: &'a str,
-    },
+    /// The PVC names a volume, but is not bound to it yet.
+    Binding,
+    /// The PersistentVolume to which the PVC was bound no longer exists.
+    Lost,
     /// The volume and its file system have the requested size.
     Settled,
     Expanding(ExpansionState<'a>),
@@ -37,6 +37,20 @@ pub enum ClaimCondition<'a> {
     VolumeDeleting {
         volume: &'a str,
     },
+}
+
+impl ClaimCondition<'_> {
+    /// False if Kubernetes schedules no new pod that mounts the PVC.
+    pub fn admits_new_pods(self) -> bool {
+        match self {
+            Self::Deleting | Self::Lost => false,
+            Self::NeverBound
+            | Self::Binding
+            | Self::Settled
+            | Self::Expanding(_)
+            | Self::VolumeDeleting { .. } => true,
+        }
+    }
 }
 
 /// The progress of an expansion that has not finished.
@@ -88,8 +102,10 @@ impl<'a> ClaimDiagnosis<'a> {
                 .map_or(ClaimCondition::Settled, ClaimCondition::Expanding)
         } else if claim.volume_name().is_none() {
             ClaimCondition::NeverBound
+        } else if claim.phase() == Some("Lost") {
+            ClaimCondition::Lost
         } else {
-            ClaimCondition::Unbound { phase: claim.phase().unwrap_or("Pending") }
+            ClaimCondition::Binding
         };
         Self { condition, capacity: claim.capacity(), request: claim.request().unwrap_or_default() }
     }

@@ -56,7 +56,9 @@ impl Step {
                 // The member serves no clients.
                 (Kind::Pod, Until::Recreated { .. }, _) => vec![RestartsMember],
                 (Kind::Pod, Until::MemberRejoined { .. }, _) => restart(false),
-                (Kind::StatefulSet, Until::PodsGone { .. }, _) => {
+                (Kind::StatefulSet, Until::PodsGone { .. }, _)
+                    if !self.deletes_unstarted_pool() =>
+                {
                     vec![DeletesObject, StopsDatabase]
                 }
                 _ => vec![DeletesObject],
@@ -82,6 +84,10 @@ impl Step {
             Risk::None | Risk::Restarts | Risk::Stops => None,
         };
         action_effects.into_iter().chain(risk_effect).collect()
+    }
+
+    fn deletes_unstarted_pool(&self) -> bool {
+        self.expects.iter().any(|expect| matches!(expect, Expect::NeverBound { .. }))
     }
 
     /// Returns the region group whose replica the step moves.

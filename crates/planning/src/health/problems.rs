@@ -90,7 +90,7 @@ fn cluster_problems(
     found
 }
 
-/// Reports a PVC or a volume that is being deleted while a pod uses it. The data loss shows only
+/// Reports a PVC or a volume that is deleted while a pod uses it. The data loss shows only
 /// when the pod next restarts.
 fn deletion_problem(member: &MemberModel<'_>, survey: &StackSurvey) -> Option<HealthProblem> {
     let pod = &member.key.name;
@@ -109,9 +109,13 @@ fn deletion_problem(member: &MemberModel<'_>, survey: &StackSurvey) -> Option<He
                 "Risk of data loss: PersistentVolume {volume} is being deleted while pod {pod} \
                  uses it. The volume remains only as long as PVC {claim} exists"
             )),
+            ClaimCondition::Lost => Some(format!(
+                "Risk of data loss: the PersistentVolume of PVC {claim} no longer exists. Pod \
+                 {pod} cannot start again without it"
+            )),
             ClaimCondition::Deleting
             | ClaimCondition::NeverBound
-            | ClaimCondition::Unbound { .. }
+            | ClaimCondition::Binding
             | ClaimCondition::Settled
             | ClaimCondition::Expanding(_) => None,
         }

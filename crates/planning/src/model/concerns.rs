@@ -104,7 +104,8 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
         )
     } else {
         (
-            "Check the member's log, disk and network. If the replicas stay stuck, run:",
+            "The member may be waiting for a snapshot, so check its log, disk and network. If the \
+             replicas stay stuck, run:",
             format!("restart STACK {name}"),
         )
     };
@@ -200,7 +201,8 @@ fn of_claim(
         // The rules for missing and deleted volumes cover these.
         ClaimCondition::Settled
         | ClaimCondition::NeverBound
-        | ClaimCondition::Unbound { .. }
+        | ClaimCondition::Binding
+        | ClaimCondition::Lost
         | ClaimCondition::Deleting
         | ClaimCondition::VolumeDeleting { .. } => return None,
     };

@@ -129,8 +129,8 @@ fn claims(member: &MemberModel<'_>, observed: &Observed) -> String {
         Some(ClaimDiagnosis::new(observed, key, live))
     };
     let phase = |claim: ClaimDiagnosis<'_>| match claim.condition {
-        ClaimCondition::NeverBound => "Pending".to_owned(),
-        ClaimCondition::Unbound { phase } => phase.to_owned(),
+        ClaimCondition::NeverBound | ClaimCondition::Binding => "Pending".to_owned(),
+        ClaimCondition::Lost => "Lost".to_owned(),
         ClaimCondition::Settled | ClaimCondition::Expanding(_) => "Bound".to_owned(),
         ClaimCondition::Deleting | ClaimCondition::VolumeDeleting { .. } => {
             "Terminating".to_owned()

@@ -66,6 +66,18 @@ impl SimCluster {
         nodes::fail_readiness(self, pod);
     }
 
+    /// Deletes an object at once, as removing its finalizers does.
+    pub fn force_delete(&mut self, object: &ObjectKey) {
+        self.remove(object);
+    }
+
+    /// Disconnects a member from its peers, while its pod stays Ready. Only a restart ends the fault.
+    pub fn isolate(&mut self, pod: &ObjectKey) {
+        if let Some(live) = self.get_shared(pod) {
+            databases::notify_exited(self, pod, &live.value);
+        }
+    }
+
     /// Makes a member's replicas miss some rows, although no lag and no unclean stop shows it.
     pub fn lose_batch(&mut self, pod: &ObjectKey) {
         let of_pod = self.get(pod).and_then(|live| SimMember::of(pod, live));

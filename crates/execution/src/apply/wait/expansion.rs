@@ -33,7 +33,10 @@ pub(super) fn progress(claim: &ObjectKey, size: &str, observed: &Observed) -> St
             return StepProgress::Failed(format!("{claim} or its volume is being deleted"));
         }
         ClaimCondition::Expanding(state) => state.to_string(),
-        ClaimCondition::Settled | ClaimCondition::NeverBound | ClaimCondition::Unbound { .. } => {
+        ClaimCondition::Settled
+        | ClaimCondition::NeverBound
+        | ClaimCondition::Binding
+        | ClaimCondition::Lost => {
             format!("the volume's capacity is {capacity}")
         }
     };

@@ -295,6 +295,14 @@ fn reconcile_claim(cluster: &mut SimCluster, key: &ObjectKey, users: &ClaimUsers
         return;
     }
     let capacity = text(claim, "/status/capacity/storage");
+    if !capacity.is_empty() {
+        let phase = if cluster.bound_volume(claim).is_some() { "Bound" } else { "Lost" };
+        if phase != text(claim, "/status/phase") {
+            cluster.modify(CONTROLLER_MANAGER, key, |claim| {
+                put(claim, &["status", "phase"], json!(phase))
+            });
+        }
+    }
     if !capacity.is_empty() && capacity == text(claim, "/spec/resources/requests/storage") {
         return;
     }

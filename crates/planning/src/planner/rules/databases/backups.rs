@@ -6,7 +6,7 @@ use db_engine::cluster::VolumeContent;
 use db_engine::engine::{Topology, TopologyPart, host};
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::summary::BackupSummary;
-use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
+use tsinfra_model::diagnosis::claim::ClaimDiagnosis;
 use tsinfra_model::diagnosis::member::{MemberAvailability, MemberCondition};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::rule::Rule;
@@ -94,14 +94,13 @@ fn exporting_members(
         return Err(BackupObstacle::NotManaged);
     }
     let mut members = storage_members(input, cluster)?;
-    // Kubernetes schedules no new pod on a PVC that is being deleted.
     for member in cluster.members() {
         let name = &member.key.name;
-        let is_deleting = member.claims.iter().any(|(key, live)| {
-            ClaimDiagnosis::new(input.observed, key, live).condition == ClaimCondition::Deleting
+        let blocks_job = member.claims.iter().any(|(key, live)| {
+            !ClaimDiagnosis::new(input.observed, key, live).condition.admits_new_pods()
                 && input.stack.names.content_of_claim(key) == Some(VolumeContent::Data)
         });
-        if is_deleting && members.running.contains(name) {
+        if blocks_job && members.running.contains(name) {
             members.running.retain(|other| other != name);
             members.down.insert(name.clone());
         }

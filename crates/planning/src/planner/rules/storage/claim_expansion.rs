@@ -158,7 +158,10 @@ fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(S
         let why = format!("StorageClass `{name}` does not allow volume expansion");
         return Some((why, format!("{allow}. Otherwise, {instead}")));
     }
-    if matches!(claim.condition, ClaimCondition::NeverBound | ClaimCondition::Unbound { .. }) {
+    if matches!(
+        claim.condition,
+        ClaimCondition::NeverBound | ClaimCondition::Binding | ClaimCondition::Lost
+    ) {
         let why = format!("{} cannot be expanded because it is not bound", claim.key);
         let help = "get its pod running first. Run `tsinfra status STACK` to see what the pod is \
                     waiting for";

@@ -95,6 +95,19 @@ pub fn pool_missing_claim_refusal(
     let has_leftover = missing.iter().any(|claim| previous_volume(input, claim).is_some());
     let applies =
         missing.len() > 1 && affects_all && !has_leftover && !has_stateful_set(input, pool);
+    let has_member_id = |key: &ObjectKey| {
+        input
+            .observed
+            .objects
+            .get(key)
+            .is_some_and(|live| live.annotation(ANNOTATION_MEMBER).is_some())
+    };
+    let if_unused = if kept.iter().any(has_member_id) {
+        ""
+    } else {
+        ". If the members have never started and you restored no volume, the remaining PVCs are \
+         empty: delete them, and apply again"
+    };
     applies.then(|| {
         RefusalDraft::new(
             format!(
@@ -106,7 +119,9 @@ pub fn pool_missing_claim_refusal(
             "restore the missing PVCs and bind them to their original volumes. If the PVCs are \
              missing because you added a volume to the pool's `storage`, revert that change. To \
              change a pool's volumes, wait until the pool is running again, then replace it with \
-             a new pool",
+             a new pool"
+                .to_owned()
+                + if_unused,
         )
     })
 }

@@ -1,5 +1,8 @@
-//! Checks for terminating PVCs, which Kubernetes deletes as soon as their members restart.
+//! Checks for terminating PVCs, which Kubernetes deletes as soon as their members restart, and
+//! for PVCs whose volume was deleted.
 
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::plan::rule::Rule;
 
@@ -8,6 +11,11 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::storage::claims;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
+
+const LOST_VOLUME: &str =
+    "the PVC's PersistentVolume no longer exists, so its member cannot start again";
+const LOST_VOLUME_FIX: &str =
+    "take a backup, and re-create the PersistentVolume with its old name and `volumeHandle`";
 
 /// Refuses to restart a pool that has a terminating PVC, because the restart would delete its data.
 pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
@@ -32,12 +40,32 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
             ),
         );
     }
+    for key in lost_claims(input, pool) {
+        found.block(key, Rule::LeavingClaim, LOST_VOLUME, LOST_VOLUME_FIX);
+    }
     found
+}
+
+/// Returns the PVCs in use whose PersistentVolume no longer exists, unless the plan re-creates it.
+fn lost_claims<'a>(input: &'a PlanInput<'_>, pool: &'a DesiredPool) -> Vec<&'a ObjectKey> {
+    let is_declared = |name: &str| {
+        input.desired.objects.contains_key(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name))
+    };
+    let lost = claims::mounted(input, pool).filter(|(key, live)| {
+        ClaimDiagnosis::new(input.observed, key, live).condition == ClaimCondition::Lost
+            && !live.as_claim().volume_name().is_some_and(is_declared)
+    });
+    lost.map(|(key, _)| key).collect()
 }
 
 /// Warns about terminating PVCs and volumes, even if the plan restarts nothing.
 pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
+    for key in lost_claims(input, pool) {
+        found.note(format!(
+            "Warning: possible data loss for {key}: {LOST_VOLUME}. First {LOST_VOLUME_FIX}."
+        ));
+    }
     for (key, claim) in claims::mounted(input, pool) {
         if claim.is_terminating() && !pool.names.is_log_claim(key) {
             let pod = input.stack.names.member_of_claim(key).unwrap_or_default();

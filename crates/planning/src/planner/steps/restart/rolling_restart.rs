@@ -129,13 +129,15 @@ impl<'a> RollingRestart<'a> {
         before = restart_broken(input, plan, pool, broken, why, before);
         let existing =
             pool.members.iter().filter(|member| i64::from(member.ordinal) < live_replicas);
+        let unreachable = unreachable_members(cluster);
         let down: BTreeSet<String> = existing
-            .filter(|member| !member.has_ready_pod())
+            .filter(|member| {
+                !member.has_ready_pod() || unreachable.contains(member.address.as_str())
+            })
             .map(|member| member.address.clone())
             .chain(broken.iter().map(|(key, _)| address(input, key)))
             .collect();
         // Control members are observed through serving members, which may start later.
-
         let is_observable = pool.role != Role::Control || is_queryable(input, cluster);
         if is_observable && !down.is_empty() {
             before = wait_for_rejoin(input, plan, pool, down, before);

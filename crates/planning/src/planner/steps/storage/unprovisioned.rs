@@ -1,16 +1,19 @@
-//! Corrects the storage of a pool that never got a volume. The PVCs and their templates are
-//! immutable but hold no data, so this plan deletes them, and the next plan creates the pool again.
+//! Corrects the storage of a pool whose members could never start for lack of a volume. PVCs and
+//! their templates are immutable, so this plan deletes the StatefulSet and the PVCs without a volume.
+//! The next plan creates them again.
 
 use std::collections::BTreeSet;
 
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, ObjectKey};
 use tsinfra_model::k8s::views::ClaimView;
+use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Expect, StepId, Until};
 
+use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::membership::orphans;
@@ -36,7 +39,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     pools.retain(|pool| selection.selects(&pool.stateful_set, &parts));
     let classes = outdated_classes(input, &pools);
     pools.retain(|pool| {
-        claims::for_pool(input, &pool.stateful_set).into_iter().any(|(key, claim)| {
+        empty_claims(input, &pool.stateful_set).into_iter().any(|(key, claim)| {
             differs_from_template(pool, key, claim) || classes.contains(&class_of(claim))
         })
     });
@@ -52,14 +55,14 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         after.insert(plan.add_step(delete_id(key), step));
     }
     for pool in pools {
-        for (key, live) in claims::for_pool(input, &pool.stateful_set) {
+        for (key, live) in empty_claims(input, &pool.stateful_set) {
             let mut step = deletion(plan, key, live, BECAUSE, after.clone());
             step.expects.push(Expect::NeverBound { object: key.clone() });
             step.expects.push(Expect::Gone { object: pool.stateful_set.clone() });
             plan.add_step(delete_id(key), step);
         }
         plan.findings.defer(format!(
-            "The PVCs of {} hold no data. The next plan creates the pool with its new storage.",
+            "The deleted PVCs of {} hold no data. The next plan creates the pool with its new storage.",
             pool.address
         ));
     }
@@ -67,26 +70,48 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     true
 }
 
-/// True if a pool has PVCs, and nothing indicates that any of its members ever had a volume.
+/// Returns the stack's PVCs of a pool for which nothing indicates that they ever had a volume.
+fn empty_claims<'a>(
+    input: &PlanInput<'a>,
+    set: &ObjectKey,
+) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
+    let mut claims = claims::for_pool(input, set);
+    claims.retain(|(key, live)| is_empty(input, key, live));
+    claims
+}
+
+fn is_empty(input: &PlanInput<'_>, key: &ObjectKey, live: &LiveObject) -> bool {
+    let was_recreated =
+        || input.state_item(key).is_some_and(|item| item.is_expected() && item.uid != live.uid());
+    ClaimDiagnosis::new(input.observed, key, live).condition == ClaimCondition::NeverBound
+        && ownership::is_managed(input.stack, input.observed, key, live)
+        && input.observed.objects.volumes_for(key).next().is_none()
+        && !was_recreated()
+}
+
+/// True if no member of a pool has ever had all of its volumes, and the volumes that exist can stay.
 fn is_unprovisioned(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
-    let (observed, set) = (input.observed, &pool.stateful_set);
-    let is_managed = |key: &ObjectKey, live: &LiveObject| {
-        ownership::is_managed(input.stack, observed, key, live)
+    let set = &pool.stateful_set;
+    let has_never_run = |member: &MemberModel<'_>| {
+        let mut storage = member.storage.iter();
+        member.entry.is_none()
+            && storage
+                .any(|storage| storage.claim.is_none_or(|live| is_empty(input, &storage.key, live)))
     };
-    let is_empty = |(key, live): (&ObjectKey, &LiveObject)| {
-        let was_recreated = || {
-            input.state_item(key).is_some_and(|item| item.is_expected() && item.uid != live.uid())
-        };
-        ClaimDiagnosis::new(observed, key, live).condition == ClaimCondition::NeverBound
-            && is_managed(key, live)
-            && observed.objects.volumes_for(key).next().is_none()
-            && !was_recreated()
+    let can_stay = |key: &ObjectKey, live: &LiveObject| {
+        live.annotation(ANNOTATION_MEMBER).is_none()
+            && names::ordinal(key).is_some_and(|ordinal| ordinal < pool.replicas())
+            && !differs_from_template(pool, key, live)
     };
-    let mut claims = observed.claims_of(set).peekable();
-    claims.peek().is_some()
-        && claims.all(is_empty)
-        && pool.live.is_none_or(|live| is_managed(set, live))
-        && pool.members.iter().all(|member| member.entry.is_none())
+    pool.members.iter().all(has_never_run)
+        && !empty_claims(input, set).is_empty()
+        && input
+            .observed
+            .claims_of(set)
+            .all(|(key, live)| is_empty(input, key, live) || can_stay(key, live))
+        && pool
+            .live
+            .is_none_or(|live| ownership::is_managed(input.stack, input.observed, set, live))
         && !orphans::has_any(input, pool)
 }
 
@@ -104,7 +129,7 @@ fn class_of(claim: &LiveObject) -> ObjectKey {
 /// Returns the stack's StorageClasses that `pools` use, that have provisioned no volume, and whose
 /// immutable fields the stack changes.
 fn outdated_classes(input: &PlanInput<'_>, pools: &[&PoolModel<'_>]) -> BTreeSet<ObjectKey> {
-    let claims = pools.iter().flat_map(|pool| claims::for_pool(input, &pool.stateful_set));
+    let claims = pools.iter().flat_map(|pool| empty_claims(input, &pool.stateful_set));
     let mut classes: BTreeSet<ObjectKey> = claims.map(|(_, claim)| class_of(claim)).collect();
     classes.retain(|key| {
         let both = input.desired.objects.get(key).zip(input.observed.objects.get(key));
@@ -121,7 +146,7 @@ fn delete_set(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &PoolModel<'_>)
     let set = &pool.stateful_set;
     let mut step = deletion(plan, set, pool.live?, BECAUSE, BTreeSet::new());
     step.until = Until::PodsGone { object: set.clone() };
-    for (claim, _) in claims::for_pool(input, set) {
+    for (claim, _) in empty_claims(input, set) {
         step.expects.push(Expect::NeverBound { object: claim.clone() });
     }
     Some(plan.add_step(delete_id(set), step))
