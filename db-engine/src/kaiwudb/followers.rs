@@ -21,10 +21,11 @@ const REPLICAS_MAX: u64 = 8_000;
 #[derive(Default)]
 struct RangeReports {
     applied: BTreeMap<i64, i64>,
-    /// The highest applied index. An idle range may have no leader to compare with.
+    /// The highest applied index.
     newest: i64,
     /// The voters according to the replica with that index.
     voters: Vec<i64>,
+    has_leader: bool,
 }
 
 /// Returns the addresses of the nodes to query, by ID.
@@ -53,6 +54,10 @@ pub(super) fn read(
     }
     let mut followers = Vec::new();
     for (group, range) in ranges {
+        // After a restart, a range neither elects a leader nor replicates until it is used.
+        if !range.has_leader {
+            continue;
+        }
         // A node keeps the replica of a merged or moved range until its garbage collection.
         let reporting = range.voters.iter().filter(|node| range.applied.contains_key(node));
         if !is_majority(reporting.count(), range.voters.len()) {
@@ -82,9 +87,11 @@ fn add_reports(
         |cell: &Value| -> Option<Vec<i64>> { cell.as_array()?.iter().map(Value::as_i64).collect() };
     let applied = rows.column("applied", Value::as_i64)?;
     let voters = rows.column("voters", node_ids)?;
+    let is_leader = rows.column("is_leader", Value::as_bool)?;
     for (row, id) in rows.ids("range_id")?.into_iter().enumerate() {
         let range = ranges.entry(id).or_default();
         range.applied.insert(node, applied[row]);
+        range.has_leader |= is_leader[row];
         if applied[row] > range.newest {
             range.newest = applied[row];
             range.voters.clone_from(&voters[row]);

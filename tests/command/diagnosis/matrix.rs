@@ -286,7 +286,7 @@ const TDENGINE_CASES: &[Case] = &[
         evidence: "creating",
         arrange: |plant| {
             plant.send(120, "db-data-2", "DROP MNODE ON DNODE <MEMBER>");
-            plant.send(5, MEMBER, "CREATE MNODE ON DNODE <MEMBER>");
+            plant.send(2, MEMBER, "CREATE MNODE ON DNODE <MEMBER>");
         },
     },
     Case {

@@ -11,7 +11,9 @@ use crate::statement::{Answer, QuerySpec, ResultTable};
 
 /// A node ID follows the text. `voters` is an array of node IDs.
 pub(crate) const QUERY: QuerySpec =
-    QuerySpec { text: "node ranges", columns: &["range_id", "applied", "voters"] };
+    QuerySpec { text: "node ranges", columns: &["range_id", "applied", "voters", "is_leader"] };
+
+const LEADER: &str = "StateLeader";
 
 /// The type of a replica that is neither being added nor being removed.
 const FULL_VOTER: i32 = 0;
@@ -29,7 +31,15 @@ struct RangesResponse {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
+struct RaftState {
+    #[prost(string, tag = "4")]
+    role: String,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
 struct LocalReplica {
+    #[prost(message, required, tag = "2")]
+    raft: RaftState,
     #[prost(message, required, tag = "4")]
     storage: StorageInfo,
 }
@@ -69,18 +79,24 @@ impl LocalReplica {
     fn row(&self) -> Vec<Value> {
         let AppliedState { index, range } = &self.storage.state;
         let voters = range.replicas.iter().filter(|replica| replica.kind == FULL_VOTER);
-        vec![json!(range.id), json!(index), voters.map(|replica| replica.node_id).collect()]
+        vec![
+            json!(range.id),
+            json!(index),
+            voters.map(|replica| replica.node_id).collect(),
+            json!(self.raft.role == LEADER),
+        ]
     }
 
     fn from_row(row: &[Value]) -> Option<Self> {
-        let [id, index, Value::Array(voters)] = row else { return None };
+        let [id, index, Value::Array(voters), Value::Bool(is_leader)] = row else { return None };
         let voter = |node_id: u64| ReplicaDescriptor { node_id, kind: FULL_VOTER };
         let range = RangeDescriptor {
             id: id.as_u64()?,
             replicas: voters.iter().filter_map(Value::as_u64).map(voter).collect(),
         };
         let state = AppliedState { index: index.as_u64()?, range };
-        Some(Self { storage: StorageInfo { state } })
+        let role = if *is_leader { LEADER } else { "StateFollower" }.to_owned();
+        Some(Self { raft: RaftState { role }, storage: StorageInfo { state } })
     }
 }
 

@@ -83,7 +83,12 @@ pub(super) fn replicas_on_node(sim: &KaiwudbSim, id: &str, now_ms: u64) -> Answe
         Some(FollowerFault::Stuck) => 925,
     };
     let holders = sim.nodes.iter().filter(|(_, node)| node.replicas > 0);
-    let row = vec![json!(1), json!(applied), holders.map(|(id, _)| *id).collect()];
+    let row = vec![
+        json!(1),
+        json!(applied),
+        holders.map(|(id, _)| *id).collect(),
+        json!(node.lag.is_none()),
+    ];
     Answer::ResultTable(replicas::QUERY.table(vec![row]))
 }
 

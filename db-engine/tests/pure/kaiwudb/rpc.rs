@@ -132,8 +132,10 @@ fn replica_that_is_behind_or_missing_is_found() {
 #[test]
 fn leftover_replica_of_a_deleted_range_is_ignored() {
     let found = lagging_replicas(|responses| {
-        if let Answer::ResultTable(table) = &mut responses[0] {
-            table.rows.retain(|row| row[0] != 75);
+        for response in responses {
+            if let Answer::ResultTable(table) = response {
+                table.rows.retain(|row| row[0] != 75 || row[3] == true);
+            }
         }
     });
     assert_eq!(found.unwrap(), ["63 power-data-2.x"]);
@@ -142,4 +144,16 @@ fn leftover_replica_of_a_deleted_range_is_ignored() {
 #[test]
 fn node_without_a_replica_list_is_an_error() {
     assert!(lagging_replicas(|responses| responses[2] = refused(14, "unavailable")).is_err());
+}
+
+#[test]
+fn dormant_range_has_no_followers() {
+    let found = lagging_replicas(|responses| {
+        for response in responses {
+            if let Answer::ResultTable(table) = response {
+                table.rows.iter_mut().for_each(|row| row[3] = json!(row[0] != 63));
+            }
+        }
+    });
+    assert_eq!(found.unwrap(), ["75 power-data-2.x"]);
 }

@@ -29,7 +29,9 @@ pub(super) enum BackupObstacle {
     DataUnavailable { member: String, effect: String },
     #[error("no member that stores data is running")]
     NoStorageMembers,
-    #[error("the PVCs of all running members are being deleted, so no backup pod can mount them")]
+    #[error(
+        "the PVCs of all running members are lost or being deleted, so no backup pod can mount them"
+    )]
     ClaimsDeleting,
     #[error("the cluster's restore is not complete")]
     RestoreIncomplete,
