@@ -336,7 +336,7 @@ const KAIWUDB_CASES: &[Case] = &[
     Case {
         subject: Subject::Replica,
         condition: "Unknown",
-        codes: [0, 0, 5, 0, 0],
+        codes: [2, 0, 5, 0, 2],
         evidence: "could not be read",
         arrange: |plant| {
             plant

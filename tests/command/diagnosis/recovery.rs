@@ -137,3 +137,24 @@ fn new_pool_with_only_some_of_its_volumes_can_be_corrected() {
     plant.expect("apply --auto-approve", 0);
     plant.expect("plan --detailed-exitcode", 0);
 }
+
+#[test]
+fn deleted_local_volume_is_recreated_under_its_running_member() {
+    let volume = |node| {
+        format!("{{ node = \"worker-{node}\", path = \"/mnt/db/data\", capacity = \"100Gi\" }}")
+    };
+    let volumes = [1, 2, 3, 4].map(volume).join(", ");
+    let stack = STACK
+        .replace("\"plant\" }", "\"plant\", paths = [\"/mnt/db\"] }")
+        .replace("\"disk\", size = \"100Gi", "\"ssd\", size = \"100Gi");
+    let plant = Plant::running(&format!(
+        "{stack}[storage.ssd]\nkind = \"local\"\nprepare = \"create\"\nvolumes = [{volumes}]\n"
+    ));
+    let volume = plant.volume();
+    plant.change(30, |cluster| cluster.delete(&volume));
+    plant.expect_text("plan", 0, "is being deleted");
+    plant.change(30, |cluster| cluster.force_delete(&volume));
+    plant.expect_text("stop --auto-approve", 4, "cannot start again");
+    plant.expect("apply --auto-approve", 0);
+    plant.expect(STATUS, 0);
+}

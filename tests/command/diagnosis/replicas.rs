@@ -68,3 +68,24 @@ fn restart_of_its_member_frees_a_stuck_kaiwudb_replica() {
     plant.expect("restart stack.toml db-data-1 --auto-approve", 0);
     plant.expect_text("status --detailed-exitcode", 0, "all running followers are current");
 }
+
+#[test]
+fn advice_for_two_stuck_kaiwudb_members_is_not_refused() {
+    let plant = Plant::running(&mixed_pool_stack(KAIWUDB, 4));
+    diverge(&plant);
+    plant.change(0, |cluster| cluster.hold_back_followers(&pod(), FollowerFault::Stuck));
+    plant.expect_text("status --detailed-exitcode", 2, "delete pod db-data-1");
+    plant.change(180, |cluster| cluster.delete(&key(Kind::Pod, "db-data-1")));
+    plant.expect("restart stack.toml db-data-3 --auto-approve", 0);
+    plant.expect("status --detailed-exitcode", 0);
+}
+
+#[test]
+fn kaiwudb_needs_attention_until_it_has_rebuilt_a_lost_volume() {
+    let plant = Plant::running(&mixed_pool_stack(KAIWUDB, 4));
+    plant.lose_volume();
+    plant.change(120, |_| ());
+    plant.expect_text("status --detailed-exitcode", 2, "are not in sync");
+    plant.change(3600, |_| ());
+    plant.expect("status --detailed-exitcode", 0);
+}

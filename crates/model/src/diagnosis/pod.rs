@@ -140,6 +140,10 @@ fn waiting_container(pod: &LiveObject) -> Option<String> {
 /// A PVC that keeps its pod from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum UnboundClaim {
+    #[error(
+        "the PersistentVolume of PVC {name} no longer exists. Re-create it with its old name and source"
+    )]
+    Lost { name: String },
     #[error("PVC {name} is not bound: {message}")]
     Failed { name: String, message: String },
     #[error("PVC {name} is not bound: {driver} has not provisioned the volume yet")]
@@ -155,8 +159,10 @@ pub fn unbound_claim(
         let claim =
             ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.to_owned(), ..key.clone() };
         let live = observed.objects.get(&claim)?;
-        if live.as_claim().phase() == Some("Bound") {
-            continue;
+        match live.as_claim().phase() {
+            Some("Bound") => continue,
+            Some("Lost") => return Some(UnboundClaim::Lost { name: name.to_owned() }),
+            _ => {}
         }
         let failure_reasons = ["ProvisioningFailed", "FailedBinding"];
         let event = observed

@@ -65,20 +65,22 @@ pub fn partly_stopped(survey: &StackSurvey) -> Option<ResourceAddress> {
 /// without its full stop.
 pub fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> {
     let (topology, address) = (cluster.topology?, &cluster.address);
-    // A move takes a group out of sync for a while.
-    if !topology.busy.is_empty() || !topology.moving.is_empty() {
-        return None;
-    }
-    if !topology.leaderless.is_empty() {
-        let groups: Vec<&str> = topology.leaderless.iter().map(String::as_str).collect();
-        return Some(format!("Writes to {address} can fail: {}", summarize_names(&groups)));
-    }
     let changed = cluster
         .members()
         .filter_map(|member| parse_time(readiness_changed_at(member.pod?.as_pod())?))
         .max();
     let is_recent =
         changed.zip(parse_time(now)).is_some_and(|(at, now)| now - at < CATCH_UP_SECONDS);
+    // A move takes a group out of sync for a while. A database that rebalances automatically also
+    // reports lost replicas as moves, so only a recent start excuses it.
+    let is_excused = is_recent || !cluster.engine.info().rebalances_automatically;
+    if !topology.busy.is_empty() || !topology.moving.is_empty() && is_excused {
+        return None;
+    }
+    if !topology.leaderless.is_empty() {
+        let groups: Vec<&str> = topology.leaderless.iter().map(String::as_str).collect();
+        return Some(format!("Writes to {address} can fail: {}", summarize_names(&groups)));
+    }
     // A pod that is not ready is the better explanation.
     let is_unexplained = !is_recent && cluster.members().all(|member| member.has_ready_pod());
     let elected =

@@ -2,7 +2,7 @@
 //! unattended runs report the same concerns.
 
 use db_engine::cluster::Role;
-use db_engine::engine::host;
+use db_engine::engine::{TopologyPart, host};
 use db_engine::replication::followers::FollowerCondition;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
 use tsinfra_model::diagnosis::member::{CrashCause, MemberCondition, RecentCrash};
@@ -21,7 +21,7 @@ use super::member::{MemberModel, VolumeModel};
 use super::pool::PoolModel;
 
 pub struct Concern {
-    /// The pod, PVC or PersistentVolume that has the problem.
+    /// The object that has the problem.
     pub object: ObjectKey,
     /// The problem and its consequence, as a sentence without its full stop.
     pub problem: String,
@@ -89,32 +89,57 @@ pub fn of_pool(pool: &PoolModel<'_>, observed: &Observed) -> Vec<Concern> {
 }
 
 pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Concern> {
-    let (first, others) = stuck_followers(observed, &cluster.database).split_first()?;
+    let Some((first, others)) = stuck_followers(observed, &cluster.database).split_first() else {
+        return unknown_progress(cluster);
+    };
     let replica = first.describe(cluster.engine.info().terms.group, FollowerCondition::Stuck);
     let more = match others.len() {
         0 => String::new(),
         more => format!(", like {}", count(more, "other replica")),
     };
     let name = host(&first.address);
+    let check = "The member may be waiting for a snapshot, so check its log, disk and network.";
     let (fix, command) = if cluster.engine.info().can_move_groups {
+        let fix = "If the member's log has `snapshot writer opened` and no later `closed`, wait \
+                   for that transfer. Otherwise rebuild the stuck replicas with:";
+        (fix.to_owned(), ConcernCommand::Tsinfra("repair STACK".to_owned()))
+    } else if others.iter().all(|other| other.address == first.address) {
         (
-            "If the member's log has `snapshot writer opened` and no later `closed`, wait for that \
-             transfer. Otherwise rebuild the stuck replicas with:",
-            "repair STACK".to_owned(),
+            format!("{check} If the replicas stay stuck, run:"),
+            ConcernCommand::Tsinfra(format!("restart STACK {name}")),
         )
     } else {
-        (
-            "The member may be waiting for a snapshot, so check its log, disk and network. If the \
-             replicas stay stuck, run:",
-            format!("restart STACK {name}"),
-        )
+        let fix = format!(
+            "{check} Warning: a restart can cause downtime, because another member has stuck \
+             replicas too. To restart the member anyway, run:"
+        );
+        (fix, ConcernCommand::Kubectl(format!("delete pod {name}")))
     };
     Some(Concern {
         object: ObjectKey::namespaced(Kind::Pod, &cluster.database.namespace, name),
         problem: format!("{replica}{more}. Writes stop if another member fails or restarts"),
-        fix: fix.to_owned(),
-        command: ConcernCommand::Tsinfra(command),
+        fix,
+        command,
         is_lasting: true,
+    })
+}
+
+fn unknown_progress(cluster: &ClusterModel<'_>) -> Option<Concern> {
+    let error = cluster.topology?.unknown.get(&TopologyPart::Followers)?;
+    // The database lists a stopped member as live for some seconds.
+    if cluster.members().any(|member| member.is_impaired()) {
+        return None;
+    }
+    Some(Concern {
+        object: cluster.sets().next()?.clone(),
+        problem: format!(
+            "The progress of the replicas of {} is unknown, so restarts wait: {error}",
+            cluster.address
+        ),
+        fix: "Check the members' logs, and delete the pod of a member that hangs. Then run:"
+            .to_owned(),
+        command: ConcernCommand::Tsinfra("status STACK".to_owned()),
+        is_lasting: false,
     })
 }
 

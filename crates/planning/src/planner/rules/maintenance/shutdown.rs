@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::engine::host;
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_STOPPED, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::plan::rule::Rule;
@@ -14,7 +15,7 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::replacements::describe_outage;
-use crate::planner::rules::storage::lost_claims;
+use crate::planner::rules::storage::{lost_claims, terminating_claims};
 
 /// Refuses a stop that would delete data, or that would leave pods running.
 pub fn check_stop(
@@ -25,6 +26,11 @@ pub fn check_stop(
     let mut found = Findings::default();
     for member in pools.iter().flat_map(|pool| &pool.members).filter(|member| member.pod.is_some())
     {
+        for (claim, live) in &member.claims {
+            if ClaimDiagnosis::new(input.observed, claim, live).condition == ClaimCondition::Lost {
+                found.merge(terminating_claims::refuse_lost_claim(claim));
+            }
+        }
         for (claim, _) in member.claims.iter().filter(|(_, live)| live.is_terminating()) {
             let name = &member.key.name;
             found.block(

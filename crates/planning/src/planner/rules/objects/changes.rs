@@ -46,6 +46,11 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
                 changes.insert(key.clone(), creation(input, &mut found, key, object));
             }
             Some(_) if key.kind == Kind::Namespace => {}
+            // That deletion lasts as long as the PVC, and must not block the move of its data.
+            Some(live)
+                if live.is_terminating()
+                    && key.kind == Kind::PersistentVolume
+                    && input.observed.objects.is_claimed(&key.name) => {}
             Some(live) if live.is_terminating() => found.block(
                 key,
                 Rule::Leaving,

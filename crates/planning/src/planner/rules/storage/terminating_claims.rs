@@ -15,7 +15,7 @@ use crate::planner::input::PlanInput;
 const LOST_VOLUME: &str =
     "the PVC's PersistentVolume no longer exists, so its member cannot start again";
 const LOST_VOLUME_FIX: &str =
-    "take a backup, and re-create the PersistentVolume with its old name and `volumeHandle`";
+    "take a backup, and re-create the PersistentVolume with its old name and source";
 
 /// Refuses to restart a pool that has a terminating PVC, because the restart would delete its data.
 pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
@@ -41,9 +41,14 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
         );
     }
     for key in lost_claims(input, pool) {
-        found.block(key, Rule::LeavingClaim, LOST_VOLUME, LOST_VOLUME_FIX);
+        found.merge(refuse_lost_claim(key));
     }
     found
+}
+
+/// Refuses to stop the member of a PVC whose PersistentVolume no longer exists.
+pub fn refuse_lost_claim(claim: &ObjectKey) -> Findings {
+    Findings::blocked(claim, Rule::LeavingClaim, LOST_VOLUME, LOST_VOLUME_FIX)
 }
 
 /// Returns the PVCs in use whose PersistentVolume no longer exists, unless the plan re-creates it.
@@ -73,7 +78,7 @@ pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
                 "Warning: possible data loss. {key} is being deleted, and Kubernetes cannot \
                  cancel the deletion. {pod} can use the PVC until the pod stops, and then \
                  restarts empty. Do not restart {pod} unless another member has a replica of its \
-                 data."
+                 data. To keep the data, move it to a new pool."
             ));
         }
         if let Some((volume, _)) =

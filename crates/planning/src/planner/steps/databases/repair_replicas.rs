@@ -36,8 +36,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, named: &BTreeSet<Strin
     }
     if plan.steps.all().next().is_none() && plan.findings.refusals.is_empty() {
         plan.findings.note(
-            "No member has a recorded unclean stop or a stuck replica. To repair an IoTDB member \
-             anyway, run `tsinfra repair STACK MEMBER`."
+            "No member has a recorded unclean stop or a stuck TDengine replica. To repair an IoTDB \
+             member anyway, run `tsinfra repair STACK MEMBER`."
                 .to_owned(),
         );
     }

@@ -33,6 +33,8 @@ pub fn steps(
         .filter(|(key, change)| {
             key.kind == Kind::PersistentVolume && change.operation == ChangeOperation::Create
         })
+        // The directory of a volume that was deleted while bound holds its member's data.
+        .filter(|(key, _)| !input.observed.objects.is_claimed(&key.name))
         .filter_map(|(key, _)| {
             let manifest = &input.desired.objects.get(key)?.manifest;
             Some((key.clone(), preparation::preparation(input.stack, manifest)?))
