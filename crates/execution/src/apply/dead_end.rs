@@ -70,6 +70,7 @@ impl DeadEnd {
             PodState::ImageUnavailable => (PULL_PATIENCE, true),
             PodState::Unschedulable | PodState::InitCrashLooping => (POD_PATIENCE, true),
             PodState::CrashLooping { is_backing_off } => (POD_PATIENCE, is_backing_off),
+            PodState::SidecarRestarting => (POD_PATIENCE, false),
             PodState::Ready
             | PodState::Stopping { .. }
             | PodState::AwaitingScheduler

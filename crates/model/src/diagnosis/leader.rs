@@ -32,7 +32,11 @@ impl Observed {
             let (ready, others): (Vec<_>, Vec<_>) =
                 pods.partition(|(_, pod)| pod.pod_state().serves());
             let blocked = others.iter().filter(|(key, pod)| {
-                is_new(key) || matches!(pod.pod_state(), PodState::CrashLooping { .. })
+                is_new(key)
+                    || matches!(
+                        pod.pod_state(),
+                        PodState::CrashLooping { .. } | PodState::SidecarRestarting
+                    )
             });
             let blocked = blocked.count();
             let wanted = self.objects.get(set).and_then(|set| set.as_set().replicas());

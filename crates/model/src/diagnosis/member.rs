@@ -219,7 +219,9 @@ impl<'a> Member<'a> {
         let name = &self.key.name;
         match pod.pod_state() {
             PodState::Ready | PodState::Stopping { .. } => None,
-            PodState::CrashLooping { .. } | PodState::InitCrashLooping => {
+            PodState::CrashLooping { .. }
+            | PodState::InitCrashLooping
+            | PodState::SidecarRestarting => {
                 Some(format!("{name} keeps restarting after an error"))
             }
             PodState::LostReadiness => {

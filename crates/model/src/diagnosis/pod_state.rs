@@ -18,6 +18,8 @@ pub enum PodState {
     Restarting,
     /// The pod was Ready, and has become unready although its main container still runs.
     LostReadiness,
+    /// Another container has failed twice, and runs again. It may only be waiting for the database.
+    SidecarRestarting,
     ImageUnavailable,
     InitCrashLooping,
     /// A container keeps exiting with an error. Unless the kubelet is backing off, another attempt
@@ -67,10 +69,11 @@ impl PodState {
         } else if pod.init_statuses().any(is_backing_off) {
             Some(Self::InitCrashLooping)
         } else if pod.main_status().is_some_and(has_failed_twice) {
-            // Only the main container counts: a sidecar often restarts while the database starts.
             Some(Self::CrashLooping { is_backing_off: false })
         } else if pod.all_statuses().any(|status| waiting_error(status).is_some()) {
             Some(Self::ContainerBlocked)
+        } else if pod.statuses().any(has_failed_twice) {
+            Some(Self::SidecarRestarting)
         } else {
             None
         }
@@ -90,6 +93,7 @@ impl PodState {
             | Self::Unschedulable
             | Self::Starting
             | Self::Restarting
+            | Self::SidecarRestarting
             | Self::LostReadiness
             | Self::ImageUnavailable
             | Self::InitCrashLooping
@@ -100,7 +104,7 @@ impl PodState {
 
     /// True if the log of a container's previous run explains why the pod is not Ready.
     pub fn has_crashed(self) -> bool {
-        matches!(self, Self::InitCrashLooping | Self::CrashLooping { .. })
+        matches!(self, Self::SidecarRestarting | Self::InitCrashLooping | Self::CrashLooping { .. })
     }
 }
 

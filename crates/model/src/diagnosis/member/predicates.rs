@@ -70,7 +70,7 @@ impl<'a> Member<'a> {
     /// report the member as running yet.
     pub fn is_joining(&self) -> bool {
         self.pod_state().is_some_and(|state| match state {
-            PodState::Starting => true,
+            PodState::Starting | PodState::SidecarRestarting => true,
             PodState::Ready => {
                 self.has_topology && !self.listed.is_some_and(|(_, entry)| entry.is_active())
             }
@@ -103,6 +103,7 @@ impl<'a> Member<'a> {
             | PodState::AwaitingScheduler
             | PodState::Unschedulable
             | PodState::Starting
+            | PodState::SidecarRestarting
             | PodState::Restarting
             | PodState::ImageUnavailable
             | PodState::InitCrashLooping

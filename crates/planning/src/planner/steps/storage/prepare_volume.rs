@@ -27,14 +27,16 @@ pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
 ) -> (BTreeSet<ObjectKey>, BTreeMap<ObjectKey, StepId>) {
+    let is_replacement = input.operation.replaced_pod().is_some();
     let volumes: BTreeMap<ObjectKey, PreparationJob> = plan
         .changes
         .iter()
         .filter(|(key, change)| {
             key.kind == Kind::PersistentVolume && change.operation == ChangeOperation::Create
         })
-        // The directory of a volume that was deleted while bound holds its member's data.
-        .filter(|(key, _)| !input.observed.objects.is_claimed(&key.name))
+        // The directory of a volume that was deleted while bound holds its member's data. A
+        // replacement still needs the check, because it must not start on that data.
+        .filter(|(key, _)| is_replacement || !input.observed.objects.is_claimed(&key.name))
         .filter_map(|(key, _)| {
             let manifest = &input.desired.objects.get(key)?.manifest;
             Some((key.clone(), preparation::preparation(input.stack, manifest)?))
