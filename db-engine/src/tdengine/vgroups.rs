@@ -87,7 +87,8 @@ fn parse_replicas(
     members: &[(&String, &TopologyMember)],
     sizes: &BTreeMap<i64, u64>,
 ) -> Result<Vec<ReportedReplica>, ResponseError> {
-    let (groups, databases) = (rows.ids("vgroup_id")?, rows.strings("db_name")?);
+    let groups = rows.ids("vgroup_id")?;
+    let databases = rows.strings("db_name")?;
     let replica = |VnodeSlot { row: at, dnode, role, .. }: VnodeSlot<'_>| {
         let member = members.binary_search_by_key(&dnode, |(_, member)| member.id);
         let (address, _) = members[member.map_err(|_| rows.invalid_column(SLOTS[0].0))?];
@@ -175,7 +176,8 @@ pub(super) fn followers(
     for column in PROGRESS_COLUMNS {
         indexes.push(rows.column(column, |cell| Some(committed(cell))).ok()?);
     }
-    let (groups, vnodes) = (rows.ids("vgroup_id").ok()?, vnodes(rows).ok()?);
+    let groups = rows.ids("vgroup_id").ok()?;
+    let vnodes = vnodes(rows).ok()?;
     let addresses: BTreeMap<i64, &String> =
         members.iter().map(|(address, member)| (member.id, address)).collect();
     let mut leaders = vec![None; groups.len()];
@@ -223,7 +225,8 @@ pub(super) fn sole_replicas(
     rows: &Rows<'_>,
     members: &BTreeMap<String, TopologyMember>,
 ) -> Result<BTreeMap<String, BTreeMap<String, Vec<i64>>>, ResponseError> {
-    let (groups, databases) = (rows.ids("vgroup_id")?, rows.strings("db_name")?);
+    let groups = rows.ids("vgroup_id")?;
+    let databases = rows.strings("db_name")?;
     let mut holders = vec![Vec::new(); groups.len()];
     vnodes(rows)?.into_iter().for_each(|vnode| holders[vnode.row].push(vnode.dnode));
     let mut by_member: BTreeMap<String, BTreeMap<String, Vec<i64>>> = BTreeMap::new();

@@ -256,10 +256,12 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
                 format!("{object} is now scaled to {current} members instead of {replicas}")
             })
         }
-        (Expect::Ready { object }, Some(live)) if object.kind == Kind::Pod => (!live
-            .pod_state()
-            .serves())
-        .then(|| format!("{object} is not ready, and this step would take down another member")),
+        (Expect::Ready { object }, Some(live)) if object.kind == Kind::Pod => {
+            let is_down = !live.pod_state().serves();
+            is_down.then(|| {
+                format!("{object} is not ready, and this step would take down another member")
+            })
+        }
         (Expect::Ready { object }, Some(live)) => {
             let wanted = live.as_set().replicas().unwrap_or(1);
             let ready = live.as_set().ready_replicas().unwrap_or(0);

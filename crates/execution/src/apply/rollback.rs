@@ -123,7 +123,7 @@ fn departing_member<'a>(
 /// the member is draining.
 pub fn regions_left(until: &Until, observed: &Observed) -> Option<u64> {
     let (_, member) = departing_member(until, observed)?;
-    (member.is_draining()).then_some(member.regions)
+    member.is_draining().then_some(member.regions)
 }
 
 /// True if the member that a step removes is already draining or removed. The database would reject

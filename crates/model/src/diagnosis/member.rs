@@ -137,7 +137,8 @@ impl MemberCondition<'_> {
 
 impl<'a> Member<'a> {
     pub fn condition(&self) -> MemberCondition<'a> {
-        let (observed, name) = (self.observed, &self.key.name);
+        let observed = self.observed;
+        let name = &self.key.name;
         let set_key = names::set_of_pod(&self.key);
         let set = set_key.as_ref().and_then(|key| observed.objects.get(key));
         let Some(pod) = self.pod else {

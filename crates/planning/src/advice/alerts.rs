@@ -11,7 +11,8 @@ use crate::survey::{StackSurvey, connection};
 /// and a full volume explains a read-only member, so they are in that order.
 pub fn all(survey: &StackSurvey, invocation: &Invocation) -> Vec<StatusAlert> {
     let StackSurvey { stack, observed, .. } = survey;
-    let (mut of_volumes, mut of_members) = (Vec::new(), Vec::new());
+    let mut of_volumes = Vec::new();
+    let mut of_members = Vec::new();
     for concern in concerns::all(stack, &survey.model(), observed) {
         let command = match &concern.command {
             ConcernCommand::Tsinfra(arguments) => invocation.command(arguments),

@@ -54,8 +54,10 @@ pub(super) fn next(
         };
         return Some(Advice { why, command });
     }
-    let zone = empty_zone
-        .filter(|_| member.pod.is_some_and(|pod| pod.pod_state() == PodState::Unschedulable))?;
+    if member.pod_state() != Some(PodState::Unschedulable) {
+        return None;
+    }
+    let zone = empty_zone?;
     let simulate = match target {
         Connection::Sandbox => {
             format!(" In the sandbox, `tsinfra sandbox recover {zone}` adds it.")

@@ -175,7 +175,10 @@ pub fn postpone_new_sizes(object: &mut DesiredObject, set: &ObjectKey, observed:
     let is_expanding = observed.claims_of(set).any(|(key, live)| {
         matches!(ClaimDiagnosis::new(observed, key, live).condition, ClaimCondition::Expanding(_))
     });
-    let Some(live) = observed.objects.get(set).filter(|_| is_expanding) else { return };
+    if !is_expanding {
+        return;
+    }
+    let Some(live) = observed.objects.get(set) else { return };
     copy_claim_sizes(&live.value, &mut object.manifest);
     object.changed_fields = Memo::default();
 }

@@ -40,7 +40,8 @@ pub fn outage(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<String
 pub fn rejected_login(survey: &StackSurvey) -> Option<String> {
     survey.model().clusters.iter().find_map(|cluster| {
         let why = cluster.outage.filter(|why| why.is_login_rejected())?;
-        let (address, fix) = (&cluster.address, cluster.database.login_fix());
+        let address = &cluster.address;
+        let fix = cluster.database.login_fix();
         let is_up = cluster.members().all(|member| member.has_ready_pod());
         is_up
             .then(|| format!("The database of {address} runs, but rejects the login: {why}. {fix}"))
@@ -64,7 +65,8 @@ pub fn partly_stopped(survey: &StackSurvey) -> Option<ResourceAddress> {
 /// Describes a problem in a responding database that Kubernetes does not show, as a sentence
 /// without its full stop.
 pub fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> {
-    let (topology, address) = (cluster.topology?, &cluster.address);
+    let topology = cluster.topology?;
+    let address = &cluster.address;
     let changed = cluster
         .members()
         .filter_map(|member| parse_time(readiness_changed_at(member.pod?.as_pod())?))

@@ -64,13 +64,15 @@ fn cluster_problems(
     let exists = |pool: &PoolModel<'_>| {
         pool.live.is_some() || observed.pods_of(&pool.stateful_set).next().is_some()
     };
-    if let Some(first) = found.first_mut().filter(|_| !cluster.pools.iter().any(exists)) {
+    if !cluster.pools.iter().any(exists)
+        && let Some(first) = found.first_mut()
+    {
         first.why =
             format!("{address} is not deployed: it was destroyed, or has not been applied yet");
     }
     // A new cluster does not respond while its members start.
     let should_respond = known.is_some() || cluster.outage.is_some() && found.is_empty();
-    if let Some(why) = outage(survey, cluster).filter(|_| should_respond) {
+    if should_respond && let Some(why) = outage(survey, cluster) {
         let seed = cluster.seed_pool().map(|pool| names::pod(&pool.stateful_set, 0));
         found.push(HealthProblem::lasting(seed, why));
     }

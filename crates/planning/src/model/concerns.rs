@@ -173,7 +173,8 @@ pub fn memory_fix(pool: &PoolModel<'_>) -> String {
 }
 
 fn after_crash(pool: &PoolModel<'_>, pod: &ObjectKey, crash: RecentCrash<'_>) -> Concern {
-    let (name, at) = (&pod.name, crash.at);
+    let name = &pod.name;
+    let at = crash.at;
     let times = count(usize::try_from(crash.restarts).unwrap_or(0), "time");
     match crash.cause {
         CrashCause::OutOfMemory => Concern {
@@ -219,7 +220,9 @@ fn of_claim(
 ) -> Option<Concern> {
     let ClaimDiagnosis { condition, capacity, request } =
         ClaimDiagnosis::new(observed, &storage.key, storage.claim?);
-    let (name, address, capacity) = (&storage.key.name, &pool.address, capacity?);
+    let name = &storage.key.name;
+    let address = &pool.address;
+    let capacity = capacity?;
     let describe = ConcernCommand::Kubectl(format!("describe pvc {name}"));
     let state = match condition {
         ClaimCondition::Expanding(state) => state,

@@ -76,7 +76,8 @@ fn spare_member<'a>(
     follower: &FollowerProgress,
     stuck: &[FollowerProgress],
 ) -> Result<SpareMember<'a>, RefusalDraft> {
-    let (term, group) = (cluster.engine.info().terms.group, follower.group);
+    let term = cluster.engine.info().terms.group;
+    let group = follower.group;
     let is_alone = stuck.iter().filter(|other| other.group == group).count() == 1;
     let holders = cluster.topology.and_then(|topology| topology.groups.get(&group));
     let Some(holders) = holders.filter(|_| is_alone) else {

@@ -99,8 +99,8 @@ fn stranded_help(input: &PlanInput<'_>, shrinking: &ShrinkingPool<'_>) -> Option
     let layout =
         PoolLayout::new(input.observed, shrinking.cluster.name, set, &shrinking.live?.value);
     Some(format!(
-        "{} Add such a \
-         node, or set nodes = {} and apply, which lets members share a node. Then scale in again",
+        "{} Add such a node, or set nodes = {} and apply, which lets members share a node. \
+         Then scale in again",
         describe_stranded(layout.stranded_member()?),
         shrinking.current_replicas
     ))

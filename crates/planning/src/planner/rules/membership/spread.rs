@@ -91,9 +91,8 @@ fn stranded_note(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<String> 
         PoolLayout::new(input.observed, &pool.cluster.name, &pool.stateful_set, &live.value);
     let member = current.stranded_member()?;
     Some(format!(
-        "{} This plan \
-         lets the members of {} share a node, which restarts them. To avoid the restart, add a \
-         node to zone {}, or wait until its lost node is replaced.",
+        "{} This plan lets the members of {} share a node, which restarts them. To avoid the \
+         restart, add a node to zone {}, or wait until its lost node is replaced.",
         describe_stranded(member),
         pool.address,
         current.volume_zone(member)?
