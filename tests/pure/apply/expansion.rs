@@ -130,3 +130,15 @@ fn orphaning_requires_unchanged_stateful_set() {
             .contains("was modified")
     );
 }
+
+#[test]
+fn deletion_of_the_pvc_fails_only_an_unfinished_expansion() {
+    let progress = |size: &str| {
+        let mut observed = with_capacity(size, None);
+        let live = observed.objects.get_mut(&claim()).unwrap();
+        live.value_mut()["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        evaluate(&until(), &observed)
+    };
+    assert_eq!(progress("40Gi"), StepProgress::Done);
+    assert!(matches!(progress("20Gi"), StepProgress::Failed(_)));
+}
