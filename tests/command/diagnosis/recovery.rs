@@ -156,5 +156,6 @@ fn deleted_local_volume_is_recreated_under_its_running_member() {
     plant.change(30, |cluster| cluster.force_delete(&volume));
     plant.expect_text("stop --auto-approve", 4, "cannot start again");
     plant.expect("apply --auto-approve", 0);
+    plant.change(15, |_| ());
     plant.expect(STATUS, 0);
 }

@@ -137,9 +137,9 @@ fn down_member_blocks_restart_of_other_pool() {
     assert!(blocked.refusals[0].reason.contains("alpha-warm-0"));
 }
 
-/// A manually deleted volume stays terminating while it is in use, and cannot be re-created until it is gone.
+/// A manually deleted volume stays terminating while it is in use, so a refusal would block the move of its data.
 #[test]
-fn terminating_volume_blocks_plan() {
+fn terminating_volume_in_use_gets_a_warning_and_no_step() {
     let sketch = two_pools(Storage::Local).stack();
     let world = sandbox();
     apply_all(&world, &sketch);
@@ -152,7 +152,10 @@ fn terminating_volume_blocks_plan() {
         cluster.delete(&volume);
         volume
     });
-    assert_eq!(rules(&plan(&world, &sketch)), [("leaving", volume.to_string().as_str())]);
+    let plan = plan(&world, &sketch);
+    assert!(plan.refusals.is_empty() && plan.steps.is_empty(), "{plan:#?}");
+    let warning = format!("Warning: possible data loss. {volume}");
+    assert!(plan.notes.iter().any(|note| note.starts_with(&warning)), "{:?}", plan.notes);
 }
 
 #[test]
