@@ -38,7 +38,7 @@ use crate::kaiwudb::dialect::KaiwudbDialect;
 use crate::placement::layout::InvalidGroup;
 use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, Statement, sqlstate};
-use crate::topology::FollowerProgress;
+use crate::topology::FollowerReading;
 use crate::workload::Workload;
 
 /// The engine that manages replicated clusters of one product of the KaiwuDB family, such as KWDB
@@ -183,11 +183,7 @@ impl TopologyQueries for Kaiwudb {
         if is_supported { followers::statements(topology) } else { Vec::new() }
     }
 
-    fn read_followers(
-        &self,
-        responses: &[Answer],
-        topology: &Topology,
-    ) -> Result<Vec<FollowerProgress>, ResponseError> {
+    fn read_followers(&self, responses: &[Answer], topology: &Topology) -> FollowerReading {
         followers::read(responses, topology)
     }
 

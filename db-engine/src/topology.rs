@@ -78,6 +78,9 @@ pub struct Topology {
     /// requested (TDengine, KaiwuDB).
     #[serde(skip)]
     pub followers: Option<Arc<[FollowerProgress]>>,
+    /// The running members that `followers` omits, by address, each with the error of its query.
+    #[serde(skip)]
+    pub unreadable_members: BTreeMap<String, String>,
     /// The number of data region groups that each database is configured to reach as data is
     /// written (IoTDB).
     #[serde(skip)]
@@ -179,9 +182,19 @@ impl Topology {
     }
 
     /// Adds the result of the separate queries for the followers' progress.
-    pub fn set_followers(&mut self, read: Result<Vec<FollowerProgress>, impl ToString>) {
-        self.followers =
-            self.or_unknown(TopologyPart::Followers, read.map(|followers| Some(followers.into())));
+    pub fn set_followers(&mut self, read: Result<FollowerReading, impl ToString>) {
+        if let Some(reading) = self.or_unknown(TopologyPart::Followers, read.map(Some)) {
+            self.followers = Some(reading.followers.into());
+            self.unreadable_members = reading.unreadable_members;
+        }
+    }
+
+    /// Returns why the progress of some followers is unknown, apart from those on the member with
+    /// the address `except`.
+    pub fn follower_error(&self, except: Option<&String>) -> Option<&String> {
+        let mut others =
+            self.unreadable_members.iter().filter(|(address, _)| Some(*address) != except);
+        self.unknown.get(&TopologyPart::Followers).or(others.next().map(|(_, error)| error))
     }
 
     /// The reason not to change a member now: another operation is running, or replicas are out of
@@ -345,6 +358,14 @@ pub struct FollowerProgress {
     /// True if the database reports that the follower is still loading its data. Its index may
     /// stand still meanwhile (TDengine).
     pub is_restoring: bool,
+}
+
+/// The result of one query to each member for the progress of its replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FollowerReading {
+    pub followers: Vec<FollowerProgress>,
+    /// See [`Topology::unreadable_members`].
+    pub unreadable_members: BTreeMap<String, String>,
 }
 
 /// A data region group and the members that hold a complete replica of it.

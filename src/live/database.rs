@@ -134,8 +134,10 @@ pub(crate) async fn read_replica_map(
 ) -> Result<ReplicaMap, Outage> {
     let engine = driver(scope.engine);
     let statements = engine.replica_map_statements(topology);
-    let parse = |answers: &[Answer]| engine.read_replica_map(answers, topology);
-    query_any_member(api, scope, objects, &statements, parse).await
+    let read = async |_: &mut Session<'_>, answers: Vec<Answer>, _| {
+        engine.read_replica_map(&answers, topology).map_err(QueryError::all_members)
+    };
+    query_any_member(api, scope, objects, &statements, read).await
 }
 
 /// Adds the followers' progress to a topology, if the engine has separate queries for it.
@@ -148,9 +150,11 @@ pub(crate) async fn add_followers(
     let engine = driver(scope.engine);
     let statements = engine.follower_statements(topology);
     if !statements.is_empty() {
-        let parse = |answers: &[Answer]| engine.read_followers(answers, topology);
-        let read = query_any_member(api, scope, objects, &statements, parse).await;
-        topology.set_followers(read);
+        // A member that hangs must not keep the other members from being queried.
+        let read =
+            async |session: &mut Session<'_>, _, _| session.query_separately(&statements).await;
+        let answers = query_any_member(api, scope, objects, &[], read).await;
+        topology.set_followers(answers.map(|answers| engine.read_followers(&answers, topology)));
     }
 }
 
@@ -159,7 +163,7 @@ async fn query_any_member<T>(
     scope: &DatabaseScope,
     objects: &Objects,
     statements: &[Statement],
-    parse: impl Fn(&[Answer]) -> Result<T, ResponseError>,
+    read: impl AsyncFn(&mut Session<'_>, Vec<Answer>, Login) -> Result<T, QueryError>,
 ) -> Result<T, Outage> {
     let time_limit =
         MEMBER_TIMEOUT + PER_STATEMENT_TIMEOUT.saturating_mul(statement_count(statements));
@@ -169,9 +173,6 @@ async fn query_any_member<T>(
         return Err("no member is ready".to_owned().into());
     }
     let query = DatabaseQuery { api, scope, transports: &transports, logins: &logins };
-    let read = async |_: &mut Session<'_>, answers: Vec<Answer>, _| {
-        parse(&answers).map_err(QueryError::all_members)
-    };
     query.run(statements, time_limit, read).await
 }
 

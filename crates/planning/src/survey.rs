@@ -155,7 +155,13 @@ async fn observe_with_progress(
     progress: Option<&Observed>,
 ) -> Result<StackSurvey, ReadError> {
     let purpose = operation.purpose();
-    let mut survey = observe(world, stack, |scope| scope.followers = progress.is_none()).await?;
+    // The backup before a destroy waits for the replicas, so its plan must detect a stall too.
+    let backs_up = stack.backups.values().any(|backup| backup.before_risky_steps);
+    let needs_progress =
+        purpose == PlanPurpose::Apply || purpose == PlanPurpose::Destroy && backs_up;
+    let mut survey =
+        observe(world, stack, |scope| scope.followers = needs_progress && progress.is_none())
+            .await?;
     if purpose == PlanPurpose::Apply {
         takeover::read(world, &survey.stack, &mut survey.observed).await?;
     }
@@ -188,12 +194,10 @@ async fn observe_with_progress(
         survey.observed.replica_maps = seen.replica_maps;
         survey.observed.invalid_credentials = seen.invalid_credentials;
     }
-    // The backup before a destroy waits for the replicas, so its plan must detect a stall too.
-    let backs_up = survey.stack.backups.values().any(|backup| backup.before_risky_steps);
     if let Some(progress) = progress {
         survey.observed.metrics.clone_from(&progress.metrics);
         survey.observed.followers.clone_from(&progress.followers);
-    } else if purpose == PlanPurpose::Apply || purpose == PlanPurpose::Destroy && backs_up {
+    } else if needs_progress {
         metrics::read(world, &survey.desired, &mut survey.observed).await?;
     }
     if operation.is_restart() {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::Protocol;
 use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, Statement, format_code};
-use crate::topology::{FollowerProgress, Topology};
+use crate::topology::{FollowerReading, Topology};
 
 /// Reads a cluster's topology from any one member. Independent database instances that are unaware
 /// of each other must be declared as separate clusters.
@@ -44,15 +44,8 @@ pub trait TopologyQueries {
     }
 
     /// Parses the responses to [`TopologyQueries::follower_statements`], in order.
-    ///
-    /// # Errors
-    /// A query failed, or a response is malformed.
-    fn read_followers(
-        &self,
-        _responses: &[Answer],
-        _topology: &Topology,
-    ) -> Result<Vec<FollowerProgress>, ResponseError> {
-        Ok(Vec::new())
+    fn read_followers(&self, _responses: &[Answer], _topology: &Topology) -> FollowerReading {
+        FollowerReading::default()
     }
 
     /// True if a hung leader could have caused this failure. An election in progress causes the

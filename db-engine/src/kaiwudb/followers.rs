@@ -11,7 +11,7 @@ use super::rpc::replicas::QUERY;
 use crate::engine::ResponseError;
 use crate::rows::Rows;
 use crate::statement::{Answer, Statement};
-use crate::topology::{FollowerProgress, Topology, is_majority};
+use crate::topology::{FollowerProgress, FollowerReading, Topology, host, is_majority};
 
 /// The largest number of replicas on a node whose list fits into one response. A replica takes
 /// about 600 bytes.
@@ -43,28 +43,37 @@ pub(super) fn statements(topology: &Topology) -> Vec<Statement> {
 }
 
 /// Returns every voter of each range, including the one that is furthest ahead.
-pub(super) fn read(
-    responses: &[Answer],
-    topology: &Topology,
-) -> Result<Vec<FollowerProgress>, ResponseError> {
+pub(super) fn read(responses: &[Answer], topology: &Topology) -> FollowerReading {
     let holders = holders(topology);
     let mut ranges = BTreeMap::new();
-    for (position, node) in holders.keys().enumerate() {
-        add_reports(&mut ranges, *node, &Rows::new(QUERY, responses.get(position))?)?;
+    let mut responding = holders.clone();
+    let mut unreadable_members = BTreeMap::new();
+    for (position, (node, address)) in holders.iter().enumerate() {
+        let rows = Rows::new(QUERY, responses.get(position));
+        if let Err(error) = rows.and_then(|rows| add_reports(&mut ranges, *node, &rows)) {
+            responding.remove(node);
+            unreadable_members.insert((*address).clone(), format!("{}: {error}", host(address)));
+        }
     }
+    let is_unreadable = |node: &i64| holders.contains_key(node) && !responding.contains_key(node);
     let mut followers = Vec::new();
     for (group, range) in ranges {
         // After a restart, a range neither elects a leader nor replicates until it is used.
-        if !range.has_leader {
+        let may_have_leader = range.has_leader || range.voters.iter().any(is_unreadable);
+        if !may_have_leader {
             continue;
         }
-        // A node keeps the replica of a merged or moved range until its garbage collection.
-        let reporting = range.voters.iter().filter(|node| range.applied.contains_key(node));
-        if !is_majority(reporting.count(), range.voters.len()) {
+        // A node keeps the replica of a merged or moved range until its garbage collection. If the
+        // other nodes have only missed a split, they lag in the range that was split.
+        let lacking = range
+            .voters
+            .iter()
+            .filter(|node| responding.contains_key(node) && !range.applied.contains_key(node));
+        if is_majority(lacking.count(), range.voters.len()) {
             continue;
         }
         for node in &range.voters {
-            let Some(address) = holders.get(node) else { continue };
+            let Some(address) = responding.get(node) else { continue };
             followers.push(FollowerProgress {
                 group,
                 address: (*address).clone(),
@@ -75,7 +84,7 @@ pub(super) fn read(
             });
         }
     }
-    Ok(followers)
+    FollowerReading { followers, unreadable_members }
 }
 
 fn add_reports(

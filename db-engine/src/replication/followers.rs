@@ -36,6 +36,7 @@ struct FollowerMark {
     index: i64,
     /// When `index` was first seen.
     since: Duration,
+    has_advanced: bool,
     is_current: bool,
 }
 
@@ -55,9 +56,10 @@ impl FollowerWatch {
             }
         }
         // A member with a backlog may work through its groups one at a time.
-        let busy = BTreeSet::from_iter(
-            lagging.catching_up.iter().map(|follower| follower.address.clone()),
-        );
+        let working = lagging.catching_up.iter().filter(|follower| {
+            follower.is_restoring || self.by_group[&follower.group][&follower.address].has_advanced
+        });
+        let busy = BTreeSet::from_iter(working.map(|follower| follower.address.clone()));
         let queued = lagging.stuck.extract_if(.., |follower| busy.contains(&follower.address));
         lagging.catching_up.extend(queued);
         lagging
@@ -65,7 +67,13 @@ impl FollowerWatch {
 
     fn observe(&mut self, follower: &FollowerProgress, now: Duration) -> FollowerCondition {
         let FollowerProgress { group, index, leader_index, .. } = *follower;
-        let first = FollowerMark { goal: leader_index, index, since: now, is_current: false };
+        let first = FollowerMark {
+            goal: leader_index,
+            index,
+            since: now,
+            has_advanced: false,
+            is_current: false,
+        };
         let mark = self
             .by_group
             .entry(group)
@@ -81,6 +89,7 @@ impl FollowerWatch {
         if index != mark.index {
             mark.index = index;
             mark.since = now;
+            mark.has_advanced = true;
         }
         if mark.is_current {
             FollowerCondition::Current

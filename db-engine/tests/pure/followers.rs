@@ -92,3 +92,16 @@ fn follower_that_gets_stuck_while_another_catches_up_is_found() {
     });
     assert_eq!(Vec::from_iter(result.unwrap().into_iter().map(|follower| follower.address)), ["b"]);
 }
+
+#[test]
+fn only_a_replica_that_advances_excuses_the_others_on_its_member() {
+    for (new_index, stuck) in [(0, 1), (3, 0)] {
+        let old = reading(1, "a", 5, 9);
+        let mut watch = FollowerWatch::default();
+        watch.lagging([&old], Duration::ZERO);
+        watch.lagging([&old, &reading(2, "a", 0, 9)], Duration::from_secs(8));
+        let lagging =
+            watch.lagging([&old, &reading(2, "a", new_index, 9)], Duration::from_secs(10));
+        assert_eq!(lagging.stuck.len(), stuck);
+    }
+}

@@ -81,9 +81,9 @@ impl Situation {
     ) -> Result<Self, Skip> {
         let StackRecords { world, namespace, stack } = records;
         let (control, lease) = Self::check_may_act(records, installation).await?;
-        let mut plan = survey::plan(world, &installation.planning()).await?;
         let extra = [Control::key(namespace, stack)];
         let survey = survey::observe_health(world, &installation.stack, &extra).await?;
+        let mut plan = survey::plan_for_advice(world, &installation.planning(), &survey).await?;
         let history: History = records.read().await?;
         // The observations of an apply's intermediate state would cause false alerts.
         if Self::check_may_act(records, installation).await?.1 != lease {

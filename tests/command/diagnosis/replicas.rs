@@ -1,4 +1,7 @@
-//! Tests how the commands treat a TDengine replica that looks healthy, but takes no rows.
+//! Tests how the commands treat replicas that look healthy, but cannot be relied on.
+
+use tsinfra::diagnosis::replica::{ReplicaCondition, ReplicaDiagnosis};
+use tsinfra::sandbox::DatabaseFault;
 
 use super::*;
 use crate::golden::check;
@@ -88,4 +91,60 @@ fn kaiwudb_needs_attention_until_it_has_rebuilt_a_lost_volume() {
     plant.expect_text("status --detailed-exitcode", 2, "are not in sync");
     plant.change(3600, |_| ());
     plant.expect("status --detailed-exitcode", 0);
+}
+
+#[test]
+fn unreadable_kaiwudb_member_can_restart_unless_a_peer_is_stuck() {
+    let plant = Plant::running(&mixed_pool_stack(KAIWUDB, 4));
+    plant.change(0, |cluster| cluster.hold_back_followers(&pod(), FollowerFault::Unreadable));
+    let worse = plant.copy();
+    diverge(&worse);
+    worse.expect_text("status --detailed-exitcode", 2, "on db-data-1 makes no progress");
+    worse.expect_text("status", 0, "delete pod db-data-1");
+    worse.expect("restart stack.toml db-data-3 --auto-approve", 4);
+
+    plant.expect_text("status --detailed-exitcode", 2, "tsinfra restart stack.toml db-data-3");
+    plant.expect("restart stack.toml db-data-3 --auto-approve", 0);
+    plant.expect("status --detailed-exitcode", 0);
+}
+
+#[test]
+fn lagging_follower_is_unknown_if_the_later_readings_fail() {
+    let plant = tdengine(3);
+    diverge(&plant);
+    let text = fs::read_to_string(plant.0.path().join("stack.toml")).expect("the stack");
+    let stack = tsinfra::language::read("stack.toml", &text).expect("a valid stack");
+    let sandbox = plant.sandbox();
+    // This runs during the first pause between two readings.
+    let outage = async {
+        sandbox.modify_cluster(|cluster| {
+            cluster.fail_database("plant/db", DatabaseFault::Unresponsive, DAY)
+        });
+    };
+    let both = futures_util::future::join(survey::observe_health(&sandbox, &stack, &[]), outage);
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+    let survey = runtime.block_on(both).0.expect("a survey");
+    let replicas = ReplicaDiagnosis::new(&survey.observed, &survey.desired.clusters["db"].database);
+    assert_eq!(replicas.expect("a response").followers()[0].condition, ReplicaCondition::Unknown);
+}
+
+#[test]
+fn ratis_data_replicas_are_not_known_to_be_in_sync() {
+    let ratis = "iotdb.settings.data_region_consensus_protocol_class = \
+                 \"org.apache.iotdb.consensus.ratis.RatisConsensus\"\npool.config";
+    for (stack, is_in_sync) in
+        [(STACK.to_owned(), true), (STACK.replace("pool.config", ratis), false)]
+    {
+        let survey = Plant::running(&stack).survey();
+        let replicas =
+            ReplicaDiagnosis::new(&survey.observed, &survey.desired.clusters["db"].database);
+        assert_eq!(replicas.expect("a response").is_in_sync(), is_in_sync);
+    }
+}
+
+#[test]
+fn deleted_pvc_leaves_the_failure_tolerance_unknown() {
+    let plant = tdengine(3);
+    plant.change(30, |cluster| cluster.delete(&key(Kind::PersistentVolumeClaim, "data-db-data-1")));
+    plant.expect_text("status", 0, "db-data-1 cannot restart with PVC data-db-data-1");
 }

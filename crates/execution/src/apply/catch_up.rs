@@ -6,7 +6,7 @@ pub(super) mod comparison;
 use std::time::Duration;
 
 use db_engine::drivers::driver;
-use db_engine::engine::{Topology, TopologyPart, host};
+use db_engine::engine::{Topology, host};
 use db_engine::replication::{BLOCKED, CatchUp, STALL, Verdict, links};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::replication::{holders, unclean_stop};
@@ -99,9 +99,14 @@ pub(super) fn check_followers(
     observed: &Observed,
     tracker: &mut CatchUp,
 ) -> Option<String> {
-    let database = context.plan.database(step.catch_up_before()?.cluster)?;
+    let replicas = step.catch_up_before()?;
+    let database = context.plan.database(replicas.cluster)?;
     let topology = observed.topology(&database.cluster)?;
-    if let Some(why) = topology.unknown.get(&TopologyPart::Followers) {
+    let stopping = match replicas.selector {
+        GroupSelector::Restart(address) | GroupSelector::Removal(address) => Some(address),
+        GroupSelector::Move(_) | GroupSelector::Members(_) | GroupSelector::All => None,
+    };
+    if let Some(why) = topology.follower_error(stopping) {
         return Some(format!("the progress of the replicas is unknown: {why}"));
     }
     let followers = topology.followers.as_deref()?.iter();

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use db_engine::drivers::driver;
 use db_engine::replication::followers::FollowerCondition;
 use db_engine::replication::{Gauges, LinkState, ReplicationLink, ReplicationReport, links};
-use db_engine::topology::{FollowerProgress, Topology, TopologyPart, host};
+use db_engine::topology::{FollowerProgress, Topology, host};
 
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::observed::replication::holders;
@@ -116,9 +116,10 @@ impl<'a> ReplicaDiagnosis<'a> {
     pub fn is_in_sync(&self) -> bool {
         self.all().iter().all(|replicas| match replicas.condition {
             ReplicaCondition::Current => true,
-            // Raft acknowledges a write only after a majority has it.
+            // Raft acknowledges a write only after a majority has it. The exception is IoTDB, whose
+            // Ratis followers can lose rows in a restart.
             ReplicaCondition::Unchecked => {
-                matches!(replicas.evidence, ReplicaEvidence::AllFollowers { .. })
+                driver(self.database.engine).info().replication.is_none()
             }
             ReplicaCondition::CatchingUp
             | ReplicaCondition::Stuck
@@ -132,15 +133,17 @@ impl<'a> ReplicaDiagnosis<'a> {
         let all = |condition, error| {
             vec![DiagnosedReplicas { condition, evidence: ReplicaEvidence::AllFollowers { error } }]
         };
-        if let Some(error) = self.topology.unknown.get(&TopologyPart::Followers) {
-            return all(ReplicaCondition::Unknown, Some(error));
-        }
-        if self.is_asynchronous() || self.topology.followers.as_deref().is_some_and(<[_]>::is_empty)
-        {
+        let error = self.topology.follower_error(None).map(String::as_str);
+        let has_no_followers = self.is_asynchronous()
+            || self.topology.followers.as_deref().is_some_and(<[_]>::is_empty);
+        if has_no_followers && error.is_none() {
             return Vec::new();
         }
         let Some(lagging) = self.observed.followers.get(&self.database.cluster) else {
-            return all(ReplicaCondition::Unchecked, None);
+            return match error {
+                Some(_) => all(ReplicaCondition::Unknown, error),
+                None => all(ReplicaCondition::Unchecked, None),
+            };
         };
         let each = |followers: &'a [FollowerProgress], condition| {
             followers.iter().map(move |follower| DiagnosedReplicas {
@@ -149,6 +152,9 @@ impl<'a> ReplicaDiagnosis<'a> {
             })
         };
         let mut found = Vec::from_iter(each(&lagging.stuck, ReplicaCondition::Stuck));
+        if error.is_some() {
+            found.extend(all(ReplicaCondition::Unknown, error));
+        }
         found.extend(each(&lagging.catching_up, ReplicaCondition::CatchingUp));
         if found.is_empty() { all(ReplicaCondition::Current, None) } else { found }
     }

@@ -2,7 +2,7 @@
 //! unattended runs report the same concerns.
 
 use db_engine::cluster::Role;
-use db_engine::engine::{TopologyPart, host};
+use db_engine::engine::host;
 use db_engine::replication::followers::FollowerCondition;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
 use tsinfra_model::diagnosis::member::{CrashCause, MemberCondition, RecentCrash};
@@ -99,19 +99,21 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
     };
     let name = host(&first.address);
     let check = "The member may be waiting for a snapshot, so check its log, disk and network.";
+    let are_peers_current = others.iter().all(|other| other.address == first.address)
+        && cluster.topology?.follower_error(Some(&first.address)).is_none();
     let (fix, command) = if cluster.engine.info().can_move_groups {
         let fix = "If the member's log has `snapshot writer opened` and no later `closed`, wait \
                    for that transfer. Otherwise rebuild the stuck replicas with:";
         (fix.to_owned(), ConcernCommand::Tsinfra("repair STACK".to_owned()))
-    } else if others.iter().all(|other| other.address == first.address) {
+    } else if are_peers_current {
         (
             format!("{check} If the replicas stay stuck, run:"),
             ConcernCommand::Tsinfra(format!("restart STACK {name}")),
         )
     } else {
         let fix = format!(
-            "{check} Warning: a restart can cause downtime, because another member has stuck \
-             replicas too. To restart the member anyway, run:"
+            "{check} Warning: a restart can cause downtime, because another member's replicas \
+             are stuck or unreadable. To restart the member anyway, run:"
         );
         (fix, ConcernCommand::Kubectl(format!("delete pod {name}")))
     };
@@ -125,20 +127,30 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
 }
 
 fn unknown_progress(cluster: &ClusterModel<'_>) -> Option<Concern> {
-    let error = cluster.topology?.unknown.get(&TopologyPart::Followers)?;
+    let topology = cluster.topology?;
+    let error = topology.follower_error(None)?;
     // The database lists a stopped member as live for some seconds.
     if cluster.members().any(|member| member.is_impaired()) {
         return None;
     }
+    let (fix, command) = match Vec::from_iter(topology.unreadable_members.keys())[..] {
+        [address] => (
+            "Check the member's log. If the member hangs, run:",
+            format!("restart STACK {}", host(address)),
+        ),
+        _ => (
+            "Check the members' logs, and delete the pod of a member that hangs. Then run:",
+            "status STACK".to_owned(),
+        ),
+    };
     Some(Concern {
         object: cluster.sets().next()?.clone(),
         problem: format!(
             "The progress of the replicas of {} is unknown, so restarts wait: {error}",
             cluster.address
         ),
-        fix: "Check the members' logs, and delete the pod of a member that hangs. Then run:"
-            .to_owned(),
-        command: ConcernCommand::Tsinfra("status STACK".to_owned()),
+        fix: fix.to_owned(),
+        command: ConcernCommand::Tsinfra(command),
         is_lasting: false,
     })
 }

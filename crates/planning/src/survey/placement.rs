@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use db_engine::drivers::driver;
 use db_engine::engine::host;
-use db_engine::replication::{LinkState, links};
+use db_engine::replication::LinkState;
+use tsinfra_model::diagnosis::replica::{ReplicaDiagnosis, ReplicaEvidence};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::observed::replication::{Stream, holders};
+use tsinfra_model::observed::replication::Stream;
 use tsinfra_model::observed::{Observed, ReadScope};
 use tsinfra_model::world::{ReadError, World, pause};
 
@@ -65,19 +66,20 @@ pub async fn read_overdue(
 /// has a backlog.
 fn backlogs(desired: &Desired, observed: &Observed) -> (ReadScope, BTreeMap<Stream, u64>) {
     let (mut scope, mut marks) = (ReadScope::default(), BTreeMap::new());
-    for (name, cluster) in &desired.clusters {
-        let Some(topology) = observed.topology(name) else { continue };
-        let (database, groups) = (&cluster.database, || topology.data_groups.keys().copied());
-        let reports =
-            observed.replication_reports(database, &holders(database, topology, groups()));
-        let behind = links(topology, groups(), &reports, None).into_iter().filter_map(|link| {
-            let LinkState::Measured(progress) = link.state else { return None };
-            let sender =
-                || ObjectKey::namespaced(Kind::Pod, &database.namespace, host(link.sender));
-            (progress.lag() > 0)
-                .then(|| ((sender(), (link.group, link.peer.to_owned())), progress.written))
-        });
-        let behind: BTreeMap<Stream, u64> = behind.collect();
+    for cluster in desired.clusters.values() {
+        let database = &cluster.database;
+        let Some(diagnosis) = ReplicaDiagnosis::new(observed, database) else { continue };
+        let mut behind: BTreeMap<Stream, u64> = BTreeMap::new();
+        for replicas in diagnosis.all() {
+            if let ReplicaEvidence::Link(link) = replicas.evidence
+                && let LinkState::Measured(progress) = link.state
+                && progress.lag() > 0
+            {
+                let sender =
+                    ObjectKey::namespaced(Kind::Pod, &database.namespace, host(link.sender));
+                behind.insert((sender, (link.group, link.peer.to_owned())), progress.written);
+            }
+        }
         if !behind.is_empty() {
             scope.add_metrics(database, behind.keys().map(|(sender, _)| sender.clone()).collect());
         }

@@ -354,10 +354,9 @@ pub(super) fn add_followers(cluster: &SimCluster, scope: &DatabaseScope, topolog
     let engine = driver(scope.engine);
     let statements = engine.follower_statements(topology);
     if !statements.is_empty() {
-        let read = query(cluster, scope, None, &statements).and_then(|responses| {
-            engine.read_followers(&responses, topology).map_err(SimDataError::database)
-        });
-        topology.set_followers(read);
+        let responses = query(cluster, scope, None, &statements);
+        topology
+            .set_followers(responses.map(|responses| engine.read_followers(&responses, topology)));
     }
 }
 

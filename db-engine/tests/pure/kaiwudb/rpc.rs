@@ -102,9 +102,9 @@ fn repeated_init_succeeds() {
     }
 }
 
-/// Returns the range and the member of each recorded replica that is behind. `edit` changes the
-/// responses first.
-fn lagging_replicas(edit: fn(&mut Vec<Answer>)) -> Result<Vec<String>, super::ResponseError> {
+/// Returns the range and the member of each recorded replica that is behind, and then the
+/// unreadable members. `edit` changes the responses first.
+fn lagging_replicas(edit: fn(&mut Vec<Answer>)) -> Vec<String> {
     let engine = super::driver(super::KWDB_KIND);
     let mut topology = super::topology(super::status("four nodes"));
     topology.members.retain(|_, member| member.id <= 3);
@@ -119,14 +119,16 @@ fn lagging_replicas(edit: fn(&mut Vec<Answer>)) -> Result<Vec<String>, super::Re
         responses.push(response);
     }
     edit(&mut responses);
-    let followers = engine.read_followers(&responses, &topology)?.into_iter();
+    let reading = engine.read_followers(&responses, &topology);
+    let followers = reading.followers.into_iter();
     let behind = followers.filter(|follower| follower.index != follower.leader_index);
-    Ok(behind.map(|follower| format!("{} {}", follower.group, follower.address)).collect())
+    let behind = behind.map(|follower| format!("{} {}", follower.group, follower.address));
+    behind.chain(reading.unreadable_members.into_keys()).collect()
 }
 
 #[test]
 fn replica_that_is_behind_or_missing_is_found() {
-    assert_eq!(lagging_replicas(|_| ()).unwrap(), ["63 power-data-2.x", "75 power-data-2.x"]);
+    assert_eq!(lagging_replicas(|_| ()), ["63 power-data-2.x", "75 power-data-2.x"]);
 }
 
 #[test]
@@ -138,12 +140,15 @@ fn leftover_replica_of_a_deleted_range_is_ignored() {
             }
         }
     });
-    assert_eq!(found.unwrap(), ["63 power-data-2.x"]);
+    assert_eq!(found, ["63 power-data-2.x"]);
 }
 
 #[test]
-fn node_without_a_replica_list_is_an_error() {
-    assert!(lagging_replicas(|responses| responses[2] = refused(14, "unavailable")).is_err());
+fn unreadable_node_does_not_hide_the_other_nodes() {
+    let found = lagging_replicas(|responses| responses[0] = refused(14, "unavailable"));
+    assert_eq!(found, ["63 power-data-2.x", "75 power-data-2.x", "power-data-0.x"]);
+    let found = lagging_replicas(|responses| responses[1] = refused(14, "unavailable"));
+    assert_eq!(found, ["63 power-data-2.x", "75 power-data-2.x", "power-data-1.x"]);
 }
 
 #[test]
@@ -155,5 +160,5 @@ fn dormant_range_has_no_followers() {
             }
         }
     });
-    assert_eq!(found.unwrap(), ["75 power-data-2.x"]);
+    assert_eq!(found, ["75 power-data-2.x"]);
 }

@@ -7,6 +7,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::{EngineTerms, Topology, host};
 use db_engine::placement::layout::RegionKind;
 use db_engine::placement::replica_map::ReplicaMap;
+use tsinfra_model::diagnosis::claim::ClaimDiagnosis;
 use tsinfra_model::diagnosis::member::{MemberAvailability, MemberCondition};
 use tsinfra_model::diagnosis::node::NodeCondition;
 use tsinfra_model::diagnosis::replica::{
@@ -141,7 +142,8 @@ impl<'a> Deployment<'a> {
                 .err()
                 .map(|why| why.to_string())
                 .or_else(|| unsettled.cloned())
-                .or(lagging),
+                .or(lagging)
+                .or_else(|| endangered_volume(observed, database)),
             unknown_zone: unknown_zone(observed, &members),
             members,
         })
@@ -195,6 +197,17 @@ fn is_up(member: &MemberModel<'_>) -> bool {
     condition.availability() != MemberAvailability::Down
         && !matches!(condition, MemberCondition::NotVoting { .. })
         && !member.node_condition().is_some_and(NodeCondition::is_down)
+}
+
+/// Describes a PVC without which its running member cannot start again.
+fn endangered_volume(observed: &Observed, database: &DatabaseScope) -> Option<String> {
+    labeled_pods(observed, database).find_map(|name| {
+        let member = MemberModel::named(observed, database, name);
+        let (claim, _) = member.claims.iter().find(|(key, live)| {
+            !ClaimDiagnosis::new(observed, key, live).condition.admits_new_pods()
+        })?;
+        Some(format!("{name} cannot restart with PVC {}", claim.name))
+    })
 }
 
 fn unknown_zone(observed: &Observed, members: &[DeployedMember<'_>]) -> Option<String> {

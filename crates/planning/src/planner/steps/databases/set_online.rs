@@ -44,12 +44,16 @@ pub fn steps(
         {
             continue;
         }
+        if !pod.pod_state().passes_probe() {
+            down.push(key.name.as_str());
+            continue;
+        }
         let member = cluster
             .topology
             .and_then(|topology| topology.running(topology.on_host(&key.name)?.0).ok());
         let statement =
             member.and_then(|member| cluster.engine.online_statement(&settings.values, member.id));
-        let Some(statement) = statement.filter(|_| pod.pod_state().passes_probe()) else {
+        let Some(statement) = statement else {
             down.push(key.name.as_str());
             continue;
         };
