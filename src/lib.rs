@@ -11,9 +11,9 @@ pub use tsinfra_language as language;
 pub use tsinfra_model::*;
 pub use tsinfra_planning::*;
 pub use tsinfra_presentation::*;
+pub use tsinfra_reconcile::*;
 pub use tsinfra_sim::*;
 
 pub mod import;
-pub mod reconcile;
 pub mod live;
 pub mod cli;

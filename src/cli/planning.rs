@@ -7,7 +7,8 @@ use super::output::screen::Screen;
 use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
-use crate::reconcile::{ReconcileRequest, follow_up};
+use crate::reconcile::{FollowUpEstimator as _, ReconcileRequest};
+use crate::rehearsal::follow_up::SimulatedFollowUps;
 use crate::survey::{PlanError, PlanRequest};
 use crate::world::World;
 
@@ -22,7 +23,9 @@ pub(super) async fn plan(
         selection: selection.clone(),
         ..request(source, purpose.into(), consents)
     };
-    let plan = async { Ok(follow_up::estimate(world, &request, request.plan(world).await?).await) };
+    let plan = async {
+        Ok(SimulatedFollowUps.estimate(world, &request, request.plan(world).await?).await)
+    };
     let plan = report_delays(world, plan, Screen::stderr_line).await;
     plan.map_err(|error| failure(source, error))
 }

@@ -26,6 +26,7 @@ use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
+use crate::rehearsal::follow_up::SimulatedFollowUps;
 use crate::render::plan::{PlanDetail, Style};
 use crate::stack::Stack;
 use crate::survey::PlanError;
@@ -128,6 +129,7 @@ impl<'a> Terminal<'a> {
             lock_timeout: self.options.lock.timeout,
             stop: &printer.stop,
             limits: self.limits,
+            estimator: Some(&SimulatedFollowUps),
             approve: &|plan| {
                 self.confirm(plan).map_err(|error| not_confirmed.set(Some(error))).is_ok()
             },

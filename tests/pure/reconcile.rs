@@ -64,6 +64,7 @@ impl<'a> TestCaller<'a> {
             lock_timeout: Duration::ZERO,
             stop: &stop,
             limits: RunLimits::NONE,
+            estimator: Some(&tsinfra::rehearsal::follow_up::SimulatedFollowUps),
             approve: &|_| {
                 log.borrow_mut().push("approve?");
                 log.borrow().iter().filter(|it| **it == "approve?").count() <= self.approvals

@@ -91,6 +91,7 @@ fn run(
         lock_timeout,
         stop,
         limits: RunLimits::NONE,
+        estimator: None,
         approve: &|_| true,
         on_event: &on_event,
     };

@@ -13,6 +13,7 @@ mod fix;
 pub mod sample;
 mod stopped;
 pub mod forecast;
+pub mod follow_up;
 pub mod matrix;
 pub mod trial_context;
 pub mod soak;

@@ -104,6 +104,7 @@ fn drill(world: &Sandbox, stack: &Stack, with_plan: bool) -> (ReconcileEnd, Vec<
         lock_timeout,
         stop,
         limits: RunLimits::NONE,
+        estimator: None,
         approve: &|_| true,
         on_event: &on_event,
     };

@@ -91,6 +91,7 @@ fn no_region_moves_in_two_plans_of_one_apply() {
         lock_timeout: Duration::ZERO,
         stop: &AtomicBool::new(false),
         limits: RunLimits::NONE,
+        estimator: Some(&tsinfra::rehearsal::follow_up::SimulatedFollowUps),
         approve: &|_| true,
         on_event: &|event| {
             if let ReconcileEvent::Applying(plan) = event {

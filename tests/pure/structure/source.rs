@@ -5,13 +5,14 @@ use std::sync::LazyLock;
 use super::{files, read, root};
 
 /// The source directories of all crates.
-pub(super) const CRATES: [&str; 8] = [
+pub(super) const CRATES: [&str; 9] = [
     "src",
     "crates/execution/src",
     "crates/language/src",
     "crates/model/src",
     "crates/planning/src",
     "crates/presentation/src",
+    "crates/reconcile/src",
     "crates/sim/src",
     "db-engine/src",
 ];

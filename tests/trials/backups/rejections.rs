@@ -61,6 +61,7 @@ fn reconcile(
         lock_timeout: Duration::ZERO,
         stop: &AtomicBool::new(false),
         limits: RunLimits::NONE,
+        estimator: None,
         approve: &|_| true,
         on_event: &|event| problems.borrow_mut().extend(event.problems()),
     };

@@ -115,6 +115,7 @@ fn a_pause_keeps_the_other_backups_of_a_shared_plan_from_starting() {
         lock_timeout: Duration::ZERO,
         stop: &AtomicBool::new(false),
         limits: RunLimits::NONE,
+        estimator: None,
         approve: &|_| true,
         on_event: &on_event,
     };

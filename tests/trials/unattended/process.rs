@@ -92,6 +92,7 @@ impl Site {
             lock_timeout,
             stop,
             limits: RunLimits::NONE,
+            estimator: None,
             approve: &|_| true,
             on_event: &on_event,
         };

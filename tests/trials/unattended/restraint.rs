@@ -295,6 +295,7 @@ fn during_renewal<T>(person: impl AsyncFnOnce(Reconciler<'_>, &Site) -> T) -> (S
         lock_timeout,
         stop,
         limits: RunLimits::NONE,
+        estimator: None,
         approve: &|_| true,
         on_event: &on_event,
     };

@@ -2,16 +2,17 @@
 
 use std::cell::RefCell;
 
+use tsinfra_execution::apply::Supervisor;
+use tsinfra_execution::apply::event::{StepEvent, StepEventKind};
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::policy::Policy;
+use tsinfra_model::plan::policy::window::{Postponement, WindowGate};
+use tsinfra_model::plan::step::Step;
+use tsinfra_model::stack::{MaintenanceWindow, Repair};
+use tsinfra_model::world::World;
+
 use super::journal::RunJournal;
 use super::{ReconcileEnd, Reconciler};
-use crate::apply::Supervisor;
-use crate::apply::event::{StepEvent, StepEventKind};
-use crate::plan::Plan;
-use crate::plan::policy::Policy;
-use crate::plan::policy::window::{Postponement, WindowGate};
-use crate::plan::step::Step;
-use crate::stack::{MaintenanceWindow, Repair};
-use crate::world::World;
 
 #[derive(Clone, Debug, Default)]
 pub struct RunLimits {
@@ -21,13 +22,11 @@ pub struct RunLimits {
     pub repair: Option<Repair>,
     /// True if the plans are parts of a command that has a single entry in the history.
     pub is_part: bool,
-    /// True if the run only estimates the plans of another run.
-    pub is_simulated: bool,
 }
 
 impl RunLimits {
     pub const NONE: &'static Self =
-        &Self { policy: None, window: None, repair: None, is_part: false, is_simulated: false };
+        &Self { policy: None, window: None, repair: None, is_part: false };
 
     /// Returns the result of a plan that must not start at `now`.
     pub(super) fn check(&self, plan: &Plan, now: i64) -> Option<ReconcileEnd> {

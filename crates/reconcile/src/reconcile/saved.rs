@@ -1,8 +1,8 @@
 //! The checks that only a saved plan needs, because time has passed since it was created.
 
-use crate::observed::{DatabaseView, ReadScope};
-use crate::plan::{Plan, PlanPurpose, Refusal};
-use crate::world::{ReadError, World};
+use tsinfra_model::observed::{DatabaseView, ReadScope};
+use tsinfra_model::plan::{Plan, PlanPurpose, Refusal};
+use tsinfra_model::world::{ReadError, World};
 
 #[derive(Debug, thiserror::Error)]
 pub enum SavedApplyError {

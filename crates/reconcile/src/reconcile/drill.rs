@@ -7,23 +7,24 @@
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use tsinfra_model::backup::cache::{BackupCache, BackupProblem, KnownBackups};
+use tsinfra_model::backup::contents::BackupLookup;
+use tsinfra_model::backup::scratch;
+use tsinfra_model::backup::task::BackupResult;
+use tsinfra_model::inventory::history::CommandKind;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::selection::Selection;
+use tsinfra_model::plan::{Plan, PlanPurpose};
+use tsinfra_model::stack::{BackupAt, BackupRequest, BackupSpec, RestorePurpose, Stack};
+use tsinfra_model::wording::truncate;
+use tsinfra_model::world::records::StackRecords;
+use tsinfra_planning::planner::rules::databases::durations;
+use tsinfra_planning::survey::drill::DrillStacks;
+use tsinfra_planning::survey::{self, PlanError, PlanRequest};
+
 use super::journal::RunJournal;
 use super::lookup::QuietRun;
 use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
-use crate::backup::cache::{BackupCache, BackupProblem, KnownBackups};
-use crate::backup::contents::BackupLookup;
-use crate::backup::scratch;
-use crate::backup::task::BackupResult;
-use crate::inventory::history::CommandKind;
-use crate::plan::operation::Operation;
-use crate::plan::selection::Selection;
-use crate::plan::{Plan, PlanPurpose};
-use crate::planner::rules::databases::durations;
-use crate::stack::{BackupAt, BackupRequest, BackupSpec, RestorePurpose, Stack};
-use crate::survey::drill::DrillStacks;
-use crate::survey::{self, PlanError, PlanRequest};
-use crate::wording::truncate;
-use crate::world::records::StackRecords;
 
 /// The most plans that delete a temporary stack: its members, its PVCs, its volumes, and what
 /// remains.

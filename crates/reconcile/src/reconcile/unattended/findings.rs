@@ -3,20 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest as _, Sha256};
+use tsinfra_model::backup::format_time;
+use tsinfra_model::diagnosis::member::MemberCondition;
+use tsinfra_model::inventory::control::{Attention, Control};
+use tsinfra_model::k8s::fields::hex;
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::plan::step::StepId;
+use tsinfra_model::stack::Repair;
+use tsinfra_model::wording::{count, escape_untrusted, truncate};
+use tsinfra_planning::advice::{self, Advice};
+use tsinfra_planning::model::cluster::ClusterModel;
 
 use super::members;
 use super::situation::{Situation, Skip};
-use crate::advice::{self, Advice};
-use crate::backup::format_time;
-use crate::diagnosis::member::MemberCondition;
-use crate::inventory::control::{Attention, Control};
-use crate::k8s::fields::hex;
-use crate::model::cluster::ClusterModel;
-use crate::plan::Plan;
-use crate::plan::invocation::Invocation;
-use crate::plan::step::StepId;
-use crate::stack::Repair;
-use crate::wording::{count, escape_untrusted, truncate};
 
 /// How long a cause or a repair must be absent before it counts as resolved, in seconds. Until
 /// then, a cause that returns is not announced again, and a repair that is needed again has had no

@@ -3,21 +3,22 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use tsinfra_model::inventory::control::Control;
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::selection::Selection;
+use tsinfra_model::plan::step::StepId;
+use tsinfra_model::stack::{BackupAt, BackupRequest, Repair};
+use tsinfra_planning::survey::{PlanRequest, requested};
+
 use super::attempts::{ATTEMPTS_MAX, Attempt, PlanReport};
 use super::findings::{Cause, steps_key};
 use super::situation::{Installation, Situation, Skip};
 use super::tasks::{REPLACEMENT, Task, Work};
 use super::{RunNotes, UnattendedRun};
-use crate::inventory::control::Control;
-use crate::plan::Plan;
-use crate::plan::invocation::Invocation;
-use crate::plan::operation::Operation;
-use crate::plan::selection::Selection;
-use crate::plan::step::StepId;
 use crate::reconcile::drill::DrillRequest;
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
-use crate::stack::{BackupAt, BackupRequest, Repair};
-use crate::survey::{PlanRequest, requested};
 
 #[derive(Default)]
 pub(super) struct Performed {

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tsinfra_model::backup::task::BackupTask;
+use tsinfra_model::inventory::control::Control;
+use tsinfra_model::stack::Repair;
+
 use super::findings::{Cause, incomplete_key};
-use crate::backup::task::BackupTask;
-use crate::inventory::control::Control;
 use crate::reconcile::{ReconcileEnd, ReconcileEvent};
-use crate::stack::Repair;
 
 /// How often the same repair runs before it stops, and how often a scheduled backup or drill is
 /// tried.
@@ -148,7 +149,10 @@ fn describe(end: Option<&ReconcileEnd>, title: &str, cause: &str) -> (bool, Stri
             (false, format!("`{title}` is waiting. {cause}"))
         }
         Some(ReconcileEnd::Halted(outcome))
-            if matches!(outcome.lock_error, Some(crate::apply::LockError::Taken(_))) =>
+            if matches!(
+                outcome.lock_error,
+                Some(tsinfra_execution::apply::LockError::Taken(_))
+            ) =>
         {
             (false, format!("`{title}` did not start: {cause}."))
         }

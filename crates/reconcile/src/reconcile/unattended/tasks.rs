@@ -3,22 +3,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tsinfra_model::backup::cache::KnownBackups;
+use tsinfra_model::backup::summary::CLOCK_SKEW_SECONDS;
+use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
+use tsinfra_model::inventory::control::Control;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::actions::expansion::bytes;
+use tsinfra_model::plan::graph::StepGraph;
+use tsinfra_model::plan::selection::{Address, Selection};
+use tsinfra_model::plan::step::StepId;
+use tsinfra_model::stack::quantity::Quantity;
+use tsinfra_model::stack::{BackupSpec, Repair};
+use tsinfra_planning::advice::backups::has_abandoned_drill;
+use tsinfra_planning::advice::disks::EXPANSION_PERCENT;
+use tsinfra_planning::model::replication::unrepaired;
+
 use super::members::{self, ExpandableClaim, MemberFault};
 use super::situation::Situation;
-use crate::advice::backups::has_abandoned_drill;
-use crate::advice::disks::EXPANSION_PERCENT;
-use crate::backup::cache::KnownBackups;
-use crate::backup::summary::CLOCK_SKEW_SECONDS;
-use crate::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
-use crate::inventory::control::Control;
-use crate::k8s::object::ObjectKey;
-use crate::model::replication::unrepaired;
-use crate::plan::actions::expansion::bytes;
-use crate::plan::graph::StepGraph;
-use crate::plan::selection::{Address, Selection};
-use crate::plan::step::StepId;
-use crate::stack::quantity::Quantity;
-use crate::stack::{BackupSpec, Repair};
 
 /// How long a member must be stuck before it is restarted, in seconds. A long garbage collection
 /// ends sooner.

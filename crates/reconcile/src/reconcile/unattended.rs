@@ -20,16 +20,16 @@ use perform::Performed;
 use serde_json::{Value, json};
 use situation::{Installation, Situation, Skip};
 use tasks::{Task, Work};
+use tsinfra_model::inventory::control::{Control, Heartbeat};
+use tsinfra_model::k8s::object::ANNOTATION_STACK_DIGEST;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::stack::{Stack, Target};
+use tsinfra_model::world::pause;
+use tsinfra_model::world::records::{RecordError, StackRecords};
+use tsinfra_planning::desired::unattended::{cron_job_key, stored_stack};
 
 use super::Reconciler;
-use crate::desired::unattended::{cron_job_key, stored_stack};
-use crate::inventory::control::{Control, Heartbeat};
-use crate::k8s::object::ANNOTATION_STACK_DIGEST;
-use crate::observed::LiveObject;
-use crate::plan::invocation::Invocation;
-use crate::stack::{Stack, Target};
-use crate::world::pause;
-use crate::world::records::{RecordError, StackRecords};
 
 /// Delivers a message to the people on call.
 #[async_trait::async_trait(?Send)]
@@ -53,7 +53,7 @@ pub enum NotifyError {
 #[derive(Clone, Copy)]
 pub struct UnattendedRun<'a> {
     /// Runs the plans. Its holder must start with
-    /// [`UNATTENDED_HOLDER`](crate::lock::UNATTENDED_HOLDER), and its approver and limits are not
+    /// [`UNATTENDED_HOLDER`](tsinfra_model::lock::UNATTENDED_HOLDER), and its approver and limits are not
     /// used.
     pub reconciler: Reconciler<'a>,
     pub namespace: &'a str,
@@ -143,7 +143,7 @@ impl UnattendedRun<'_> {
         Ok(Installation {
             settings: stack.unattended.clone().unwrap_or_default(),
             digest: cron_job.annotation(ANNOTATION_STACK_DIGEST).unwrap_or_default().to_owned(),
-            since: crate::backup::unix_seconds(
+            since: tsinfra_model::backup::unix_seconds(
                 cron_job.metadata().created_at().unwrap_or_default(),
             ),
             stack,

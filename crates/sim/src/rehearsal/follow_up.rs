@@ -5,22 +5,34 @@ use std::cell::RefCell;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use super::{ReconcileEnd, ReconcileRequest, Reconciler, RunLimits};
-use crate::plan::Plan;
-use crate::plan::follow_up::{ChangeEstimate, FollowUp};
-use crate::plan::step::StepId;
-use crate::rehearsal::forecast;
-use crate::world::World;
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::follow_up::{ChangeEstimate, FollowUp};
+use tsinfra_model::plan::step::StepId;
+use tsinfra_model::world::World;
+use tsinfra_reconcile::reconcile::{
+    FollowUpEstimator, ReconcileEnd, ReconcileRequest, Reconciler, RunLimits,
+};
 
-/// Adds the estimate to a plan that leaves work to follow-up plans. Only reads from `world`.
-pub async fn estimate(world: &dyn World, request: &ReconcileRequest<'_>, mut plan: Plan) -> Plan {
-    if plan.follow_up.is_some()
-        && let Some(later) = Box::pin(simulate(world, request, &plan)).await
-    {
-        let estimate = Some(ChangeEstimate::new(&plan, &later));
-        plan.follow_up = (!later.is_empty()).then_some(FollowUp { estimate });
+use crate::rehearsal::forecast;
+
+pub struct SimulatedFollowUps;
+
+#[async_trait::async_trait(?Send)]
+impl FollowUpEstimator for SimulatedFollowUps {
+    async fn estimate(
+        &self,
+        world: &dyn World,
+        request: &ReconcileRequest<'_>,
+        mut plan: Plan,
+    ) -> Plan {
+        if plan.follow_up.is_some()
+            && let Some(later) = Box::pin(simulate(world, request, &plan)).await
+        {
+            let estimate = Some(ChangeEstimate::new(&plan, &later));
+            plan.follow_up = (!later.is_empty()).then_some(FollowUp { estimate });
+        }
+        plan
     }
-    plan
 }
 
 /// Returns the follow-up plans, or `None` if the copy does not behave like the cluster.
@@ -44,7 +56,8 @@ async fn simulate(
         // The simulated clock runs until a copied lock has expired.
         lock_timeout: Duration::from_secs(3600),
         stop: &AtomicBool::new(false),
-        limits: &RunLimits { is_simulated: true, ..RunLimits::default() },
+        limits: RunLimits::NONE,
+        estimator: None,
         approve: &approve,
         on_event: &|_| (),
     };

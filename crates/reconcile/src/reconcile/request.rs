@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::plan::invocation::Invocation;
-use crate::plan::operation::Operation;
-use crate::plan::selection::Selection;
-use crate::plan::step::{GroupSelector, Step};
-use crate::plan::{Plan, PlanPurpose};
-use crate::survey::{self, PlanError, PlanRequest};
-use crate::world::World;
+use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::selection::Selection;
+use tsinfra_model::plan::step::{GroupSelector, Step};
+use tsinfra_model::plan::{Plan, PlanPurpose};
+use tsinfra_model::world::World;
+use tsinfra_planning::survey::{self, PlanError, PlanRequest};
 
 /// A stack, the files that it was loaded from, and the operation to run on it.
 #[derive(Clone, Debug)]

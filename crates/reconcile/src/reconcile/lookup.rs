@@ -3,15 +3,16 @@
 
 use std::cell::RefCell;
 
+use tsinfra_model::backup::contents::BackupLookup;
+use tsinfra_model::backup::task::{BackupResult, BackupTask};
+use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::selection::Selection;
+use tsinfra_model::stack::{BackupRequest, RestorePurpose};
+use tsinfra_planning::survey::PlanError;
+
 use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
-use crate::backup::contents::BackupLookup;
-use crate::backup::task::{BackupResult, BackupTask};
-use crate::k8s::object::Kind;
-use crate::plan::Plan;
-use crate::plan::operation::Operation;
-use crate::plan::selection::Selection;
-use crate::stack::{BackupRequest, RestorePurpose};
-use crate::survey::PlanError;
 
 /// The result of a plan that only reads a repository.
 pub(super) struct QuietRun {

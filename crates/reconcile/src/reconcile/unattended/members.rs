@@ -4,19 +4,18 @@
 use std::collections::BTreeSet;
 
 use db_engine::engine::DiskReserve;
-
-use crate::desired::DesiredCluster;
-use crate::diagnosis::member::MemberCondition;
-use crate::diagnosis::replica::ReplicaDiagnosis;
-use crate::inventory::control::Control;
-use crate::inventory::history::{CommandKind, History};
-use crate::k8s::object::ObjectKey;
-use crate::model::cluster::ClusterModel;
-use crate::model::member::MemberModel;
-use crate::model::replication::unrepaired;
-use crate::observed::{LiveObject, Observed};
-use crate::stack::quantity::Quantity;
-use crate::survey::StackSurvey;
+use tsinfra_model::diagnosis::member::MemberCondition;
+use tsinfra_model::diagnosis::replica::ReplicaDiagnosis;
+use tsinfra_model::inventory::control::Control;
+use tsinfra_model::inventory::history::{CommandKind, History};
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::stack::quantity::Quantity;
+use tsinfra_planning::desired::DesiredCluster;
+use tsinfra_planning::model::cluster::ClusterModel;
+use tsinfra_planning::model::member::MemberModel;
+use tsinfra_planning::model::replication::unrepaired;
+use tsinfra_planning::survey::StackSurvey;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MemberFault {

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::apply::event::{ReplanEvent, StepEvent};
-use crate::apply::lock_guard::{LockEvent, LockRequest};
-use crate::apply::{self, ApplyOutcome, StepOutcome, Supervisor};
-use crate::observed::ReadScope;
-use crate::plan::operation::Operation;
-use crate::plan::selection::Selection;
-use crate::plan::step::{Action, Step, StepId};
-use crate::plan::{Plan, Refusal};
-use crate::survey::{self, PlanError, PlanRequest};
-use crate::world::World;
+use tsinfra_execution::apply::event::{ReplanEvent, StepEvent};
+use tsinfra_execution::apply::lock_guard::{LockEvent, LockRequest};
+use tsinfra_execution::apply::{self, ApplyOutcome, StepOutcome, Supervisor};
+use tsinfra_model::observed::ReadScope;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::selection::Selection;
+use tsinfra_model::plan::step::{Action, Step, StepId};
+use tsinfra_model::plan::{Plan, Refusal};
+use tsinfra_model::world::World;
+use tsinfra_planning::survey::{self, PlanError, PlanRequest};
 
 /// The most replans in one apply. Dependent changes need a few replans; more indicate a conflict
 /// with another writer.

@@ -2,22 +2,23 @@
 
 use std::collections::BTreeSet;
 
+use tsinfra_model::inventory::control::Control;
+use tsinfra_model::inventory::history::History;
+use tsinfra_model::inventory::record::ClusterRecord as _;
+use tsinfra_model::k8s::object::{ANNOTATION_STACK_DIGEST, ObjectKey};
+use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::policy::{Policy, StepKind};
+use tsinfra_model::stack::{MaintenanceWindow, Repair, Stack, Unattended};
+use tsinfra_model::world::records::StackRecords;
+use tsinfra_planning::advice::disks;
+use tsinfra_planning::desired::unattended::cron_job_key;
+use tsinfra_planning::survey::{self, PlanRequest, StackSurvey};
+
 use super::members;
-use crate::advice::disks;
-use crate::desired::unattended::cron_job_key;
-use crate::inventory::control::Control;
-use crate::inventory::history::History;
-use crate::inventory::record::ClusterRecord as _;
-use crate::k8s::object::{ANNOTATION_STACK_DIGEST, ObjectKey};
-use crate::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
-use crate::observed::LiveObject;
-use crate::plan::Plan;
-use crate::plan::operation::Operation;
-use crate::plan::policy::{Policy, StepKind};
 use crate::reconcile::journal;
-use crate::stack::{MaintenanceWindow, Repair, Stack, Unattended};
-use crate::survey::{self, PlanRequest, StackSurvey};
-use crate::world::records::StackRecords;
 
 /// The stack that a CronJob stores.
 pub(super) struct Installation {
@@ -143,7 +144,7 @@ impl Situation {
         // Clocks may differ, so this only saves a wait. Taking the lock does not depend on any
         // clock.
         let is_alive = |lock: &StackLock| {
-            world.now().abs_diff(crate::backup::unix_seconds(&lock.renewed))
+            world.now().abs_diff(tsinfra_model::backup::unix_seconds(&lock.renewed))
                 < (LEASE_DURATION + REQUEST_TIMEOUT).as_secs()
         };
         let why = match lease.as_ref().and_then(StackLock::from_lease).filter(is_alive) {

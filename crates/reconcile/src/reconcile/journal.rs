@@ -5,13 +5,14 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tsinfra_model::inventory::control::Control;
+use tsinfra_model::inventory::history::{CommandKind, History, RunEntry, RunResult};
+use tsinfra_model::plan::{Plan, saved};
+use tsinfra_model::stack::{Repair, Stack};
+use tsinfra_model::wording::{count, seconds};
+use tsinfra_model::world::records::{RecordError, StackRecords};
+
 use super::{ReconcileEnd, Reconciler};
-use crate::inventory::control::Control;
-use crate::inventory::history::{CommandKind, History, RunEntry, RunResult};
-use crate::plan::{Plan, saved};
-use crate::stack::{Repair, Stack};
-use crate::wording::{count, seconds};
-use crate::world::records::{RecordError, StackRecords};
 
 /// The commands that neither change the stack nor withdraw the approval of an earlier run.
 const NEUTRAL_COMMANDS: [CommandKind; 4] =

@@ -6,7 +6,6 @@
 
 mod after_restart;
 pub mod drill;
-pub mod follow_up;
 pub mod journal;
 mod limits;
 mod lookup;
@@ -26,18 +25,18 @@ use replan::{REPLANS_MAX, ResumableApply};
 pub use request::ReconcileRequest;
 pub use saved::SavedApplyError;
 
-use crate::apply::event::{ReplanEvent, StepEvent};
-use crate::apply::lock_guard::{LockEvent, LockRequest};
-use crate::apply::{self, ApplyOutcome};
-use crate::backup::task::BackupResult;
-use crate::permissions::missing;
-use crate::plan::operation::Operation;
-use crate::plan::policy::window::Postponement;
-use crate::plan::step::StepId;
-use crate::plan::{Plan, PlanPurpose};
-use crate::survey::PlanError;
-use crate::world::World;
-use crate::world::records::RecordError;
+use tsinfra_execution::apply::event::{ReplanEvent, StepEvent};
+use tsinfra_execution::apply::lock_guard::{LockEvent, LockRequest};
+use tsinfra_execution::apply::{self, ApplyOutcome};
+use tsinfra_execution::permissions::missing;
+use tsinfra_model::backup::task::BackupResult;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::policy::window::Postponement;
+use tsinfra_model::plan::step::StepId;
+use tsinfra_model::plan::{Plan, PlanPurpose};
+use tsinfra_model::world::World;
+use tsinfra_model::world::records::RecordError;
+use tsinfra_planning::survey::PlanError;
 
 /// The most follow-up plans of a maintenance task. `vacate` needs one for each member on local
 /// volumes, and a node runs 110 pods.
@@ -101,8 +100,9 @@ impl<'a> ReconcileEvent<'a> {
                     BackupResult::Restored { not_restored, .. } => not_restored.as_slice(),
                     _ => &[],
                 });
-                let missing = missing
-                    .map(|why| format!("not restored: {}", crate::wording::escape_untrusted(why)));
+                let missing = missing.map(|why| {
+                    format!("not restored: {}", tsinfra_model::wording::escape_untrusted(why))
+                });
                 outcome
                     .reasons(plan)
                     .into_iter()
@@ -118,7 +118,7 @@ impl<'a> ReconcileEvent<'a> {
     pub fn incomplete_backups(&self) -> BTreeMap<String, String> {
         let describe = |result: &BackupResult| {
             let BackupResult::Created { backup, omitted_rows, .. } = result else { return None };
-            let tables = crate::wording::escape_untrusted(&omitted_rows.join("; "));
+            let tables = tsinfra_model::wording::escape_untrusted(&omitted_rows.join("; "));
             (!omitted_rows.is_empty()).then(|| {
                 let why = format!(
                     "backup {} is incomplete, which risks data loss: it has no rows of {tables}",
@@ -148,6 +148,13 @@ pub enum ReconcileEnd {
     Halted(Box<ApplyOutcome>),
 }
 
+#[async_trait::async_trait(?Send)]
+pub trait FollowUpEstimator {
+    /// Adds the estimate to a plan that leaves work to follow-up plans. Only reads from `world`.
+    async fn estimate(&self, world: &dyn World, request: &ReconcileRequest<'_>, plan: Plan)
+    -> Plan;
+}
+
 /// Plans and applies requests, and applies saved plans, against one `World` (access to Kubernetes
 /// and the databases).
 #[derive(Clone, Copy)]
@@ -159,6 +166,7 @@ pub struct Reconciler<'a> {
     /// Ends all waits and prevents new steps from starting, once the caller sets it.
     pub stop: &'a AtomicBool,
     pub limits: &'a RunLimits,
+    pub estimator: Option<&'a dyn FollowUpEstimator>,
     /// Approves or declines a plan. Not called for refused plans, saved plans, or plans that only
     /// update the state.
     pub approve: &'a dyn Fn(&Plan) -> bool,
@@ -220,10 +228,12 @@ impl Reconciler<'_> {
 
     /// Estimates the follow-up plans, if a person reviews the plan.
     async fn with_estimate(&self, request: &ReconcileRequest<'_>, plan: Plan) -> Plan {
-        if self.limits.is_simulated || self.limits.repair.is_some() {
-            return plan;
+        match self.estimator {
+            Some(estimator) if self.limits.repair.is_none() => {
+                estimator.estimate(self.world, request, plan).await
+            }
+            _ => plan,
         }
-        follow_up::estimate(self.world, request, plan).await
     }
 
     /// Applies a saved plan without replanning or asking for approval. If the plan has nothing to

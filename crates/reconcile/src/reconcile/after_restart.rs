@@ -4,13 +4,13 @@
 use std::sync::atomic::Ordering;
 
 use db_engine::cluster::Role;
+use tsinfra_model::diagnosis::member::MemberCondition;
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::step::{Action, Risk};
+use tsinfra_planning::survey::{self, PlanError};
 
 use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler};
-use crate::diagnosis::member::MemberCondition;
-use crate::plan::Plan;
-use crate::plan::operation::Operation;
-use crate::plan::step::{Action, Risk};
-use crate::survey::{self, PlanError};
 
 impl Reconciler<'_> {
     /// Applies the moves that a completed restart has made necessary. Returns the last plan that ran,
