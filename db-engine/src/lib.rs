@@ -19,6 +19,7 @@ pub mod backup;
 pub mod engine;
 pub mod removal;
 pub mod rows;
+pub mod census;
 pub mod process;
 pub mod iotdb;
 pub mod tdengine;

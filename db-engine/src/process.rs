@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::census::Census;
 use crate::cluster::{EngineKind, KaiwudbVariant};
 use crate::engine::StopDelay;
 use crate::placement::replica_map::{Load, LoadError, ReplicaMap};
@@ -234,6 +235,8 @@ pub(crate) trait Simulation {
     fn load(&mut self, load: Load) -> Result<(), LoadError>;
 
     /// The bytes of loaded data on each member, by address.
+    fn census(&self) -> Census;
+
     fn stored_bytes(&self) -> BTreeMap<&str, u64>;
 }
 

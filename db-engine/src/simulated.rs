@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::census::Census;
 use crate::cluster::EngineKind;
 use crate::engine::{StopDelay, Topology};
 use crate::iotdb::sim::IotdbSim;
@@ -230,6 +231,10 @@ impl Simulated {
     pub fn append(&mut self, partitions: u64) -> Result<(), LoadError> {
         let Self::Iotdb(sim) = self else { return Err(LoadError::NoPartitions) };
         sim.append(partitions)
+    }
+
+    pub fn census(&self) -> Census {
+        self.inner().census()
     }
 
     /// The bytes of loaded data on each member, by address.

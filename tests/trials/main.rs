@@ -1,6 +1,7 @@
 //! Trials: thousands of cluster lifecycles with injected faults and planted executor bugs. This is a separate test binary because
 //! trials use every core.
 
+mod audit;
 mod backups;
 mod case_file;
 mod dnodes;

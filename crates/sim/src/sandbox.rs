@@ -38,6 +38,7 @@ mod controllers;
 mod copy_on_write;
 mod fault_state;
 mod cluster;
+mod activity;
 mod certificates;
 pub(crate) mod databases;
 mod directories;
@@ -57,6 +58,7 @@ use std::path::Path;
 use std::task::Poll;
 use std::time::Duration;
 
+pub use activity::{ActivityLog, ClusterActivity};
 use api_server::requests::{check_uid, patch_with};
 use api_server::{SimApiError, requests};
 pub use backups::state::SimBackups;
@@ -181,6 +183,7 @@ impl Sandbox {
         // Every write increments the revision.
         if next.revision != self.cluster.borrow().revision {
             self.save(&next).map_err(|error| WriteError::Denied(with_causes(&error)))?;
+            next.record_writes(&self.cluster.borrow());
             self.cluster.replace(next);
         }
         Ok(())

@@ -6,6 +6,7 @@
 //! the version of its process, which selects a few release differences. The cluster has no regions
 //! until it is loaded. `rows` tracks the rows that a replica lacks.
 
+mod census;
 mod databases;
 mod groups;
 mod joining;

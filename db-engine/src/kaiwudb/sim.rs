@@ -4,6 +4,7 @@
 //! The behavior was observed on 3.2.1 unless a comment says otherwise. Replicas are only counted,
 //! and no node has more replicas than there are ranges.
 
+mod census;
 mod databases;
 mod cli_output;
 mod localities;

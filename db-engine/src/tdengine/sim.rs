@@ -7,6 +7,7 @@
 //! simulated time, whereas the real server responds at the end. Every process exit is treated as
 //! graceful.
 
+mod census;
 mod changes;
 mod cluster;
 mod dnodes;

@@ -15,6 +15,7 @@ use tsinfra_model::k8s::fields::{hex, names};
 use tsinfra_model::k8s::object::{ANNOTATION_RESTARTED, Kind, Labels, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Managers, WarningEvent};
 
+use super::activity::ActivityLog;
 use super::backups::state::SimBackups;
 use super::controllers::idle::IdleTracker;
 use super::copy_on_write::{CopyOnWrite, SharedMap};
@@ -69,6 +70,9 @@ pub struct SimCluster {
     /// skip them.
     #[serde(skip)]
     pub(super) idle_tracker: IdleTracker,
+    /// See [`Self::take_activity`].
+    #[serde(skip)]
+    pub(super) activity: Option<CopyOnWrite<ActivityLog>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -183,6 +183,7 @@ pub(super) fn notify_started(cluster: &mut SimCluster, key: &ObjectKey, pod: &Va
     if let Some(sim) = cluster.databases.get_mut(&name) {
         sim.member_up(&process, now);
     }
+    cluster.record(&name, |activity| activity.starts.extend([key.name.clone()]));
     if cluster.backups.lossy_tag.is_some() {
         cluster.backups.lose_rows(&name, &process.image);
     }
@@ -453,6 +454,7 @@ pub(super) fn execute(
         None => sim.answer(&address, statement, now),
     };
     cluster.revision += 1;
+    cluster.record(&name, |activity| activity.writes.push(statement.redacted().to_string()));
     statement
         .check_accepted(response.ok_or_else(no_response)?)
         .map_err(|error| SimApiError::Invalid(error.to_string()))

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{IotdbBootstrap, IotdbSim, MemberKind, Ports, RootPassword, StartParameters};
+use crate::census::Census;
 use crate::engine::Topology;
 use crate::iotdb::compute::{READ_ONLY, STATUS_VARIABLE};
 use crate::iotdb::groups::{CUSTOM, POLICY};
@@ -127,6 +128,10 @@ impl Simulation for IotdbSim {
 
     fn load(&mut self, load: Load) -> Result<(), LoadError> {
         Self::load(self, load)
+    }
+
+    fn census(&self) -> Census {
+        super::census::take(self)
     }
 
     fn stored_bytes(&self) -> BTreeMap<&str, u64> {

@@ -39,10 +39,19 @@ impl KaiwudbSim {
         room
     }
 
-    /// Rows of range IDs and store IDs that agree with the nodes' replica counts. Each range goes
+    /// Rows of range IDs and store IDs.
+    pub(super) fn range_holders(&self) -> Vec<Vec<Value>> {
+        let row = |(id, holders): (u64, Vec<i64>)| {
+            let stores = Vec::from_iter(holders.iter().map(i64::to_string)).join(",");
+            vec![json!(id.to_string()), json!(format!("{{{stores}}}"))]
+        };
+        (1..).zip(self.placement()).map(row).collect()
+    }
+
+    /// The nodes of each range, in agreement with the nodes' replica counts. Each range goes
     /// to different zones, and within them to the nodes with the most replicas left to assign. Ties
     /// are broken at random, so that any two nodes share ranges, as [`Self::has_quorum`] assumes.
-    pub(super) fn range_holders(&self) -> Vec<Vec<Value>> {
+    pub(super) fn placement(&self) -> Vec<Vec<i64>> {
         let unassigned = self.nodes.iter().map(|(id, node)| Unassigned {
             id: *id,
             zone: self.zone_of(node),
@@ -53,11 +62,9 @@ impl KaiwudbSim {
         for range in 0..self.ranges {
             left.retain(|node| node.replicas > 0);
             left = random.sample(&left, left.len());
-            let stores: Vec<String> =
-                take_holders(&mut left, self.ranges - range).iter().map(i64::to_string).collect();
-            if !stores.is_empty() {
-                let stores = format!("{{{}}}", stores.join(","));
-                rows.push(vec![json!((range + 1).to_string()), json!(stores)]);
+            let holders = take_holders(&mut left, self.ranges - range);
+            if !holders.is_empty() {
+                rows.push(holders);
             }
         }
         rows

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::statements::trimmed_text;
 use super::{JOIN_MS, KaiwudbSim};
+use crate::census::Census;
 use crate::engine::Topology;
 use crate::kaiwudb::compute::LOCALITY;
 use crate::placement::replica_map::{Load, LoadError};
@@ -77,6 +78,10 @@ impl Simulation for KaiwudbSim {
     }
 
     /// Assumes that every replica has the average size of all ranges.
+    fn census(&self) -> Census {
+        super::census::take(self)
+    }
+
     fn stored_bytes(&self) -> BTreeMap<&str, u64> {
         let average = self.data_ranges.saturating_mul(self.bytes_each) / self.ranges.max(1);
         let nodes = self.nodes.values();

@@ -71,7 +71,7 @@ impl TdengineCluster {
         self.has_leader() && self.has_quorum()
     }
 
-    fn has_quorum(&self) -> bool {
+    pub(super) fn has_quorum(&self) -> bool {
         let voters =
             self.mnodes.values().filter(|mnode| mnode.stage != MnodeStage::Creating).count();
         self.running_voters().count() * 2 > voters

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{DnodeProcess as Dnode, Entrypoint, TdengineBootstrap, TdengineSim};
 use crate::backup::fingerprint::fnv1a;
+use crate::census::Census;
 use crate::engine::{StopDelay, Topology};
 use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
@@ -113,6 +114,10 @@ impl Simulation for TdengineSim {
 
     fn load(&mut self, load: Load) -> Result<(), LoadError> {
         Self::load(self, load)
+    }
+
+    fn census(&self) -> Census {
+        super::census::take(self)
     }
 
     fn stored_bytes(&self) -> BTreeMap<&str, u64> {

@@ -221,6 +221,14 @@ fn operate(
 ) -> Result<(), SimDataError> {
     let staging = staging(cluster, scope, member)?;
     let name = database_key(&scope.namespace, &scope.cluster);
+    cluster.record(&name, |activity| {
+        activity.writes.push(format!("a data operation on {}", member.pod));
+        if let DataOperation::Export(units) = operation {
+            for group in units.iter().filter_map(|unit| unit.directory.parse().ok()) {
+                activity.exports.entry(group).or_default().insert(member.pod.name.clone());
+            }
+        }
+    });
     let sim = cluster.databases.get_mut(&name).ok_or(SimDataError::DatabaseStopped)?;
     let key = &rows_key(scope, topology);
     let backups = &mut *cluster.backups;

@@ -103,6 +103,9 @@ pub(crate) fn tick(cluster: &mut SimCluster, ms: u64) {
     if has_faults {
         cluster.idle_tracker.end_quiet_period();
     }
+    let revision = cluster.revision;
+    let records_work =
+        cluster.activity.is_some() && cluster.databases.values().any(Simulated::has_pending_work);
     cluster.clock_ms += ms;
     cluster.idle_tracker.start_quiet_period(cluster.clock_ms);
     for (index, (wake_condition, run)) in CONTROLLERS.iter().enumerate() {
@@ -121,6 +124,9 @@ pub(crate) fn tick(cluster: &mut SimCluster, ms: u64) {
         if cluster.revision == before {
             cluster.idle_tracker.record_idle(index, before);
         }
+    }
+    if records_work || cluster.revision != revision {
+        cluster.record_databases();
     }
 }
 

@@ -1,0 +1,49 @@
+//! Runs commands through the production `Reconciler`, and compares what tsinfra reports with the simulation's own record.
+
+mod backups;
+mod dice;
+mod edits;
+mod failures;
+mod fulfillment;
+mod history;
+mod impact;
+mod reported;
+mod site;
+mod stacks;
+mod tolerance;
+
+use tsinfra::rehearsal::soak::map_parallel;
+
+use crate::panics::catch_panic;
+use crate::seed::seed;
+
+fn audit(seeds: impl IntoIterator<Item = u64>) {
+    let seeds = Vec::from_iter(seeds);
+    let run = |seed: &u64| {
+        let result = catch_panic(|| history::run(*seed)).flatten();
+        result.err().map(|report| format!("=== history {seed}: {report}"))
+    };
+    let failures = Vec::from_iter(map_parallel(&seeds, run).into_iter().flatten());
+    assert!(
+        failures.is_empty(),
+        "{} of {} histories failed:\n{}",
+        failures.len(),
+        seeds.len(),
+        failures.join("\n")
+    );
+}
+
+#[test]
+#[ignore = ".ci/run fast"]
+fn fixed_histories_have_no_false_statement() {
+    audit(0..60);
+}
+
+/// `TSINFRA_HISTORIES` is the number of histories. To repeat one, set it to 1, and `TSINFRA_SEED` to the history's number.
+#[test]
+#[ignore = ".ci/explore fast"]
+fn new_histories_have_no_false_statement() {
+    let count =
+        std::env::var("TSINFRA_HISTORIES").map_or(200, |text| text.parse().expect("a number"));
+    audit(seed()..seed() + count);
+}

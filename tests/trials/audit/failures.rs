@@ -1,0 +1,80 @@
+//! The failures and manual changes that happen between two commands.
+
+use std::time::Duration;
+
+use db_engine::process::FollowerFault;
+use serde_json::json;
+use tsinfra::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
+use tsinfra::names;
+use tsinfra::sandbox::{DatabaseFault, SimCluster};
+
+use super::dice::Dice;
+use super::stacks::NAMESPACE;
+
+/// Longer than any command.
+pub(super) const WEEK: Duration = Duration::from_secs(7 * 86_400);
+
+pub(super) fn scale(world: &mut SimCluster, set: &ObjectKey, replicas: u32) {
+    // An earlier failure may have deleted the StatefulSet.
+    let _ = world.edit_as("kubectl", set, &json!({ "spec": { "replicas": replicas } }));
+}
+
+/// Injects one failure, and describes it.
+pub(super) fn inject(dice: &mut Dice, world: &mut SimCluster) -> Option<String> {
+    let members = world.keys_of(Kind::Pod).into_iter().filter(|pod| names::ordinal(pod).is_some());
+    let pod = dice.any(members)?;
+    let set = names::set_of_pod(&pod)?;
+    let cluster = world.get(&pod)?["metadata"]["labels"][LABEL_CLUSTER].as_str()?.to_owned();
+    let node = world.get(&pod)?["spec"]["nodeName"].as_str()?.to_owned();
+    Some(match dice.below(11) {
+        0 => {
+            world.crash(&pod, WEEK);
+            format!("{pod} keeps crashing")
+        }
+        1 => {
+            world.fail_node(&node, WEEK);
+            format!("{node} fails")
+        }
+        2 => {
+            world.fail_database(
+                &format!("{NAMESPACE}/{cluster}"),
+                DatabaseFault::Unresponsive,
+                WEEK,
+            );
+            format!("{cluster} does not respond")
+        }
+        3 | 4 => {
+            scale(world, &set, names::ordinal(&pod)?);
+            format!("{pod} is scaled away")
+        }
+        5 => {
+            world.delete(&set);
+            format!("{set} is deleted")
+        }
+        6 => {
+            world.orphan(&set);
+            format!("{set} is deleted without its pods")
+        }
+        7 => {
+            world.delete(&ObjectKey::namespaced(Kind::Service, NAMESPACE, &cluster));
+            format!("the Service of {cluster} is deleted")
+        }
+        8 => {
+            world.delete(&ObjectKey::namespaced(
+                Kind::PersistentVolumeClaim,
+                NAMESPACE,
+                format!("data-{}", pod.name),
+            ));
+            world.delete(&pod);
+            format!("{pod} is deleted with its PVC")
+        }
+        9 => {
+            world.hold_back_followers(&pod, FollowerFault::Stuck);
+            format!("the followers on {pod} are stuck")
+        }
+        _ => {
+            world.crash(&pod, Duration::from_secs(5));
+            format!("{pod} crashes once")
+        }
+    })
+}

@@ -1,0 +1,111 @@
+//! Checks in the simulated objects that a command with exit code 0 has fulfilled its request.
+
+use serde_json::Value;
+use tsinfra::k8s::object::{Kind, LABEL_STOPPED, ObjectKey};
+use tsinfra::sandbox::SimCluster;
+
+use super::impact::is_ready;
+use super::site::{Audit, Command, Run};
+use super::stacks::{NAMESPACE, names};
+
+fn key(kind: Kind, name: impl Into<String>) -> ObjectKey {
+    ObjectKey::namespaced(kind, NAMESPACE, name)
+}
+
+fn require(is_true: bool, problem: String) -> Audit {
+    if is_true { Ok(()) } else { Err(format!("exit code 0, but {problem}")) }
+}
+
+/// Returns the pods of a cluster, a pool or a member.
+fn pods_at(world: &SimCluster, address: &str) -> Vec<String> {
+    let prefix = address.replace("cluster.", "").replace(".pool.", "-") + "-";
+    let pods = world.keys_of(Kind::Pod).into_iter().map(|pod| pod.name);
+    pods.filter(|pod| format!("{pod}-").starts_with(&prefix)).collect()
+}
+
+pub(super) fn audit(
+    command: &Command,
+    document: &Value,
+    before: &SimCluster,
+    after: &SimCluster,
+    run: &Run,
+) -> Audit {
+    let has_started = |pod: &String| {
+        let mut activities = run.applied.iter().flat_map(|applied| applied.activity.values());
+        activities.any(|activity| activity.starts.contains(pod)) && is_ready(after, pod)
+    };
+    match command {
+        Command::Restart(address) => pods_at(before, address).iter().try_for_each(|pod| {
+            require(has_started(pod), format!("a member has not restarted: {pod}"))
+        }),
+        Command::Replace(pod) => require(
+            is_ready(after, pod)
+                && run
+                    .applied
+                    .iter()
+                    .any(|applied| applied.plan.replaces.is_some() || !is_ready(before, pod)),
+            format!("a member was not replaced: {pod}"),
+        ),
+        Command::Stop(address) | Command::Destroy(address) => {
+            require(pods_at(after, address).is_empty(), format!("pods remain: {address}"))
+        }
+        Command::Backup(_) => Ok(()),
+        Command::Target(address) if address.contains(".pool.") => {
+            let words = Vec::from_iter(address.split('.'));
+            audit_pool(after, document, words[1], words[3])
+        }
+        Command::Apply | Command::Target(_) | Command::Exclude(_) => {
+            let mut selected =
+                names(&document["cluster"]).into_iter().filter(|name| command.names(name));
+            selected.try_for_each(|name| audit_cluster(after, document, &name))
+        }
+    }
+}
+
+fn audit_cluster(world: &SimCluster, document: &Value, name: &str) -> Audit {
+    require(
+        world.get(&key(Kind::Service, name)).is_some(),
+        format!("a Service is missing: {name}"),
+    )?;
+    let sets = world.with_prefix(key(Kind::StatefulSet, format!("{name}-")));
+    let live = sets.map(|(set, _)| set.name[name.len() + 1..].to_owned());
+    live.chain(names(&document["cluster"][name]["pool"]))
+        .try_for_each(|pool| audit_pool(world, document, name, &pool))
+}
+
+fn audit_pool(world: &SimCluster, document: &Value, cluster: &str, pool: &str) -> Audit {
+    let name = format!("{cluster}-{pool}");
+    let cluster = &document["cluster"][cluster];
+    let pool = &cluster["pool"][pool];
+    let set = world.get(&key(Kind::StatefulSet, &name)).unwrap_or(&Value::Null);
+    // An apply leaves a stopped cluster as it is, and reports that.
+    if !set["metadata"]["labels"][LABEL_STOPPED].is_null() {
+        return Ok(());
+    }
+    require(
+        set["spec"]["replicas"] == pool["nodes"],
+        format!("a pool has the wrong size: {name}"),
+    )?;
+    for ordinal in 0..pool["nodes"].as_u64().unwrap_or(0) {
+        let member = format!("{name}-{ordinal}");
+        let pod = world.get(&key(Kind::Pod, &member)).unwrap_or(&Value::Null);
+        let container = &pod["spec"]["containers"][0];
+        require(
+            container["resources"]["limits"]["memory"] == pool["resources"]["memory"],
+            format!("a pod has the wrong memory: {member}"),
+        )?;
+        let tag = cluster["image"]["tag"].as_str().or(cluster["version"].as_str()).unwrap();
+        require(
+            container["image"].to_string().contains(tag),
+            format!("a pod has the wrong image: {member}"),
+        )?;
+        let claim = world
+            .get(&key(Kind::PersistentVolumeClaim, format!("data-{member}")))
+            .unwrap_or(&Value::Null);
+        let bytes = |size: &Value| size.as_str().map(tsinfra::plan::actions::expansion::bytes);
+        let is_large_enough = bytes(&claim["spec"]["resources"]["requests"]["storage"])
+            >= bytes(&pool["storage"]["size"]);
+        require(is_large_enough, format!("a PVC is too small: {member}"))?;
+    }
+    Ok(())
+}

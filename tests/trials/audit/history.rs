@@ -1,0 +1,74 @@
+//! One generated history: a stack, and rounds of failures, edits and a command.
+
+use tsinfra::k8s::object::Kind;
+use tsinfra::sandbox::SimCluster;
+
+use super::dice::Dice;
+use super::site::{Audit, Command, Site};
+use super::stacks::{self, names};
+use super::{edits, failures};
+
+const ROUNDS: usize = 2;
+
+/// Returns the first false statement, with the history that led to it.
+pub(super) fn run(seed: u64) -> Audit {
+    let dice = &mut Dice::new(seed);
+    let mut site = Site::new(stacks::random(dice));
+    let result = rounds(dice, &mut site);
+    result.map_err(|finding| site.report(&finding))
+}
+
+fn rounds(dice: &mut Dice, site: &mut Site) -> Audit {
+    // The planner refuses some valid stacks, such as one with local volumes in too few zones.
+    while !site.run(&Command::Apply, &[])?.is_success {
+        *site = Site::new(stacks::random(dice));
+    }
+    site.load(dice.pick([2, 4, 6]), 1 << 30);
+    for _ in 0..ROUNDS {
+        let declared = site.document.clone();
+        for _ in 0..dice.pick([0, 0, 1, 1, 2]) {
+            let failure = site.sandbox.modify_cluster(|world| failures::inject(dice, world));
+            site.log.extend(failure);
+        }
+        site.pass(dice.pick([90, 400]));
+        site.audit_tolerance()?;
+        let command = random_command(dice, site);
+        let is_apply = matches!(command, Command::Apply | Command::Target(_) | Command::Exclude(_));
+        for _ in 0..if is_apply { dice.pick([0, 1, 1, 2, 3]) } else { dice.pick([0, 0, 0, 1]) } {
+            site.log.push(edits::edit(dice, &mut site.document));
+        }
+        let mut run = site.run(&command, &[])?;
+        let consents =
+            Vec::from_iter(run.refusals.iter().flat_map(|refusal| refusal.consents.clone()));
+        if !consents.is_empty() && is_apply {
+            run = site.run(&command, &consents)?;
+        }
+        if !run.has_applied {
+            site.document = declared;
+        }
+        site.sandbox.modify_cluster(SimCluster::clear_faults);
+        site.log.push("the temporary failures end".to_owned());
+        site.pass(400);
+    }
+    site.audit_tolerance()
+}
+
+fn random_command(dice: &mut Dice, site: &Site) -> Command {
+    let name = dice.pick(names(&site.document["cluster"]));
+    let cluster = format!("cluster.{name}");
+    let pool =
+        format!("{cluster}.pool.{}", dice.pick(names(&site.document["cluster"][&name]["pool"])));
+    let world = site.sandbox.snapshot();
+    let pods = world.keys_of(Kind::Pod);
+    let Some(member) = dice.any(&pods) else { return Command::Apply };
+    let failed = dice.any(pods.iter().filter(|pod| !world.is_serving(pod))).unwrap_or(member);
+    match dice.below(16) {
+        0..=5 => Command::Apply,
+        6 | 7 => Command::Target(dice.pick([cluster, pool])),
+        8 | 9 => Command::Exclude(cluster),
+        10 | 11 => Command::Restart(dice.pick([cluster, pool, member.name.clone()])),
+        12 => Command::Replace(failed.name.clone()),
+        13 | 14 => Command::Backup(name),
+        _ => dice.pick([Command::Stop(cluster.clone()), Command::Destroy(cluster)]),
+    }
+}

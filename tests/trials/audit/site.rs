@@ -1,0 +1,256 @@
+//! A stack in a sandbox, where every command is audited.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use serde_json::Value;
+use tsinfra::plan::invocation::Invocation;
+use tsinfra::plan::operation::Operation;
+use tsinfra::plan::selection::Selection;
+use tsinfra::plan::{Plan, Refusal};
+use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
+use tsinfra::rehearsal::follow_up::SimulatedFollowUps;
+use tsinfra::rehearsal::soak::block_on;
+use tsinfra::render::outcome;
+use tsinfra::render::paint::Paint;
+use tsinfra::sandbox::{ActivityLog, Load, Prerequisites, Sandbox, SimCluster};
+use tsinfra::stack::{BackupRequest, Stack};
+use tsinfra::survey::{PlanError, PlanRequest, requested};
+
+use super::stacks::{self, NAMESPACE, names};
+use super::{fulfillment, impact};
+
+/// The error is a statement that the record contradicts.
+pub(super) type Audit<T = ()> = Result<T, String>;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Command {
+    Apply,
+    Target(String),
+    Exclude(String),
+    Restart(String),
+    Replace(String),
+    Backup(String),
+    Stop(String),
+    Destroy(String),
+}
+
+impl Command {
+    async fn operation(&self, world: &Sandbox, stack: &Stack) -> Result<Operation, PlanError> {
+        match self {
+            Self::Apply | Self::Target(_) | Self::Exclude(_) => Ok(Operation::Apply),
+            Self::Restart(address) => requested::restart(world, stack, Some(address)).await,
+            Self::Replace(member) => requested::replace(world, stack, member).await,
+            Self::Backup(name) => Ok(Operation::Backup {
+                command: "backup STACK".to_owned(),
+                request: BackupRequest::Create(vec![name.clone()]),
+            }),
+            Self::Stop(address) => requested::stop(stack, Some(address)),
+            Self::Destroy(_) => Ok(Operation::Destroy),
+        }
+    }
+
+    fn selection(&self) -> Selection {
+        let mut selection = Selection::default();
+        match self {
+            Self::Target(address) | Self::Destroy(address) => {
+                selection.targets.push(address.parse().unwrap())
+            }
+            Self::Exclude(address) => selection.excludes.push(address.parse().unwrap()),
+            _ => {}
+        }
+        selection
+    }
+
+    /// True if the command's argument covers a part of this cluster.
+    pub(super) fn names(&self, cluster: &str) -> bool {
+        let mentions = |argument: &str| argument.split(['.', '-']).any(|word| word == cluster);
+        match self {
+            Self::Apply => true,
+            Self::Exclude(argument) => !mentions(argument),
+            Self::Target(argument)
+            | Self::Restart(argument)
+            | Self::Replace(argument)
+            | Self::Backup(argument)
+            | Self::Stop(argument)
+            | Self::Destroy(argument) => mentions(argument),
+        }
+    }
+}
+
+/// An approved plan, and what happened while it ran.
+pub(super) struct Applied {
+    pub(super) plan: Plan,
+    pub(super) before: SimCluster,
+    pub(super) after: SimCluster,
+    pub(super) activity: ActivityLog,
+    /// The closing lines, if the plan did not complete.
+    pub(super) halt: Option<String>,
+}
+
+#[derive(Default)]
+pub(super) struct Run {
+    /// True for exit code 0.
+    pub(super) is_success: bool,
+    pub(super) has_applied: bool,
+    pub(super) refusals: Vec<Refusal>,
+    pub(super) applied: Vec<Applied>,
+}
+
+pub(super) struct Site {
+    pub(super) sandbox: Sandbox,
+    pub(super) document: Value,
+    pub(super) log: Vec<String>,
+}
+
+impl Site {
+    pub(super) fn new(document: Value) -> Self {
+        Self { sandbox: Sandbox::in_memory(), log: vec![document["cluster"].to_string()], document }
+    }
+
+    pub(super) fn copy(&self) -> Self {
+        Self {
+            sandbox: Sandbox::from_snapshot(self.sandbox.snapshot()),
+            document: self.document.clone(),
+            log: Vec::new(),
+        }
+    }
+
+    pub(super) fn stack(&self) -> Stack {
+        let stack = stacks::parse(&self.document).expect("a valid stack");
+        self.sandbox.add_prerequisites(&Prerequisites::for_stack(&stack));
+        stack
+    }
+
+    pub(super) fn report(&self, finding: &str) -> String {
+        format!("{finding}\n  {}", self.log.join("\n  "))
+    }
+
+    pub(super) fn pass(&self, seconds: u64) {
+        self.sandbox.modify_cluster(|world| world.advance(Duration::from_secs(seconds)));
+    }
+
+    pub(super) fn load(&self, groups: u32, bytes: u64) {
+        for name in names(&self.document["cluster"]) {
+            let load = Load { databases: 1, groups, bytes, partitions: 4 };
+            let loaded = self
+                .sandbox
+                .modify_cluster(|world| world.load_database(&format!("{NAMESPACE}/{name}"), load));
+            loaded.expect("the cluster has room");
+        }
+        self.pass(30);
+    }
+
+    /// Runs a command as `--auto-approve` does, and audits what it reports.
+    pub(super) fn run(&mut self, command: &Command, consents: &[String]) -> Audit<Run> {
+        self.log.push(format!("$ {command:?} {}", consents.join(" ")));
+        let stack = self.stack();
+        self.write_rows();
+        let before = self.sandbox.snapshot();
+        let run = self.execute(&stack, command, consents)?;
+        for applied in &run.applied {
+            impact::audit_writes(command, applied)?;
+            impact::audit_plan(applied)?;
+        }
+        if run.is_success {
+            impact::audit_estimate(&run.applied)?;
+            fulfillment::audit(command, &self.document, &before, &self.sandbox.snapshot(), &run)?;
+            if let Command::Backup(name) = command {
+                self.audit_backup(name, &run)?;
+            }
+        }
+        Ok(run)
+    }
+
+    fn execute(&mut self, stack: &Stack, command: &Command, consents: &[String]) -> Audit<Run> {
+        let world = &self.sandbox;
+        let take_activity = || world.modify_cluster(SimCluster::take_activity);
+        take_activity();
+        let applied = RefCell::new(Vec::new());
+        let unplanned = RefCell::new(Vec::new());
+        let note_unplanned = || {
+            unplanned
+                .borrow_mut()
+                .extend(take_activity().into_values().flat_map(|activity| activity.writes))
+        };
+        let log = RefCell::new(&mut self.log);
+        let on_event = |event: ReconcileEvent<'_>| {
+            match event {
+                ReconcileEvent::Applying(plan) => {
+                    note_unplanned();
+                    log.borrow_mut().push(describe(plan));
+                    let before = world.snapshot();
+                    applied.borrow_mut().push(Applied {
+                        plan: plan.clone(),
+                        after: before.clone(),
+                        before,
+                        activity: ActivityLog::new(),
+                        halt: None,
+                    });
+                }
+                ReconcileEvent::Applied { plan, outcome, is_complete } => {
+                    let mut applied = applied.borrow_mut();
+                    let last = applied.last_mut().unwrap();
+                    last.activity = take_activity();
+                    last.after = world.snapshot();
+                    last.halt =
+                        (!is_complete).then(|| outcome::halted(plan, outcome, Paint::default()));
+                }
+                _ => {}
+            }
+            log.borrow_mut()
+                .extend(event.problems().into_iter().map(|problem| format!("  ! {problem}")));
+        };
+        let reconciler = Reconciler {
+            world,
+            holder: "auditor",
+            lock_timeout: Duration::from_secs(600),
+            stop: &AtomicBool::new(false),
+            limits: RunLimits::NONE,
+            estimator: Some(&SimulatedFollowUps),
+            approve: &|_| true,
+            on_event: &on_event,
+        };
+        let result = block_on(async {
+            let operation = command.operation(world, stack).await?;
+            let planning = PlanRequest { stack, digest: "audited", operation, consents };
+            let request = ReconcileRequest {
+                planning,
+                selection: command.selection(),
+                invocation: &Invocation::default(),
+                sources: &BTreeMap::new(),
+            };
+            reconciler.run(&request).await
+        });
+        note_unplanned();
+        if let Some(write) = unplanned.take().first() {
+            return Err(format!("a write outside any approved plan: {write}"));
+        }
+        let (plan, end) = match result {
+            Ok(ended) => ended,
+            // An edit may have removed what the command names.
+            Err(PlanError::UnknownAddress(_) | PlanError::UnknownMember(_)) => {
+                return Ok(Run::default());
+            }
+            Err(error) => return Err(format!("planning failed: {error}")),
+        };
+        let is_idle_with_missing = plan.requested_by.is_none()
+            && !matches!(command, Command::Replace(_))
+            && plan.steps.is_empty()
+            && !plan.missing.is_empty();
+        let applied = applied.take();
+        Ok(Run {
+            is_success: end == ReconcileEnd::Complete && !is_idle_with_missing,
+            has_applied: !applied.is_empty(),
+            refusals: plan.refusals,
+            applied,
+        })
+    }
+}
+
+fn describe(plan: &Plan) -> String {
+    let steps = plan.order().unwrap().into_iter().filter(|id| !plan.steps[*id].is_passive());
+    format!("  {}", Vec::from_iter(steps.map(|id| id.0.replace("/mill", ""))).join(" "))
+}

@@ -1,0 +1,117 @@
+//! Generates stacks, as JSON documents that tests can edit.
+
+use serde_json::{Value, json};
+use tsinfra::stack::Stack;
+
+use super::dice::Dice;
+
+pub(super) const NAMESPACE: &str = "mill";
+
+pub(super) fn parse(document: &Value) -> Result<Stack, String> {
+    let text = toml::to_string(document).map_err(|error| error.to_string())?;
+    tsinfra::language::read("stack.toml", &text).map_err(|errors| format!("{errors:?}"))
+}
+
+pub(super) fn names(table: &Value) -> Vec<String> {
+    table.as_object().into_iter().flat_map(|table| table.keys().cloned()).collect()
+}
+
+/// Returns the release of a new cluster, and the one that it upgrades to.
+pub(super) fn versions(engine: &str) -> [&'static str; 2] {
+    match engine {
+        "iotdb" => ["2.0.10", "2.0.12"],
+        "tdengine" => ["3.3.6.6", "3.3.6.13"],
+        _ => ["3.2.0", "3.2.1"],
+    }
+}
+
+pub(super) fn pool(role: &str, nodes: usize, tier: &str) -> Value {
+    json!({ "role": role, "nodes": nodes, "storage": { "tier": tier, "size": "100Gi" }, "resources": { "cpu": "1", "memory": "4Gi" } })
+}
+
+/// Returns a stack whose clusters have three members in each pool, and a backup.
+pub(super) fn plain(engine: &str, clusters: &[&str]) -> Value {
+    let csi = |reclaim| json!({ "kind": "csi", "provisioner": "sandbox.tsinfra.dev", "reclaim": reclaim, "expandable": true });
+    let mut document = json!({
+        "stack": { "name": NAMESPACE },
+        "target": { "sandbox": true },
+        "storage": { "kept": csi("retain"), "temporary": csi("delete") },
+    });
+    for name in clusters {
+        add_cluster(&mut document, name, engine);
+    }
+    document
+}
+
+fn add_cluster(document: &mut Value, name: &str, engine: &str) {
+    let cluster = &mut document["cluster"][name];
+    *cluster = json!({ "engine": engine, "version": versions(engine)[0], "pool": { "data": pool("mixed", 3, "kept") } });
+    if engine == "iotdb" {
+        cluster["pool"]["config"] = pool("control", 3, "kept");
+    }
+    document["backup"][name] = json!({ "cluster": name, "repository": format!("s3:https://s3.example/{name}"), "secret": "login" });
+}
+
+/// Small pools are more common, because a history's cost grows with its members.
+fn pool_size(dice: &mut Dice) -> usize {
+    if dice.one_in(10) { 1 + dice.below(12) } else { dice.pick([1, 2, 3, 3, 3, 4, 4, 5]) }
+}
+
+/// Returns a pool, and adds the tier that it needs.
+pub(super) fn random_pool(
+    dice: &mut Dice,
+    document: &mut Value,
+    role: &str,
+    nodes: usize,
+) -> Value {
+    let mut tier = dice.pick(["kept", "temporary", "class", "local"]).to_owned();
+    if tier == "class" {
+        document["storage"]["class"] = json!({ "kind": "csi", "class": "standard" });
+    } else if tier == "local" {
+        tier = format!("local{}", names(&document["storage"]).len());
+        let volume = |node| json!({ "node": format!("worker-{node}"), "path": format!("/mnt/{tier}/0"), "capacity": "100Gi" });
+        document["storage"][&tier] =
+            json!({ "kind": "local", "volumes": Vec::from_iter((1..=nodes + 2).map(volume)) });
+    }
+    let mut pool = pool(role, nodes, &tier);
+    if matches!(role, "mixed" | "storage") && dice.one_in(2) {
+        pool["scale_out"] = json!(dice.pick(["migrate", "migrate", "split"]));
+    }
+    pool
+}
+
+pub(super) fn random(dice: &mut Dice) -> Value {
+    let mut document = plain("iotdb", &[]);
+    for name in &["east", "west", "north"][..dice.pick([1, 1, 2, 2, 2, 3])] {
+        let engine = dice.pick(["iotdb", "tdengine", "kaiwudb"]);
+        let candidates =
+            (0..200).map(|_| with_random_cluster(dice, document.clone(), name, engine));
+        document = candidates
+            .into_iter()
+            .find(|candidate| parse(candidate).is_ok())
+            .expect("some cluster is valid");
+    }
+    document
+}
+
+fn with_random_cluster(dice: &mut Dice, mut document: Value, name: &str, engine: &str) -> Value {
+    add_cluster(&mut document, name, engine);
+    let mut pools = vec![("data", "mixed", pool_size(dice))];
+    if engine == "iotdb" {
+        pools.push(("config", "control", dice.pick([1, 3])));
+    }
+    if dice.one_in(3) {
+        pools.push(("cold", "storage", pool_size(dice)));
+    }
+    if dice.one_in(5) {
+        pools.push(("query", "compute", 1 + dice.below(2)));
+    }
+    for (pool, role, nodes) in pools {
+        document["cluster"][name]["pool"][pool] = random_pool(dice, &mut document, role, nodes);
+    }
+    if dice.one_in(4) {
+        document["cluster"][name]["spread"] = json!(dice.pick(["node", "zone"]));
+    }
+    document["backup"][name]["before_risky_steps"] = json!(dice.one_in(3));
+    document
+}
