@@ -16,7 +16,8 @@ use tsinfra::apply::pods::why_not_ready;
 use tsinfra::apply::wait::{StepProgress, evaluate};
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::observed::{DatabaseView, LiveObject, Observed, WarningEvent};
-use tsinfra::plan::step::{Action, Expect, Risk, Step, Until};
+use tsinfra::plan::effect::Effect;
+use tsinfra::plan::step::{Action, Expect, Step, Until};
 
 fn key(kind: Kind, name: &str) -> ObjectKey {
     if kind.is_namespaced() {
@@ -193,10 +194,8 @@ fn step_expecting(expect: Expect, action: Action) -> Step {
         after: BTreeSet::new(),
         until: Until::Accepted,
         timeout_seconds: 1,
-        risk: Risk::None,
-        bytes: 0,
+        effect: Effect::HARMLESS,
         repair: None,
-        upgrades: false,
         grace_wait_seconds: None,
     }
 }

@@ -27,7 +27,7 @@ use crate::stack::{DatabaseRestore, Retention};
 
 /// The state format that this program writes. It reads any state with the same major version.
 /// Unknown fields from a later minor version are ignored, and dropped on the next write.
-pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 15 };
+pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 16 };
 
 /// The state of a stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,6 +200,9 @@ pub struct UpgradeRecord {
     /// name that backup yet. The backup after `last_backup` is then from before the upgrade too.
     pub takes_backup: bool,
     pub is_finished: bool,
+    /// The newest release with which a member is known to have started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started: Option<String>,
 }
 
 /// The last statement that changed the settings of a running member.

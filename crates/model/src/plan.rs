@@ -30,8 +30,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use basis::{Connection, MembershipSnapshot, PlanBasis};
 use db_engine::database_change::DatabaseCondition;
-use db_engine::drivers::driver;
 use drift::{Drift, StateUpdate};
+use effect::{DeletedData, Effect, MovedData};
 use follow_up::FollowUp;
 use graph::{DependencyCycle, StepGraph};
 use invocation::Invocation;
@@ -41,7 +41,7 @@ use rule::Rule;
 use selection::PlanSelection;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use step::{Action, Expect, Risk, Step, StepId, Until};
+use step::{Expect, Step, StepId, Until};
 use upgrade::UpgradeProgress;
 
 use crate::inventory::Inventory;
@@ -58,7 +58,7 @@ use crate::stack::addresses::{RenameMap, ResourceAddress};
 /// ignored, so such fields must be for display only. [`Step`], [`PlanBasis`] and the types in them
 /// are the exception: an unknown field, action, precondition or wait rejects the whole file, so
 /// that no step runs partly understood and no check is skipped.
-pub const PLAN_FORMAT: Format = Format { major: 1, minor: 20 };
+pub const PLAN_FORMAT: Format = Format { major: 1, minor: 21 };
 
 /// A complete description of an apply, computed in advance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -117,9 +117,6 @@ pub struct Plan {
     /// The upgrades that the plan starts or continues.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upgrades: Vec<UpgradeProgress>,
-    /// The StatefulSets that return to a release that may be unable to read their data.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub forced_downgrades: BTreeSet<ObjectKey>,
     /// The IDs of the backups that the next scheduled backup deletes because of this plan, by the
     /// `NAME` of `[backup.NAME]`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -408,6 +405,7 @@ impl Plan {
         let count = |operation| {
             self.changes.values().filter(|change| change.operation == operation).count()
         };
+        let effects = || self.steps.values().map(|step| step.effect);
         PlanSummary {
             add: count(ChangeOperation::Create) + count(ChangeOperation::Recycle),
             change: count(ChangeOperation::Update),
@@ -417,63 +415,13 @@ impl Plan {
             forget: count(ChangeOperation::Forget),
             steps: self.steps.len(),
             waits: self.steps.values().filter(|step| step.until.waits()).count(),
-            bytes_moved: self
-                .impacts
-                .iter()
-                .map(|impact| impact.bytes_moved(self.rebalances(impact)))
-                .fold(0, u64::saturating_add),
-            moves_unknown_amount: self
-                .steps
-                .values()
-                .any(|step| self.moves_unknown_bytes(step) || self.triggers_automatic_moves(step)),
-            bytes_deleted: self.steps.values().map(|step| step.bytes).sum(),
-            volumes_deleted: self
-                .steps
-                .values()
-                .filter(|step| {
-                    step.risk == Risk::Deletes
-                        && !matches!(step.action, Action::Execute { .. } | Action::Backup(_))
-                })
+            bytes_moved: effects().map(Effect::bytes_moved).fold(0, u64::saturating_add),
+            moves_unknown_amount: effects().any(|effect| effect.moves == MovedData::UnknownAmount),
+            bytes_deleted: effects().map(Effect::bytes_deleted).fold(0, u64::saturating_add),
+            volumes_deleted: effects()
+                .filter(|effect| matches!(effect.deletes, DeletedData::Volume(_)))
                 .count(),
-            deletes_unknown_amount: self.steps.values().any(|step| {
-                let loads =
-                    step.action.backup().is_some_and(|action| action.task.changes_database());
-                step.risk == Risk::Deletes
-                    && (loads || matches!(step.action, Action::Execute { .. }))
-            }),
-        }
-    }
-
-    /// Returns whether the step moves data whose size the database does not report.
-    fn moves_unknown_bytes(&self, step: &Step) -> bool {
-        // The other members rebuild a failed member's replicas, even if some of its data is lost.
-        if step.removes_failed_member() {
-            return matches!(step.risk, Risk::Moves | Risk::Deletes);
-        }
-        let (Until::MemberRemoved { cluster, .. } | Until::Database { cluster, .. }) = &step.until
-        else {
-            return false;
-        };
-        let cluster = self.called(cluster);
-        let mut impacts = self.impacts.iter().filter(|impact| impact.cluster == cluster);
-        step.risk == Risk::Moves && !impacts.any(|impact| impact.bytes.is_some())
-    }
-
-    /// True if a step causes the database to move data on its own: onto new members, or off members
-    /// that must no longer store data.
-    fn triggers_automatic_moves(&self, step: &Step) -> bool {
-        match &step.until {
-            Until::Database { cluster, fact: DatabaseCondition::EmptyComputeNode { .. } } => {
-                self.basis.databases.contains_key(cluster)
-            }
-            Until::Joined { cluster, addresses, .. } => {
-                let Some(before) = self.basis.databases.get(cluster) else { return false };
-                addresses.iter().any(|address| !before.members.contains_key(address))
-                    && self.database(cluster).is_some_and(|database| {
-                        driver(database.engine).info().rebalances_automatically
-                    })
-            }
-            _ => false,
+            deletes_unknown_amount: effects().any(|effect| effect.deletes == DeletedData::Rows),
         }
     }
 

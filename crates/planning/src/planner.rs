@@ -12,9 +12,10 @@ pub mod state;
 pub mod steps;
 pub mod phases;
 
-use facts::databases::versions::{planned_upgrade, unsupported_downgrade};
-use tsinfra_model::k8s::object::ObjectKey;
+use facts::databases::versions::planned_upgrade;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::effect::Reversibility;
 use tsinfra_model::plan::selection::{ObjectOwners, Selection};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
@@ -27,7 +28,7 @@ use crate::planner::facts::objects::{differences, parts};
 use crate::planner::findings::NoteObjects;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{
-    backup_changes, releases, replication, setting_changes, stuck_replicas,
+    backup_changes, database_consents, releases, replication, setting_changes, stuck_replicas,
 };
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{
@@ -97,6 +98,7 @@ fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
         draft.findings = renamed::consolidate(input, std::mem::take(&mut draft.findings));
         draft.findings.merge(warnings::report(input, &draft.findings));
     }
+    draft.findings.merge(database_consents::warn_weaker_durability(draft));
     draft.findings.merge(job_images::report(draft));
     // Unused consents are known only after all rules have run.
     draft.findings.merge(consent::warn_unused(input, draft));
@@ -117,12 +119,13 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, selection: &Selection) ->
         plan.expiring_backups = backup_changes::expiring_later(input, &plan);
         let clusters = input.model.clusters.iter();
         plan.upgrades = clusters.filter_map(|cluster| planned_upgrade(input, cluster)).collect();
-        let downgraded = input
-            .model
-            .clusters
-            .iter()
-            .filter(|cluster| unsupported_downgrade(input, cluster).is_some());
-        plan.forced_downgrades = downgraded.flat_map(|cluster| cluster.sets().cloned()).collect();
+        for step in plan.steps.values_mut() {
+            if !plan.expiring_backups.is_empty()
+                && step.action.object().is_some_and(|key| key.kind == Kind::CronJob)
+            {
+                step.effect.reversibility = Reversibility::BackupExpiry;
+            }
+        }
     }
     plan.refusals.extend(restarts::refuse_rollout(input, &plan));
     plan.follow_up.take_if(|_| {

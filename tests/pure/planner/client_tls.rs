@@ -4,8 +4,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use tsinfra::observed::certificates;
+use tsinfra::plan::effect::Risk;
 use tsinfra::plan::rule::Rule;
-use tsinfra::plan::step::{Action, Risk};
+use tsinfra::plan::step::Action;
 
 use super::status_advice::next_advice;
 use super::*;
@@ -49,7 +50,7 @@ fn skip_days(world: &Sandbox, days: u64) {
 
 /// Returns the pods that a plan restarts with this risk.
 fn restarts(plan: &Plan, risk: Risk) -> Vec<&str> {
-    let steps = plan.steps.values().filter(|step| step.risk == risk);
+    let steps = plan.steps.values().filter(|step| step.risk() == risk);
     let pods = steps.filter_map(|step| match &step.action {
         Action::Delete { object, .. } if object.kind == Kind::Pod => Some(object.name.as_str()),
         _ => None,

@@ -3,8 +3,8 @@
 use db_engine::placement::replica_map::Load;
 use db_engine::statement::{Answer, Statement};
 use db_engine::tdengine::options::OPTIONS;
+use tsinfra::plan::effect::Risk;
 use tsinfra::plan::rule::Rule;
-use tsinfra::plan::step::Risk;
 
 use super::vgroup_migration::topology;
 use super::*;
@@ -61,7 +61,7 @@ fn only_a_first_or_shorter_ttl_on_an_existing_database_needs_consent() {
                         && it.consents.contains(&consent[0]))
             );
             let plan = plan_for(&world, &wanted, PlanPurpose::Apply, &consent);
-            assert_eq!(plan.steps.values().any(|it| it.risk == Risk::Deletes), is_loss);
+            assert_eq!(plan.steps.values().any(|it| it.risk() == Risk::Deletes), is_loss);
             assert!(run(&world, &plan).is_complete(&plan));
             assert_eq!(option(&world, &wanted, name, "ttl"), ttl);
             assert_settled(&world, &wanted);

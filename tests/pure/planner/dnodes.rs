@@ -12,8 +12,9 @@ use db_engine::statement::Statement;
 use serde_json::json;
 use tsinfra::desired::members;
 use tsinfra::observed::DatabaseView;
+use tsinfra::plan::effect::Risk;
 use tsinfra::plan::rule::Rule;
-use tsinfra::plan::step::{Action, Expect, Risk, StepId};
+use tsinfra::plan::step::{Action, Expect, StepId};
 
 use super::injected_faults::{edit, within};
 use super::interrupted::pass;
@@ -199,7 +200,7 @@ fn shorter_retention_counts_as_deletion() {
     let world = world(STACK);
     let risk = |plan: &Plan| {
         let id = StepId("tell/power/database/metering/keep".to_owned());
-        plan.steps[&id].risk
+        plan.steps[&id].risk()
     };
     let shorter = plan(&world, &kept("30d", ""));
     assert_eq!((risk(&shorter), rules(&shorter)), (Risk::Deletes, vec!["consent"]));

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use tsinfra::inventory::Inventory;
 use tsinfra::plan::ChangeOperation;
+use tsinfra::plan::effect::Risk;
 use tsinfra::plan::selection::Selection;
-use tsinfra::plan::step::{Action, Risk};
+use tsinfra::plan::step::Action;
 use tsinfra::stack::ResourceMove;
 use tsinfra::stack::addresses::ResourceAddress;
 
@@ -125,7 +126,7 @@ proptest! {
             let is_own_annotation = |path: &str| path.starts_with(".metadata.annotations[\"tsinfra.dev/");
             prop_assert!(change.fields.iter().all(|it| is_own_annotation(&it.path)), "{:#?}", change);
         }
-        prop_assert!(plan.steps.values().all(|step| step.risk == Risk::None));
+        prop_assert!(plan.steps.values().all(|step| step.risk() == Risk::None));
         prop_assert_eq!(&uids(&world.sandbox), &before);
         prop_assert_eq!(&normalized_objects(&world.sandbox), &shape_before);
         assert_settled(&world, &renamed);

@@ -3,7 +3,8 @@
 use db_engine::iotdb::sim::IotdbSim;
 use tsinfra::apply::event::StepEventKind;
 use tsinfra::observed::replication::variable;
-use tsinfra::plan::step::{Action, Risk};
+use tsinfra::plan::effect::Risk;
+use tsinfra::plan::step::Action;
 
 use super::injected_faults::within;
 use super::*;
@@ -66,7 +67,7 @@ fn an_online_setting_changes_members_and_template_without_a_restart() {
     for ms in [2000, 3000, 1000] {
         let plan = apply_all(&world, &slow(ms));
         assert_eq!(statements(&plan), to_all(&format!("{SLOW}={ms}")));
-        assert!(restarts(&plan) == 0 && plan.steps.values().all(|it| it.risk == Risk::None));
+        assert!(restarts(&plan) == 0 && plan.steps.values().all(|it| it.risk() == Risk::None));
         assert_eq!(notes(&plan), ["`slow_query_threshold` of cluster.history: no restart."]);
         let snapshot = world.snapshot();
         let set = snapshot.get(&within(Kind::StatefulSet, "history-data")).unwrap();

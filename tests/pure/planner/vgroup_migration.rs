@@ -6,7 +6,8 @@ use db_engine::database_change::DatabaseCondition;
 use db_engine::engine::{MemberState, Topology};
 use proptest::prelude::*;
 use tsinfra::observed::DatabaseView;
-use tsinfra::plan::step::{Risk, Step, Until};
+use tsinfra::plan::effect::Risk;
+use tsinfra::plan::step::{Step, Until};
 use tsinfra::rehearsal::forecast::{self, RehearsalRequest};
 
 use super::injected_faults::load_eight_vgroups;
@@ -72,7 +73,7 @@ fn vgroups_move_sequentially_and_last() {
     let first = order.len() - moves.len();
     for (at, (step, _, members)) in moves.iter().enumerate() {
         assert!(step.after.iter().eq([order[first + at - 1]]), "{:?}", step.after);
-        assert_eq!((step.risk, members.len()), (Risk::Moves, 3));
+        assert_eq!((step.risk(), members.len()), (Risk::Moves, 3));
     }
     assert!(matches!(moves[0].0.after.first(), Some(id) if !id.0.starts_with("tell/")));
 }

@@ -3,7 +3,8 @@
 use proptest::prelude::*;
 use serde_json::json;
 use tsinfra::plan::ChangeOperation;
-use tsinfra::plan::step::{Action, Expect, Risk, StepId, Until};
+use tsinfra::plan::effect::Risk;
+use tsinfra::plan::step::{Action, Expect, StepId, Until};
 
 use super::injected_faults::{edit, orphan, within};
 use super::interrupted::{converge, interrupt, pass};
@@ -174,12 +175,12 @@ fn recreation_with_new_template_is_rolling_restart() {
     for wish in [StackEdit::Cpu, StackEdit::Setting, StackEdit::Label] {
         let other = plan(&world, &sketch.with_edits(std::slice::from_ref(&wish)).stack());
         let mut before = StepId(format!("create/{set}"));
-        assert_eq!(other.steps[&before].risk, Risk::None, "{wish:?}");
+        assert_eq!(other.steps[&before].risk(), Risk::None, "{wish:?}");
         for number in (0..3).rev() {
             let pod = ObjectKey::namespaced(Kind::Pod, "tsdb", format!("alpha-hot-{number}"));
             let restart = StepId(format!("delete/{pod}"));
             let step = &other.steps[&restart];
-            assert_eq!(step.risk, Risk::Restarts, "{wish:?}");
+            assert_eq!(step.risk(), Risk::Restarts, "{wish:?}");
             assert!(step.after.contains(&before), "{wish:?}: {step:#?}");
             assert!(
                 step.expects.iter().any(|it| matches!(it, Expect::OthersRunning { .. })),
@@ -189,7 +190,7 @@ fn recreation_with_new_template_is_rolling_restart() {
         }
     }
     let same = plan(&world, &sketch.stack());
-    assert!(same.steps.values().all(|step| step.risk == Risk::None), "{:#?}", same.steps);
+    assert!(same.steps.values().all(|step| step.risk() == Risk::None), "{:#?}", same.steps);
     let other = sketch.with_edits(&[StackEdit::Cpu]).stack();
     apply_all(&world, &other);
     assert_settled(&world, &other);

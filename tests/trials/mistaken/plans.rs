@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::names;
-use tsinfra::plan::step::{Action, Expect, Risk, Step, StepId, Until};
+use tsinfra::plan::effect::Effect;
+use tsinfra::plan::step::{Action, Expect, Step, StepId, Until};
 use tsinfra::plan::{ChangeOperation, Plan};
 use tsinfra::rehearsal::faults::fault::Fault;
 
@@ -269,10 +270,8 @@ fn add_deletions(plan: &mut Plan, objects: &[ObjectKey]) {
             after: all.clone(),
             until: Until::Accepted,
             timeout_seconds: 60,
-            risk: Risk::None,
-            bytes: 0,
+            effect: Effect::HARMLESS,
             repair: None,
-            upgrades: false,
             grace_wait_seconds: None,
         };
         plan.steps.insert(StepId(format!("delete/{object}")), step);

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
 
-use super::step::{Risk, Step, StepId, Until};
+use super::step::{Step, StepId, Until};
 use super::{Change, ChangeOperation, FieldConflict, Plan};
 use crate::k8s::object::ObjectKey;
+use crate::plan::effect::Risk;
 
 impl Plan {
     /// Describes the first thing that a new plan does and the `approved` plan does not, such as
@@ -56,7 +57,7 @@ impl Plan {
                     plan.impacts.iter().filter(|impact| impact.cluster == self.called(cluster));
                 impacts.flat_map(|impact| impact.departing.clone()).collect::<BTreeSet<String>>()
             };
-            step.risk <= Risk::Moves
+            step.risk() <= Risk::Moves
                 && !departing(self).is_empty()
                 && departing(self).is_subset(&departing(approved))
         };
@@ -111,8 +112,8 @@ fn is_step_approved(
     if step.clears_stall(id) {
         return true;
     }
-    let is_known = approved.steps.get(id).is_some_and(|known| step.risk <= known.risk);
+    let is_known = approved.steps.get(id).is_some_and(|known| step.effect.is_within(known.effect));
     let is_approved_removal =
         matches!(&step.until, Until::MemberRemoved { address, .. } if departing.contains(address));
-    is_known || is_approved_removal && step.risk <= Risk::Moves
+    is_known || is_approved_removal && step.risk() <= Risk::Moves
 }

@@ -1,15 +1,215 @@
-//! The effects of a step, derived from its action. Summaries of a plan are built from them.
+//! What a step does to members, writes and data. The summary, `--allow`, maintenance windows and
+//! safety backups all read this one value.
 
 use std::collections::BTreeSet;
 
+use db_engine::cluster::EngineKind;
 use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
 use serde::{Deserialize, Serialize};
 
-use super::step::{Action, Expect, Risk, Step, Until};
-use crate::k8s::object::Kind;
+use super::step::{Action, Expect, Step, Until};
 
-/// One thing that a step does to the cluster or to its clients.
+/// This type has no default, so that every new step states its effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Effect {
+    pub restarts: RestartEffect,
+    pub writes: WriteEffect,
+    pub moves: MovedData,
+    pub deletes: DeletedData,
+    pub reversibility: Reversibility,
+    pub weakens: Option<Protection>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestartEffect {
+    None,
+    /// The step changes a pod template, and the restarts are not steps of this plan.
+    Later,
+    /// The step restarts the member that it acts on.
+    Member,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WriteEffect {
+    Continue,
+    /// Some reads and writes can fail while the step runs.
+    Interrupted,
+    /// The whole database is unavailable.
+    Stopped,
+}
+
+/// The data that members copy from each other because of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MovedData {
+    None,
+    Bytes(u64),
+    UnknownAmount,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DeletedData {
+    None,
+    /// A volume with this capacity in bytes.
+    Volume(u64),
+    Rows,
+    Backups,
+}
+
+/// Whether a step can be undone, and if not, why.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reversibility {
+    Reversible,
+    /// An upgrade for which the vendor supports a downgrade.
+    ReversibleUpgrade,
+    Upgrade,
+    ForcedDowngrade,
+    Deletion,
+    ForcedRemoval,
+    Expansion,
+    GroupSplit,
+    /// A shorter retention, which takes effect with the next scheduled backup.
+    BackupExpiry,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Protection {
+    /// The database is reachable only from inside Kubernetes.
+    Isolation,
+    /// A write is on disk before it is acknowledged.
+    Durability,
+}
+
+impl Effect {
+    /// No member restarts, no write fails, no data moves, and the step can be undone.
+    pub const HARMLESS: Self = Self {
+        restarts: RestartEffect::None,
+        writes: WriteEffect::Continue,
+        moves: MovedData::None,
+        deletes: DeletedData::None,
+        reversibility: Reversibility::Reversible,
+        weakens: None,
+    };
+
+    pub const SHUTDOWN: Self = Self { writes: WriteEffect::Stopped, ..Self::HARMLESS };
+
+    pub const fn restart(writes: WriteEffect, reversibility: Reversibility) -> Self {
+        Self { restarts: RestartEffect::Member, writes, reversibility, ..Self::HARMLESS }
+    }
+
+    /// The effect of a data move. Only a database that routinely moves its data hides that from
+    /// clients.
+    pub fn data_move(engine: EngineKind, moves: MovedData) -> Self {
+        let is_hidden = driver(engine).info().rebalances_automatically;
+        let writes = if is_hidden { WriteEffect::Continue } else { WriteEffect::Interrupted };
+        Self { writes, moves, ..Self::HARMLESS }
+    }
+
+    pub const fn deletion(deletes: DeletedData) -> Self {
+        Self::HARMLESS.and_deletion(deletes)
+    }
+
+    #[must_use]
+    pub const fn and_deletion(self, deletes: DeletedData) -> Self {
+        Self { deletes, reversibility: Reversibility::Deletion, ..self }
+    }
+
+    pub fn moves_data(self) -> bool {
+        self.moves != MovedData::None
+    }
+
+    pub fn deletes_data(self) -> bool {
+        self.deletes != DeletedData::None
+    }
+
+    pub fn bytes_moved(self) -> u64 {
+        if let MovedData::Bytes(bytes) = self.moves { bytes } else { 0 }
+    }
+
+    pub fn bytes_deleted(self) -> u64 {
+        if let DeletedData::Volume(bytes) = self.deletes { bytes } else { 0 }
+    }
+
+    /// True if `before_risky_steps` takes a backup first.
+    pub fn puts_rows_at_risk(self) -> bool {
+        match self.reversibility {
+            Reversibility::Deletion => self.deletes != DeletedData::Backups,
+            Reversibility::ReversibleUpgrade
+            | Reversibility::Upgrade
+            | Reversibility::ForcedDowngrade
+            | Reversibility::ForcedRemoval
+            | Reversibility::GroupSplit => true,
+            // A full disk must not wait for a backup.
+            Reversibility::Expansion | Reversibility::BackupExpiry | Reversibility::Reversible => {
+                false
+            }
+        }
+    }
+
+    /// True if a person who has approved `approved` has accepted every kind of harm in this effect.
+    /// The amounts may differ, because clients keep writing.
+    pub fn is_within(self, approved: Self) -> bool {
+        self.restarts <= approved.restarts
+            && self.writes <= approved.writes
+            && (!self.moves_data() || approved.moves_data())
+            && (!self.deletes_data() || approved.deletes_data())
+            && (self.weakens.is_none() || self.weakens == approved.weakens)
+    }
+}
+
+impl MovedData {
+    pub fn from_size(bytes: Option<u64>) -> Self {
+        bytes.map_or(Self::UnknownAmount, Self::Bytes)
+    }
+}
+
+impl Reversibility {
+    /// Returns why the step cannot be undone, as a clause.
+    pub fn obstacle(self) -> Option<&'static str> {
+        Some(match self {
+            Self::Reversible | Self::ReversibleUpgrade => return None,
+            Self::Upgrade => "an older release may not read the data afterwards",
+            Self::ForcedDowngrade => {
+                "the older release may damage the data that the newer one wrote"
+            }
+            Self::Deletion => "it deletes data",
+            Self::ForcedRemoval => {
+                "the failed member cannot rejoin, and any unreplicated rows are lost"
+            }
+            Self::Expansion => "a volume cannot shrink",
+            Self::GroupSplit => "vgroups cannot be merged",
+            Self::BackupExpiry => "the next scheduled backup then deletes backups",
+        })
+    }
+
+    pub fn is_upgrade(self) -> bool {
+        matches!(self, Self::Upgrade | Self::ReversibleUpgrade)
+    }
+}
+
+/// The most serious part of an effect. Plans before format 1.21 store only this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Risk {
+    None,
+    Moves,
+    /// Members restart one at a time.
+    Restarts,
+    /// The whole database stops.
+    Stops,
+    Deletes,
+    /// The database becomes reachable from outside Kubernetes.
+    Exposes,
+}
+
+/// The name of a step's action or of a part of its effect, in JSON and for `--allow`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StepEffect {
@@ -29,16 +229,15 @@ pub enum StepEffect {
 }
 
 impl Step {
-    /// Returns the step's effects. A step that only waits has none.
+    /// Returns the names of what the step does.
     pub fn effects(&self) -> BTreeSet<StepEffect> {
         use StepEffect::*;
-        let restart = |stops: bool| {
-            vec![RestartsMember, if stops { StopsDatabase } else { InterruptsRequests }]
-        };
-        let action_effects = match &self.action {
-            Action::Create { .. } => vec![Creates],
-            Action::Update { force: true, .. } => vec![Updates, TakesOverFields],
-            Action::Scale { .. } if self.risk == Risk::Stops => vec![Updates, StopsDatabase],
+        let Effect { restarts, writes, weakens, .. } = self.effect;
+        let of_action: &[StepEffect] = match &self.action {
+            _ if restarts == RestartEffect::Member => &[RestartsMember],
+            Action::Restart { .. } => &[RestartsMember],
+            Action::Create { .. } => &[Creates],
+            Action::Update { force: true, .. } => &[Updates, TakesOverFields],
             Action::Update { .. }
             | Action::Hold { .. }
             | Action::SetReclaim { .. }
@@ -48,46 +247,54 @@ impl Step {
             | Action::ResumeJob { .. }
             | Action::Expand { .. }
             | Action::Scale { .. }
-            | Action::Identify { .. } => vec![Updates],
-            Action::Delete { object, .. } => match (object.kind, &self.until, self.risk) {
-                (Kind::Pod, _, Risk::Stops) => restart(true),
-                // Plans before format 1.15 mark an upgrade of all members at once only in this way.
-                (Kind::Pod, Until::Recreated { .. }, Risk::None) => restart(true),
-                // The member serves no clients.
-                (Kind::Pod, Until::Recreated { .. }, _) => vec![RestartsMember],
-                (Kind::Pod, Until::MemberRejoined { .. }, _) => restart(false),
-                (Kind::StatefulSet, Until::PodsGone { .. }, _)
-                    if !self.deletes_unstarted_pool() =>
-                {
-                    vec![DeletesObject, StopsDatabase]
-                }
-                _ => vec![DeletesObject],
-            },
-            Action::Restart { .. } => restart(self.risk == Risk::Stops),
-            Action::ForceDeletePod { .. }
+            | Action::Execute { .. }
+            | Action::Identify { .. } => &[Updates],
+            Action::Delete { .. }
+            | Action::ForceDeletePod { .. }
             | Action::Purge { .. }
             | Action::DeleteCompletedJob { .. }
             | Action::DeleteEmptySet { .. }
-            | Action::Orphan { .. } => vec![DeletesObject],
-            Action::Execute { database, .. } => {
-                let interrupts = (self.risk == Risk::Moves || self.moved_group().is_some())
-                    && !driver(database.engine).info().rebalances_automatically;
-                [Updates].into_iter().chain(interrupts.then_some(InterruptsRequests)).collect()
-            }
-            Action::Backup(action) if action.task.changes_database() => vec![Updates],
-            Action::Backup(_) | Action::Await => Vec::new(),
+            | Action::Orphan { .. } => &[DeletesObject],
+            Action::Backup(action) if action.task.changes_database() => &[Updates],
+            Action::Backup(_) | Action::Await => &[],
         };
-        let risk_effect = match self.risk {
-            Risk::Moves => Some(MovesData),
-            Risk::Deletes => Some(DeletesData),
-            Risk::Exposes => Some(Exposes),
-            Risk::None | Risk::Restarts | Risk::Stops => None,
-        };
-        action_effects.into_iter().chain(risk_effect).collect()
+        let mut names = BTreeSet::from_iter(of_action.iter().copied());
+        names.extend(match writes {
+            WriteEffect::Continue => None,
+            WriteEffect::Interrupted => Some(InterruptsRequests),
+            WriteEffect::Stopped => Some(StopsDatabase),
+        });
+        if self.effect.moves_data() {
+            names.insert(MovesData);
+        }
+        if self.effect.deletes_data() {
+            names.insert(DeletesData);
+        }
+        if weakens == Some(Protection::Isolation) {
+            names.insert(Exposes);
+        }
+        names
     }
 
-    fn deletes_unstarted_pool(&self) -> bool {
-        self.expects.iter().any(|expect| matches!(expect, Expect::NeverBound { .. }))
+    pub fn risk(&self) -> Risk {
+        let effect = self.effect;
+        let restarts = effect.restarts != RestartEffect::None;
+        // The deletion of a cluster's objects is a change of its own, and needs no further label.
+        let stops = effect.writes == WriteEffect::Stopped
+            && (restarts || matches!(self.action, Action::Scale { .. }));
+        if effect.deletes_data() {
+            Risk::Deletes
+        } else if stops {
+            Risk::Stops
+        } else if restarts {
+            Risk::Restarts
+        } else if effect.moves_data() {
+            Risk::Moves
+        } else if effect.weakens == Some(Protection::Isolation) {
+            Risk::Exposes
+        } else {
+            Risk::None
+        }
     }
 
     /// Returns the region group whose replica the step moves.

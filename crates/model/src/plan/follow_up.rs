@@ -44,6 +44,7 @@ fn add(total: &mut Impact, later: Impact, earlier_steps: usize) {
         irreversible,
         bytes_moved,
         moves_more,
+        has_untimed_moves,
         bytes_deleted,
         volumes_deleted,
         backups_deleted,
@@ -62,6 +63,7 @@ fn add(total: &mut Impact, later: Impact, earlier_steps: usize) {
         |step: Irreversible| Irreversible { number: earlier_steps + step.number, ..step };
     total.irreversible = total.irreversible.take().or(irreversible.map(renumber));
     total.bytes_moved = total.bytes_moved.saturating_add(bytes_moved);
+    total.has_untimed_moves |= has_untimed_moves;
     total.moves_more |= moves_more;
     total.bytes_deleted = total.bytes_deleted.saturating_add(bytes_deleted);
     total.volumes_deleted += volumes_deleted;

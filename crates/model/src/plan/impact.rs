@@ -3,14 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::version_numbers;
-use db_engine::database_change::DatabaseCondition;
-use db_engine::engine::DowngradeSupport;
 use serde::{Deserialize, Serialize};
 
 use super::Plan;
 use super::effect::StepEffect;
 use super::step::{Action, Step, StepId, Until};
-use crate::k8s::object::{Kind, ObjectKey};
+use crate::k8s::object::ObjectKey;
 
 /// The typical time of a member's start or restart, in seconds. Real IoTDB pods took 31 to 162 s.
 const RESTART_SECONDS: u64 = 60;
@@ -22,8 +20,6 @@ const STATEMENT_SECONDS: u64 = 15;
 /// The typical time that a step waits for anything except a member's start or a database statement,
 /// in seconds.
 const WAIT_SECONDS: u64 = 5;
-
-const CONVERTS_DATA: &str = "an older release may not read the data afterwards";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Impact {
@@ -44,6 +40,9 @@ pub struct Impact {
     pub bytes_moved: u64,
     /// True if data of unknown size moves too.
     pub moves_more: bool,
+    /// True if `estimated_seconds` omits the time for some of `bytes_moved`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_untimed_moves: bool,
     /// The capacity of the deleted volumes.
     pub bytes_deleted: u64,
     pub volumes_deleted: usize,
@@ -129,7 +128,7 @@ impl Plan {
                     number: index + 1,
                     reason: reason.to_owned(),
                 };
-                impact.irreversible = self.why_step_is_final(step).map(found);
+                impact.irreversible = step.effect.reversibility.obstacle().map(found);
             }
             impact.effects.extend(effects);
         }
@@ -137,37 +136,15 @@ impl Plan {
         // Clusters move their data concurrently.
         let moved =
             self.impacts.iter().filter(|regions| regions.bytes_moved(self.rebalances(regions)) > 0);
+        let timed =
+            moved.clone().map(|regions| regions.bytes_moved(true)).fold(0, u64::saturating_add);
+        impact.has_untimed_moves = impact.bytes_moved > timed;
         let copying = moved
             .filter_map(|regions| regions.moving.as_ref()?.seconds)
             .map(|(least, most)| least.midpoint(most));
         impact.estimated_seconds =
             ends.into_values().max().unwrap_or(0).saturating_add(copying.max().unwrap_or(0));
         impact
-    }
-
-    /// Like [`why_irreversible`], but the engine's rules decide whether an upgrade can be undone.
-    fn why_step_is_final(&self, step: &Step) -> Option<&'static str> {
-        match self.upgrades.iter().find(|upgrade| upgrade.is_advanced_by(step)) {
-            Some(upgrade) => {
-                (upgrade.downgrade == DowngradeSupport::Unsupported).then_some(CONVERTS_DATA)
-            }
-            None if step.has_effect(StepEffect::RestartsMember)
-                && self.is_forced_downgrade(step) =>
-            {
-                Some("the older release may damage the data that the newer one wrote")
-            }
-            None if !self.expiring_backups.is_empty()
-                && step.action.object().is_some_and(|key| key.kind == Kind::CronJob) =>
-            {
-                Some("the next scheduled backup then deletes backups")
-            }
-            None => why_irreversible(step),
-        }
-    }
-
-    fn is_forced_downgrade(&self, step: &Step) -> bool {
-        let set = step.action.object().and_then(|pod| self.inventory.pools.set_of(pod));
-        set.is_some_and(|set| self.forced_downgrades.contains(&set))
     }
 
     /// Returns the name of the cluster that a pod or a StatefulSet belongs to.
@@ -178,23 +155,6 @@ impl Plan {
         };
         let name = self.inventory.pools.possible_clusters(&set).filter(is_known).last();
         self.called(name.unwrap_or(&set.name))
-    }
-}
-
-/// Returns why a step cannot be undone, or `None` if it can. Every upgrade counts here, so that a
-/// reversible one is preceded by a backup too.
-pub fn why_irreversible(step: &Step) -> Option<&'static str> {
-    match (&step.action, &step.until) {
-        _ if step.has_effect(StepEffect::DeletesData) => Some("it deletes data"),
-        _ if step.upgrades => Some(CONVERTS_DATA),
-        _ if step.removes_failed_member() => {
-            Some("the failed member cannot rejoin, and any unreplicated rows are lost")
-        }
-        (Action::Expand { .. }, _) => Some("a volume cannot shrink"),
-        (_, Until::Database { fact: DatabaseCondition::GroupSplit { .. }, .. }) => {
-            Some("vgroups cannot be merged")
-        }
-        _ => None,
     }
 }
 

@@ -5,8 +5,8 @@ pub mod window;
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use super::effect::StepEffect;
-use super::step::{Action, Risk, Step, StepId, Until};
+use super::effect::{Protection, RestartEffect, StepEffect};
+use super::step::{Action, Step, StepId, Until};
 use super::{FieldChange, Plan};
 use crate::backup::task::BackupTask;
 use crate::k8s::object::{ANNOTATION_STACK_DIGEST, Kind};
@@ -160,7 +160,7 @@ fn changes_unattended_runs(plan: &Plan, step: &Step) -> bool {
 
 /// Returns the effects that together allow a step, or `None` if no list of effects allows it.
 pub fn required_effects(plan: &Plan, step: &Step) -> Option<BTreeSet<StepKind>> {
-    if changes_unattended_runs(plan, step) {
+    if changes_unattended_runs(plan, step) || step.effect.weakens == Some(Protection::Durability) {
         return None;
     }
     let removes_member = match step.action {
@@ -189,6 +189,8 @@ pub fn required_effects(plan: &Plan, step: &Step) -> Option<BTreeSet<StepKind>> 
     let mut effects = step.effects();
     effects.remove(&StepEffect::InterruptsRequests);
     effects.extend(removes_member.then_some(StepEffect::DeletesObject));
-    effects.extend((step.risk == Risk::Restarts).then_some(StepEffect::RestartsMember));
+    effects.extend(
+        (step.effect.restarts == RestartEffect::Later).then_some(StepEffect::RestartsMember),
+    );
     (!effects.is_empty()).then(|| effects.into_iter().map(StepKind::Effect).collect())
 }

@@ -1,16 +1,15 @@
 //! Serializes and parses saved plans.
 
+mod legacy_effects;
+
 use std::collections::BTreeMap;
 
+use self::legacy_effects::LegacyEffects;
 use super::graph::DependencyCycle;
 use super::step::Action;
 use super::{PLAN_FORMAT, Plan};
 use crate::inventory::compression;
 use crate::inventory::history::CommandKind;
-use crate::names;
-use crate::plan::FieldChange;
-use crate::plan::effect::StepEffect;
-use crate::plan::impact::is_newer_image;
 use crate::plan::operation::Operation;
 use crate::plan::step::StepId;
 use crate::sealed::{self, Format, SealError};
@@ -53,7 +52,7 @@ pub fn serialize(plan: &Plan) -> Result<String, serde_json::Error> {
 }
 
 pub fn read(bytes: &[u8]) -> Result<Plan, SavedPlanError> {
-    let opened = sealed::open(bytes, PLAN_FORMAT).map_err(|seal_error| match seal_error {
+    let mut opened = sealed::open(bytes, PLAN_FORMAT).map_err(|seal_error| match seal_error {
         SealError::InvalidJson(why) => SavedPlanError::Corrupt(why),
         SealError::Unversioned => SavedPlanError::NotAPlan,
         SealError::UnsupportedFormat(format) => SavedPlanError::IncompatibleFormat(format),
@@ -70,6 +69,7 @@ pub fn read(bytes: &[u8]) -> Result<Plan, SavedPlanError> {
         why: sealed::unknown_field_message(&error),
     };
     let repairs = opened.value["repairs"].clone();
+    let legacy = LegacyEffects::take_from(&mut opened.value).map_err(unsupported)?;
     let mut plan: Plan = serde_json::from_value(opened.value).map_err(unsupported)?;
     plan.order().map_err(SavedPlanError::DependencyCycle)?;
     if opened.format < TYPED_PLACEHOLDERS {
@@ -79,6 +79,7 @@ pub fn read(bytes: &[u8]) -> Result<Plan, SavedPlanError> {
         let repairs: Option<_> = serde_json::from_value(repairs).map_err(unsupported)?;
         restore_purposes(&mut plan, &repairs.unwrap_or_default());
     }
+    legacy.add_to(&mut plan);
     plan.redact();
     Ok(plan)
 }
@@ -121,23 +122,14 @@ fn restore_placeholders(plan: &mut Plan) {
 /// The first saved-plan format version that stores the purpose of the plan and of each step.
 const STEP_PURPOSES: Format = Format { major: 1, minor: 18 };
 
-/// Earlier formats list the repairs beside the steps, and show an upgrade only as a changed field.
+/// Earlier formats list the repairs beside the steps.
 fn restore_purposes(plan: &mut Plan, repairs: &BTreeMap<StepId, Repair>) {
     plan.command_kind = match (&plan.requested_by, &plan.replaces) {
         (Some(command), _) => CommandKind::from_command_line(command),
         (None, Some(_)) => CommandKind::Replace,
         (None, None) => Operation::from(plan.purpose).command_kind(),
     };
-    let is_upgrade = |field: &FieldChange| {
-        let [before, after] = [&field.before, &field.after].map(|image| image.as_ref()?.as_str());
-        field.path.ends_with(".image")
-            && before.zip(after).is_some_and(|(old, new)| is_newer_image(old, new))
-    };
     for (id, step) in &mut plan.steps {
-        let set = step.action.object().and_then(names::set_of_pod);
-        let change = set.and_then(|set| plan.changes.get(&set));
         step.repair = repairs.get(id).copied();
-        step.upgrades = step.has_effect(StepEffect::RestartsMember)
-            && change.is_some_and(|change| change.fields.iter().any(is_upgrade));
     }
 }

@@ -16,6 +16,7 @@ pub use replicas::{GroupSelection, GroupSelector};
 use serde::{Deserialize, Serialize};
 pub use until::Until;
 
+use super::effect::Effect;
 use crate::stack::Repair;
 
 /// A step's ID, such as `create/StatefulSet/tsdb/history-hot`. The ID depends only on what the step
@@ -68,32 +69,31 @@ pub struct Step {
     pub until: Until,
     #[serde(rename = "limit_seconds")]
     pub timeout_seconds: u64,
-    /// The risk to data or availability.
-    pub risk: Risk,
-    /// The bytes of storage that the step deletes, measured by PVC size.
-    pub bytes: u64,
+    pub effect: Effect,
     /// The kind of repair that the step belongs to, if it repairs the stack as it was last applied.
     /// Every other step counts as a change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repair: Option<Repair>,
-    /// True if the step restarts a member with a newer release, which may convert its data.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub upgrades: bool,
     /// The seconds for which the step is known to wait for pods that Kubernetes has to kill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_wait_seconds: Option<u64>,
 }
 
 impl Step {
-    /// Creates a risk-free step that completes as soon as its action is accepted.
+    /// Creates a step that completes as soon as its action is accepted.
     pub fn immediate(
         action: Action,
+        effect: Effect,
         title: String,
         because: impl Into<String>,
         after: BTreeSet<StepId>,
         timeout_seconds: u64,
     ) -> Self {
-        Self { action, ..Self::waiting(title, because, after, Until::Accepted, timeout_seconds) }
+        Self {
+            action,
+            effect,
+            ..Self::waiting(title, because, after, Until::Accepted, timeout_seconds)
+        }
     }
 
     /// Copies a step that deletes a pod, so that the copy deletes the re-created pod with the UID
@@ -137,26 +137,9 @@ impl Step {
             after,
             until,
             timeout_seconds,
-            risk: Risk::None,
-            bytes: 0,
+            effect: Effect::HARMLESS,
             repair: None,
-            upgrades: false,
             grace_wait_seconds: None,
         }
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Risk {
-    None,
-    /// A member's data moves to other members.
-    Moves,
-    /// Members restart one at a time.
-    Restarts,
-    /// A restart stops the whole database.
-    Stops,
-    Deletes,
-    /// The database becomes reachable from outside Kubernetes.
-    Exposes,
 }

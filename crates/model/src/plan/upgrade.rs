@@ -6,7 +6,7 @@ use db_engine::cluster::version_numbers;
 use db_engine::engine::DowngradeSupport;
 use serde::{Deserialize, Serialize};
 
-use super::effect::StepEffect;
+use super::effect::{Reversibility, StepEffect};
 use super::step::{Action, Step};
 use crate::k8s::object::ObjectKey;
 
@@ -58,6 +58,15 @@ impl UpgradeProgress {
             action => {
                 action.object().is_some_and(|pod| self.is_behind(&pod.name))
                     && step.has_effect(StepEffect::RestartsMember)
+            }
+        }
+    }
+
+    pub fn reversibility(&self) -> Reversibility {
+        match self.downgrade {
+            DowngradeSupport::Unsupported => Reversibility::Upgrade,
+            DowngradeSupport::Rolling | DowngradeSupport::FullStop => {
+                Reversibility::ReversibleUpgrade
             }
         }
     }

@@ -41,7 +41,13 @@ pub fn towards(
         .collect();
     let templates =
         cluster.pools.iter().filter_map(|pool| pod_version(pool.live?.as_set().template()));
-    let versions: Vec<&str> = members.values().map(String::as_str).chain(templates).collect();
+    let mut versions: Vec<&str> = members.values().map(String::as_str).chain(templates).collect();
+    // Without pods, only the state has the release that wrote the retained data.
+    if versions.is_empty() && cluster.members().any(|member| !member.claims.is_empty()) {
+        versions.extend(
+            cluster.state.map(|state| state.version.as_str()).filter(|version| !version.is_empty()),
+        );
+    }
     let oldest = versions.iter().copied().min_by_key(|version| version_numbers(version))?;
     let to = versions.into_iter().chain(target).max_by_key(|version| version_numbers(version))?;
     let from = if version_numbers(oldest) < version_numbers(to) {
@@ -54,7 +60,8 @@ pub fn towards(
         cluster.members().find(|member| !member.has_ready_pod())?;
         &record.from
     };
-    let mut started = pods().filter_map(|(_, pod)| possibly_started_version(pod));
+    let mut started =
+        pods().filter_map(|(_, pod)| possibly_started_version(pod)).chain(recorded_start(cluster));
     let (from, to) = (from.to_owned(), to.to_owned());
     let growing =
         cluster.pools.iter().filter(|pool| pool.members.iter().any(|member| member.pod.is_none()));
@@ -69,6 +76,13 @@ pub fn towards(
         from,
         to,
     })
+}
+
+/// Returns the release of an unfinished upgrade, if an earlier plan found that a member had started
+/// with it. That member's pod may no longer exist.
+pub fn recorded_start<'a>(cluster: &ClusterModel<'a>) -> Option<&'a str> {
+    let record = cluster.state?.upgrade.as_ref()?;
+    if record.is_finished { None } else { record.started.as_deref() }
 }
 
 /// Returns the known backups of a cluster, oldest first.

@@ -144,7 +144,6 @@ impl PlanDraft {
             conclusions: self.conclusions,
             follow_up: self.findings.has_follow_up.then(FollowUp::default),
             upgrades: Vec::new(),
-            forced_downgrades: BTreeSet::new(),
             expiring_backups: BTreeMap::new(),
             inventory,
             is_state_outdated: self.is_state_outdated,

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::cluster::version_numbers;
 use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
 use tsinfra_model::inventory::{
     BackupRecord, Inventory, InventoryItem, RestoreRecord, UpgradeRecord,
@@ -18,7 +19,7 @@ use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{BackupSpec, Stack};
 
 use crate::model::cluster::ClusterModel;
-use crate::model::replication;
+use crate::model::{replication, upgrade};
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::facts::databases::{database, versions};
 use crate::planner::facts::membership::dead_member::DeadMember;
@@ -142,17 +143,22 @@ fn upgrade_record(
         return stored.map(|record| UpgradeRecord { is_finished: true, ..record });
     };
     let (from, to) = (planned.from.clone(), planned.to.clone());
+    let started = cluster.members().filter_map(|member| upgrade::started_version(member.pod?));
+    let started = started
+        .chain(upgrade::recorded_start(cluster))
+        .max_by_key(|version| version_numbers(version));
+    let started = started.filter(|version| **version != from).map(str::to_owned);
     if planned.has_begun()
         && let Some(record) = stored.filter(|record| record.from == from)
     {
-        return Some(UpgradeRecord { to, is_finished: false, ..record });
+        return Some(UpgradeRecord { to, started, is_finished: false, ..record });
     }
     let commits = plan.backup_actions().any(|(_, action)| {
         action.task == BackupTask::Commit && action.database.cluster == cluster.name
     });
     let takes_backup = commits && !planned.has_begun();
     let last_backup = planned.backup.map(|backup| backup.id);
-    Some(UpgradeRecord { from, to, last_backup, takes_backup, is_finished: false })
+    Some(UpgradeRecord { from, to, last_backup, takes_backup, started, is_finished: false })
 }
 
 /// Records in a plan's state what a later plan must know if this one is interrupted.

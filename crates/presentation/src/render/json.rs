@@ -9,8 +9,8 @@ use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::lock::StackLock;
 use tsinfra_model::plan::drift::{Drift, DriftKind};
-use tsinfra_model::plan::effect::StepEffect;
-use tsinfra_model::plan::step::{Action, Risk, Step, StepId};
+use tsinfra_model::plan::effect::Risk;
+use tsinfra_model::plan::step::{Action, Step, StepId};
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange, Plan};
 use tsinfra_model::stack::ResourceMove;
 
@@ -141,8 +141,7 @@ fn step(id: &StepId, step: &Step) -> Value {
             "predicate": steps::until(&step.until),
             "timeout_s": step.timeout_seconds,
         })),
-        "data_effect": match step.risk {
-            Risk::None if step.has_effect(StepEffect::RestartsMember) => "restarts",
+        "data_effect": match step.risk() {
             Risk::None => "none",
             Risk::Moves => "moves",
             Risk::Restarts | Risk::Stops => "restarts",
@@ -150,7 +149,7 @@ fn step(id: &StepId, step: &Step) -> Value {
             Risk::Exposes => "exposes",
         },
         "effects": step.effects(),
-        "bytes_deleted": step.bytes,
+        "bytes_deleted": step.effect.bytes_deleted(),
     })
 }
 

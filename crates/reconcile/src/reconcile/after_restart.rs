@@ -6,8 +6,9 @@ use std::sync::atomic::Ordering;
 use db_engine::cluster::Role;
 use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::effect::Risk;
 use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::plan::step::{Action, Risk};
+use tsinfra_model::plan::step::Action;
 use tsinfra_planning::survey::{self, PlanError};
 
 use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler};
@@ -63,7 +64,7 @@ fn only_moves_replicas(plan: &Plan) -> bool {
         && !plan.steps.is_empty()
         && steps.all(|step| match step.action {
             Action::Await => true,
-            Action::Execute { .. } => step.risk == Risk::Moves,
+            Action::Execute { .. } => step.risk() == Risk::Moves,
             _ => false,
         })
 }

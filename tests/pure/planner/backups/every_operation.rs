@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use tsinfra::plan::effect::Reversibility;
 use tsinfra::plan::graph::StepGraph;
-use tsinfra::plan::impact::why_irreversible;
 use tsinfra::plan::operation::Maintenance;
 use tsinfra::plan::rule::Rule;
 use tsinfra::plan::saved;
@@ -167,7 +167,7 @@ fn every_operation_passes_every_safeguard() {
         let is_risky = |step: &Step| {
             let is_exempt = matches!(step.action, Action::Expand { .. })
                 || matches!(task_of(step), Some(BackupTask::Expire { .. }));
-            why_irreversible(step).is_some() && !is_exempt
+            step.effect.reversibility != Reversibility::Reversible && !is_exempt
         };
         let commits = |_: &StepId, step: &Step| task_of(step) == Some(&BackupTask::Commit);
         backed_up += usize::from(assert_protected(&name, &plan, is_risky, commits));
@@ -263,7 +263,12 @@ fn refused_restore_does_not_report_its_consent_as_unused() {
 #[test]
 fn plans_of_format_1_17_regain_their_purposes() {
     let plans = Scene::new().plans(&[OVERWRITE]);
-    assert!(plans.iter().any(|(_, plan)| plan.steps.values().any(|step| step.upgrades)));
+    assert!(
+        plans.iter().any(|(_, plan)| plan
+            .steps
+            .values()
+            .any(|step| step.effect.reversibility.is_upgrade()))
+    );
     for (name, plan) in plans {
         let mut old = serde_json::to_value(&plan).unwrap();
         old.as_object_mut().unwrap().remove("command_kind");

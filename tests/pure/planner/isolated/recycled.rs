@@ -2,7 +2,7 @@
 
 use tsinfra::observed::DatabaseView;
 use tsinfra::plan::ChangeOperation;
-use tsinfra::plan::step::Risk;
+use tsinfra::plan::effect::Risk;
 
 use super::super::injected_faults::destroy_and_delete_claims;
 use super::*;
@@ -65,8 +65,8 @@ fn only_consented_volumes_are_recycled() {
     let deletes: Vec<u64> = plan
         .steps
         .values()
-        .filter(|step| step.risk == Risk::Deletes)
-        .map(|step| step.bytes >> 30)
+        .filter(|step| step.risk() == Risk::Deletes)
+        .map(|step| step.effect.bytes_deleted() >> 30)
         .collect();
     assert_eq!(deletes, [10, 200]);
     let outcome = run(&world, &plan);
@@ -211,7 +211,7 @@ fn wiping_requires_recycle_setting() {
     let manual_fix =
         "delete the volume and wipe its directory manually, so that the next apply re-creates it";
     assert!(plan.refusals.iter().all(|it| it.help.ends_with(manual_fix)), "{:#?}", plan.refusals);
-    assert!(!plan.steps.values().any(|step| step.risk == Risk::Deletes));
+    assert!(!plan.steps.values().any(|step| step.risk() == Risk::Deletes));
 }
 
 /// After an interruption at any step, a run with the same consents finishes the work. A run without them wipes nothing more.
@@ -236,7 +236,7 @@ fn interrupted_wipe_resumes() {
         // Lets a terminating volume disappear.
         rest(&world, 30);
         let without = plan_for(&world, &stack, PlanPurpose::Apply, &[]);
-        assert!(!without.steps.values().any(|step| step.risk == Risk::Deletes), "{stopped}");
+        assert!(!without.steps.values().any(|step| step.risk() == Risk::Deletes), "{stopped}");
         let again = plan_for(&world, &stack, PlanPurpose::Apply, &consents);
         let outcome = run(&world, &again);
         assert!(outcome.is_complete(&again), "stopped at {stopped}: {outcome:#?}");

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use tsinfra::plan::step::Risk;
+use tsinfra::plan::effect::Risk;
 
 use super::*;
 
 fn moves(plan: &Plan) -> usize {
-    plan.steps.values().filter(|step| step.risk == Risk::Moves).count()
+    plan.steps.values().filter(|step| step.risk() == Risk::Moves).count()
 }
 
 /// The number of replicas that share a zone with an earlier replica of their group. Each of them has to move.

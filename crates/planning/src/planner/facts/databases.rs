@@ -6,3 +6,5 @@ pub mod locations;
 pub mod restores;
 pub mod versions;
 pub mod regions;
+pub mod sizes;
+pub mod effects;

@@ -11,6 +11,7 @@ pub mod database_identity;
 pub mod fixed_settings;
 pub mod database;
 pub mod database_consents;
+pub mod replica_space;
 pub mod releases;
 pub mod release_limits;
 pub mod replication;

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use db_engine::cluster::Role;
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::plan::effect::{Effect, Protection, RestartEffect};
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{Change, ChangeOperation};
 
 use super::stateful_set::Completion;
@@ -14,6 +15,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, after_namespace, after_reconcile, create_id, update_id};
 use crate::planner::facts::databases::database;
+use crate::planner::facts::databases::effects;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::{durations, members, orphans, quorum};
 use crate::planner::facts::objects::differences::any_restarts_members;
@@ -213,12 +215,16 @@ fn add_change_step(
     };
     let restarts = change.operation == ChangeOperation::Update
         && any_restarts_members(input, key, &change.fields);
-    let risk = match (restarts, object.exposes) {
-        _ if restarts_follow => Risk::None,
-        (true, _) => Risk::Restarts,
-        (false, true) => Risk::Exposes,
-        (false, false) => Risk::None,
-    };
+    let mut effect = input
+        .model
+        .pool(key)
+        .map_or(Effect::HARMLESS, |pool| effects::of_stateful_set(input, pool));
+    if restarts && !restarts_follow {
+        effect.restarts = RestartEffect::Later;
+    }
+    if object.exposes {
+        effect.weakens = Some(Protection::Isolation);
+    }
     let title = if orphaned.is_empty() {
         format!("{verb} {key}")
     } else {
@@ -231,7 +237,7 @@ fn add_change_step(
         expects.extend(database::expect_still_unready(input, key));
     }
     let Completion { until, timeout_seconds } = completion;
-    let step = Step::immediate(action, title, because, after, timeout_seconds);
-    let step = Step { expects, until, risk, repair, ..step };
+    let step = Step::immediate(action, effect, title, because, after, timeout_seconds);
+    let step = Step { expects, until, repair, ..step };
     Some(stateful_set::add_step(input, plan, key, id, step))
 }

@@ -3,6 +3,7 @@
 
 use tsinfra_model::k8s::object::{Kind, LABEL_JOB, ObjectKey};
 use tsinfra_model::k8s::pod_patch::items;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Step};
 
 use crate::desired::unattended::cron_job_key;
@@ -37,7 +38,14 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         let because = "its pod has not started, and the CronJob waits for it";
         plan.add_step(
             delete_id(&job),
-            Step::immediate(action, title, because, [update_id(&key)].into(), API_TIMEOUT_SECONDS),
+            Step::immediate(
+                action,
+                Effect::HARMLESS,
+                title,
+                because,
+                [update_id(&key)].into(),
+                API_TIMEOUT_SECONDS,
+            ),
         );
     }
 }

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::Plan;
-use tsinfra_model::plan::step::{Action, Risk, Step};
+use tsinfra_model::plan::effect::Risk;
+use tsinfra_model::plan::step::{Action, Step};
 
 use crate::render::sections::steps::StepEntry;
 
@@ -191,7 +192,7 @@ pub(super) fn entry_index(number: usize, all: &[StepEntry<'_>]) -> usize {
 pub(super) fn css_class(step: &Step) -> &'static str {
     let is_restart = step.action.object().is_some_and(|key| key.kind == Kind::Pod);
     match step.action {
-        _ if step.risk == Risk::Deletes => "goes",
+        _ if step.risk() == Risk::Deletes => "goes",
         Action::Create { .. } => "comes",
         Action::Await => "waits",
         Action::Delete { .. } if !is_restart => "goes",

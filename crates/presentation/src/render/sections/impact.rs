@@ -80,7 +80,11 @@ pub(crate) fn rows(plan: &Plan) -> Vec<ImpactRow> {
 
 fn rows_of(plan: &Plan, impact: &Impact) -> [ImpactRow; 6] {
     let or_none = |is_some: bool, text: String| if is_some { text } else { "none".to_owned() };
-    let copying = if impact.moves_more { ", plus the time to move the data" } else { "" };
+    let copying = if impact.moves_more || impact.has_untimed_moves {
+        ", plus the time to move the data"
+    } else {
+        ""
+    };
     let irreversible = impact.irreversible.as_ref().map(|step| match step.number {
         number if number > plan.steps.len() => {
             format!("from a step of a follow-up plan, because {}", step.reason)
@@ -110,8 +114,8 @@ pub(crate) fn disruption(impact: &Impact) -> Option<String> {
         let clusters = impact.downtime_seconds.keys().map(String::as_str).collect();
         format!("{} unavailable for {}", names(clusters), format_estimate(*longest))
     });
-    let during =
-        [(impact.interrupting_restarts, "restart"), (impact.interrupting_moves, "data move")];
+    let change = if impact.moves_data() { "data move" } else { "replica change" };
+    let during = [(impact.interrupting_restarts, "restart"), (impact.interrupting_moves, change)];
     let during: Vec<String> = during
         .iter()
         .filter(|(number, _)| *number > 0)

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::effect::{Reversibility, Risk};
 use tsinfra_model::plan::region_impact::RegionMove;
-use tsinfra_model::plan::step::{Action, Risk, Step, StepId, Until};
+use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 use tsinfra_model::wording::{bytes, count, format_thousands};
 
 use crate::render::text::{paragraph, seconds};
@@ -68,7 +69,7 @@ pub(crate) fn entries<'a>(
     // The summary would hide the warning of a move that deletes data.
     let is_move = |id: &&&StepId| {
         let step = &plan.steps[**id];
-        step.moved_group().is_some() && step.risk != Risk::Deletes
+        step.moved_group().is_some() && step.risk() != Risk::Deletes
     };
     let (mut entries, mut rest) = (Vec::new(), order);
     while !rest.is_empty() {
@@ -124,7 +125,7 @@ struct SimilarSteps {
 fn similar_steps(plan: &Plan, steps: &[&StepId]) -> Option<SimilarSteps> {
     let first = &plan.steps[steps[0]];
     let words: Vec<&str> = first.title.split(' ').collect();
-    let details = |step: &Step| (until(&step.until), step.timeout_seconds, step.risk);
+    let details = |step: &Step| (until(&step.until), step.timeout_seconds, step.risk());
     let differing_word = |id: &&StepId| {
         let step = &plan.steps[*id];
         let others: Vec<&str> = step.title.split(' ').collect();
@@ -310,18 +311,26 @@ pub fn until(until: &Until) -> String {
 }
 
 fn warning(step: &Step) -> Option<String> {
-    match step.risk {
+    match step.risk() {
         Risk::None => None,
         // The title already mentions the restart.
         Risk::Restarts if step.action.object().is_some_and(|key| key.kind == Kind::Pod) => None,
-        Risk::Moves if matches!(step.until, Until::Database { .. }) => match &step.action {
-            Action::Execute { database, .. } => {
-                Some(driver(database.engine).info().move_description.to_owned())
+        Risk::Moves
+            if step.moved_group().is_some()
+                || step.effect.reversibility == Reversibility::GroupSplit =>
+        {
+            match &step.action {
+                Action::Execute { database, .. } => {
+                    Some(driver(database.engine).info().move_description.to_owned())
+                }
+                _ => None,
             }
-            _ => None,
-        },
+        }
         Risk::Moves if step.removes_failed_member() => None,
-        Risk::Moves => Some("moves the member's data to the other members".to_owned()),
+        Risk::Moves if matches!(step.until, Until::MemberRemoved { .. }) => {
+            Some("moves the member's data to the other members".to_owned())
+        }
+        Risk::Moves => Some("the database copies data between its members".to_owned()),
         Risk::Restarts => {
             Some("rolling restart: each pod restarts after the previous pod is ready".to_owned())
         }

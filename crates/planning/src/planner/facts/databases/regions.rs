@@ -51,7 +51,13 @@ pub fn clusters_needing_replica_map(
 ) -> BTreeSet<String> {
     let needs_replica_map = |(name, cluster): &(&String, &DesiredCluster)| {
         let Some(reported) = observed.topology(name) else { return false };
-        has_storage_changes(stack, operation, desired, observed, cluster)
+        let mut databases =
+            stack.clusters.get(*name).into_iter().flat_map(|cluster| &cluster.databases);
+        let adds_replicas = databases.any(|(name, declared)| {
+            reported.databases.get(name).is_some_and(|current| current.replicas < declared.replicas)
+        });
+        adds_replicas
+            || has_storage_changes(stack, operation, desired, observed, cluster)
             || separation::required_domain(stack, name).is_some()
                 && separation::movable_replicas(observed, cluster).is_some()
             || driver(cluster.database.engine).info().can_move_groups

@@ -1,7 +1,5 @@
 //! The database versions that members run, and whether those versions interoperate.
 
-use std::collections::BTreeMap;
-
 use db_engine::cluster::version_numbers;
 use db_engine::database_change::DatabaseChange;
 use db_engine::drivers::driver;
@@ -9,12 +7,14 @@ use db_engine::engine::{DowngradeSupport, Topology};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::names;
-use tsinfra_model::plan::Change;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::effect::Reversibility;
 use tsinfra_model::plan::impact::is_newer_image;
 use tsinfra_model::plan::upgrade::UpgradeProgress;
 use tsinfra_model::stack::Cluster;
 
 use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::model::upgrade::{self, tag_version, version_of};
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::objects::nodes::{self, PodNodeState};
@@ -117,23 +117,42 @@ pub fn images<'a>(
     })
 }
 
-/// True if a change gives a container of an existing StatefulSet a newer image.
-pub fn upgrades(
-    input: &PlanInput<'_>,
-    changes: &BTreeMap<ObjectKey, Change>,
-    set: &ObjectKey,
-) -> bool {
-    let Some((live, desired)) = input.observed.objects.get(set).zip(input.desired.objects.get(set))
-    else {
-        return false;
-    };
-    let (live, desired) = (live.as_set().template(), StatefulSetView(&desired.manifest).template());
-    changes.contains_key(set)
-        && desired.containers().any(|new| {
-            let old =
-                live.containers().find(|old| old.name() == new.name()).and_then(|old| old.image());
-            old.zip(new.image()).is_some_and(|(old, new)| is_newer_image(old, new))
-        })
+/// What the declared release does to the data of a pool's members when they start with it.
+pub struct ReleaseChange<'a> {
+    upgrade: Option<UpgradeProgress>,
+    is_forced_downgrade: bool,
+    image: Option<&'a str>,
+}
+
+impl<'a> ReleaseChange<'a> {
+    pub fn new(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, pool: &PoolModel<'a>) -> Self {
+        Self {
+            upgrade: planned_upgrade(input, cluster),
+            is_forced_downgrade: unsupported_downgrade(input, cluster).is_some(),
+            image: pool.template().main_container().and_then(|container| container.image()),
+        }
+    }
+
+    pub fn of_new_pods(&self) -> Reversibility {
+        match &self.upgrade {
+            _ if self.is_forced_downgrade => Reversibility::ForcedDowngrade,
+            Some(upgrade) => upgrade.reversibility(),
+            None => Reversibility::Reversible,
+        }
+    }
+
+    pub fn of_restart(&self, key: &ObjectKey, pod: &LiveObject) -> Reversibility {
+        let is_behind = self.upgrade.as_ref().is_some_and(|upgrade| upgrade.is_behind(&key.name));
+        if is_behind || self.is_forced_downgrade {
+            return self.of_new_pods();
+        }
+        // The release in an image with its own version numbers is unknown.
+        let current = pod.as_pod().main_container().and_then(|container| container.image());
+        match current.zip(self.image) {
+            Some((old, new)) if is_newer_image(old, new) => Reversibility::Upgrade,
+            _ => Reversibility::Reversible,
+        }
+    }
 }
 
 /// Returns the newest version that a member has started, and so may have written its data with, if
@@ -148,6 +167,7 @@ fn newer_started<'a>(input: &PlanInput<'a>, cluster: &Cluster) -> Option<&'a str
     let release = version_numbers(release(input, cluster));
     let pods = ownership::pods_of_cluster(input, &cluster.name);
     pods.filter_map(|(_, pod)| upgrade::possibly_started_version(pod))
+        .chain(upgrade::recorded_start(model))
         .filter(|version| Some(*version) != wanted && version_numbers(version) > release)
         .max_by_key(|version| version_numbers(version))
 }

@@ -15,6 +15,7 @@ use tsinfra_model::wording::approximate_duration;
 
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
+use crate::planner::facts::databases::versions::planned_upgrade;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
@@ -160,8 +161,8 @@ pub fn check_safety_backup(
     let (mut found, address) = (Findings::default(), backup.address());
     let is_skipped = !backup.before_risky_steps || found.use_consent(input, &address);
     let known = KnownBackups::read(input.stack, input.observed, backup);
-    let is_blocked = !deletes && is_upgrade_blocking_backup(input, cluster);
-    let takes_backup = !is_skipped && !is_blocked;
+    let exemption = if deletes { None } else { exemption_of_resumed_upgrade(input, cluster) };
+    let takes_backup = !is_skipped && exemption.is_none();
     let takes_first = takes_backup && known.newest().is_none() && known.problem.is_none();
     // A release without backups has its own warning, and the suggested commands would be refused.
     if release_limits::check_running(cluster).is_ok() && !takes_first {
@@ -170,10 +171,11 @@ pub fn check_safety_backup(
     if is_skipped {
         return Checked { value: None, findings: found };
     }
-    if is_blocked {
-        let note = "This plan takes no new backup, because it resumes an upgrade, and the members \
-                    that still run the old version cannot list the databases.";
-        found.note_for(at_risk, note.to_owned());
+    if let Some(why) = exemption {
+        found.note_for(
+            at_risk,
+            format!("This plan takes no new backup, because it resumes an upgrade, and {why}."),
+        );
         return Checked { value: None, findings: found };
     }
     let members = safety_backup_members(input, backup, cluster);
@@ -244,4 +246,18 @@ fn describe_age(input: &PlanInput<'_>, backup: &BackupSpec, known: &KnownBackups
             age(newest)
         ),
     }
+}
+
+/// Returns why the rest of an upgrade runs without a new backup, as a clause.
+fn exemption_of_resumed_upgrade(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+) -> Option<String> {
+    if is_upgrade_blocking_backup(input, cluster) {
+        return Some(
+            "the members that still run the old version cannot list the databases".to_owned(),
+        );
+    }
+    let upgrade = planned_upgrade(input, cluster).filter(|upgrade| upgrade.has_started)?;
+    Some(format!("backup {} has the data from before that upgrade", upgrade.backup?.id))
 }

@@ -1,13 +1,15 @@
 //! Database changes that delete data or replicas. Each requires its own consent.
 
-use db_engine::cluster::EngineKind;
 use db_engine::database_change::{DatabaseChange, DatabaseCondition};
-use db_engine::drivers::driver;
 use db_engine::engine::Topology;
-use db_engine::engine::database_option::{TTL, format_period, ttl_ms};
+use db_engine::engine::database_option::{TTL, format_period};
+use tsinfra_model::plan::effect::Protection;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 
+use crate::model::cluster::ClusterModel;
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::effects;
 use crate::planner::facts::membership::forced_removal;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Findings, RefusalDraft};
@@ -18,13 +20,14 @@ use crate::planner::input::PlanInput;
 /// consents.
 pub fn check(
     input: &PlanInput<'_>,
-    cluster: &Cluster,
+    model: &ClusterModel<'_>,
     topology: &Topology,
     changes: &[DatabaseChange],
 ) -> Findings {
+    let cluster = model.declared;
     let mut found = Findings::default();
     for change in changes {
-        if let Some((database, current, ttl)) = shorter_ttl(topology, &change.condition) {
+        if let Some((database, current, ttl)) = effects::shorter_ttl(topology, &change.condition) {
             let address = forced_removal::database_consent(input.stack, &cluster.name, database);
             let (current, ttl) = (format_period(current), format_period(ttl));
             let loss = format!(
@@ -50,8 +53,8 @@ pub fn check(
                 *replicas,
             );
         }
-        if let Some(days) =
-            keep_days.filter(|_| deletes_rows(cluster.engine, topology, &change.condition))
+        if let Some(days) = keep_days
+            && effects::of_statement(input, model, &change.condition).deletes_data()
         {
             let was =
                 current.keep_days.map(|days| format!(". The current retention is {days} days"));
@@ -63,37 +66,6 @@ pub fn check(
         }
     }
     found
-}
-
-/// True if a database change shortens the retention period and so deletes existing rows.
-pub fn deletes_rows(
-    engine: EngineKind,
-    topology: &Topology,
-    condition: &DatabaseCondition,
-) -> bool {
-    if shorter_ttl(topology, condition).is_some() {
-        return true;
-    }
-    if !driver(engine).info().database_keys.retention_is_retroactive {
-        return false;
-    }
-    let DatabaseCondition::DatabaseReady { database, retention_days: Some(days), .. } = condition
-    else {
-        return false;
-    };
-    let current = topology.databases.get(database);
-    current.is_some_and(|current| current.keep_days.is_none_or(|was| was > *days))
-}
-
-/// Returns the database and its current and new TTL in milliseconds, if a change shortens the TTL
-/// of an existing database.
-fn shorter_ttl<'a>(
-    topology: &Topology,
-    condition: &'a DatabaseCondition,
-) -> Option<(&'a str, u64, u64)> {
-    let DatabaseCondition::OptionsSet { database, options } = condition else { return None };
-    let (current, ttl) = (ttl_ms(topology.database_options.get(database)?)?, ttl_ms(options)?);
-    (ttl < current).then_some((database.as_str(), current, ttl))
 }
 
 /// Refuses the data loss that a change of `key` causes, unless the user has confirmed it.
@@ -146,4 +118,22 @@ fn check_fewer_replicas(
     ) {
         found.note(format!("Warning: {reason}."));
     }
+}
+
+/// Warns about the steps after which a cluster acknowledges writes that are not on disk.
+pub fn warn_weaker_durability(draft: &PlanDraft) -> Findings {
+    let mut found = Findings::default();
+    for (_, step) in draft.steps.all() {
+        if step.effect.weakens == Some(Protection::Durability)
+            && let Some(object) = step.action.object()
+        {
+            let text = format!(
+                "Warning: risk of data loss. After this plan, the members of `{}` acknowledge writes \
+                 before they are on disk, so a crash or a power cut can lose those rows.",
+                object.name
+            );
+            found.note_for([object], text);
+        }
+    }
+    found
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::backup::job::{DEADLINE_SECONDS, inherited_spec};
 use tsinfra_model::backup::task::{BackupAction, BackupTask, JobPlacement};
-use tsinfra_model::plan::step::{Action, Risk, Step, StepId, StepName};
+use tsinfra_model::plan::effect::Effect;
+use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 use tsinfra_model::stack::{JobOptions, Repository};
 use tsinfra_model::wording::summarize_names;
 
@@ -70,6 +71,7 @@ impl<'a> TaskChain<'a> {
         self.expected_seconds = seconds;
     }
 
+    /// Adds a step that changes no rows and deletes no backup.
     pub fn then(
         &mut self,
         plan: &mut PlanDraft,
@@ -77,16 +79,16 @@ impl<'a> TaskChain<'a> {
         title: impl Into<String>,
         because: &str,
     ) -> StepId {
-        self.then_with_risk(plan, task, title.into(), because, Risk::None)
+        self.then_with_effect(plan, task, title.into(), because, Effect::HARMLESS)
     }
 
-    pub fn then_with_risk(
+    pub fn then_with_effect(
         &mut self,
         plan: &mut PlanDraft,
         task: BackupTask,
         title: String,
         because: &str,
-        risk: Risk,
+        effect: Effect,
     ) -> StepId {
         let name = StepName::Backup(&self.address, task.word());
         let action = BackupAction {
@@ -98,12 +100,13 @@ impl<'a> TaskChain<'a> {
         };
         let step = Step::immediate(
             Action::Backup(Box::new(action)),
+            effect,
             title,
             because,
             std::mem::take(&mut self.after),
             DEADLINE_SECONDS,
         );
-        let id = plan.add_step(name, Step { risk, ..step });
+        let id = plan.add_step(name, step);
         self.after = [id.clone()].into();
         id
     }

@@ -9,6 +9,7 @@ use serde_json::json;
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::ChangeOperation;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 
 use crate::desired::services;
@@ -47,7 +48,7 @@ fn close_service(input: &PlanInput<'_>, plan: &mut PlanDraft, key: &ObjectKey) -
         let (uid, digest) = (live.uid().to_owned(), fields::digest(&manifest, before));
 
         let action = Action::Update { object: key.clone(), uid, digest, manifest, force: false };
-        Step::immediate(action, title, because, after, API_TIMEOUT_SECONDS)
+        Step::immediate(action, Effect::HARMLESS, title, because, after, API_TIMEOUT_SECONDS)
     };
     let closing = step(format!("close {key} to clients"), closed, &live.value, BTreeSet::new());
     let closing = plan.add_step(StepName::Stopped(key), closing);

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use db_engine::backup::ExportMethod;
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::task::BackupTask;
+use tsinfra_model::plan::effect::{DeletedData, Effect};
 use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::plan::step::{Risk, StepId};
+use tsinfra_model::plan::step::StepId;
 use tsinfra_model::stack::BackupSpec;
 use tsinfra_model::wording::{count, summarize_names};
 
@@ -127,19 +128,19 @@ fn expire(
         known.suspects().into_iter().filter(|_| is_confirmed).map(|suspect| suspect.id).collect();
     let ids = backup_changes::expiring(input, backup);
     let names: Vec<&str> = ids.iter().map(String::as_str).collect();
-    let (title, risk) = match names.len() {
-        0 => ("delete the files of old failed backups, if any".to_owned(), Risk::None),
+    let (title, effect) = match names.len() {
+        0 => ("delete the files of old failed backups, if any".to_owned(), Effect::HARMLESS),
         expired => (
             format!("delete {}: {}", count(expired, "expired backup"), names.join(", ")),
-            Risk::Deletes,
+            Effect::deletion(DeletedData::Backups),
         ),
     };
     let because = format!("`keep` of {} does not cover them", backup.address());
-    chain.then_with_risk(
+    chain.then_with_effect(
         plan,
         BackupTask::Expire { ids, keep: backup.keep, reviewed },
         title,
         &because,
-        risk,
+        effect,
     );
 }

@@ -10,7 +10,8 @@ use db_engine::cluster::Role;
 use db_engine::engine::host;
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
-use tsinfra_model::plan::step::{Risk, StepId};
+use tsinfra_model::plan::effect::{DeletedData, Effect};
+use tsinfra_model::plan::step::StepId;
 use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
 use tsinfra_model::wording::summarize_names;
 
@@ -131,20 +132,21 @@ fn steps(
         Some(part) if part.database == part.target => format!("database `{}`", part.database),
         Some(part) => format!("database `{}` as `{}`", part.database, part.target),
     };
-    let (first, risk) = match target {
-        RestoreTarget::New | RestoreTarget::Resumed => ("", Risk::None),
-        RestoreTarget::Existing => ("", Risk::Deletes),
-        RestoreTarget::Restarted => {
-            ("drop what the unfinished restore has loaded, and ", Risk::Deletes)
-        }
+    let (first, effect) = match target {
+        RestoreTarget::New | RestoreTarget::Resumed => ("", Effect::HARMLESS),
+        RestoreTarget::Existing => ("", Effect::deletion(DeletedData::Rows)),
+        RestoreTarget::Restarted => (
+            "drop what the unfinished restore has loaded, and ",
+            Effect::deletion(DeletedData::Rows),
+        ),
     };
     chain.estimate_next(plan.findings.merge_checked(durations::of_restore(input, source, part)));
-    chain.then_with_risk(
+    chain.then_with_effect(
         plan,
         BackupTask::Load,
         format!("{first}restore {what}, through {loader}"),
         "a restore was requested",
-        risk,
+        effect,
     );
     let bounds = part.into_iter().flat_map(|part| [("from", part.from), ("before", part.to)]);
     let bounds: Vec<String> =

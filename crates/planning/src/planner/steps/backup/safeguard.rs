@@ -3,11 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::k8s::object::{LABEL_CLUSTER, ObjectKey};
-use tsinfra_model::plan::effect::StepEffect;
-use tsinfra_model::plan::impact::why_irreversible;
-use tsinfra_model::plan::step::{Action, Risk, StepId};
+use tsinfra_model::plan::step::StepId;
 
 use super::create;
 use crate::planner::draft::PlanDraft;
@@ -19,7 +16,7 @@ use crate::planner::rules::databases::{backup_changes, backups};
 struct ClusterSteps {
     acting: Vec<StepId>,
     at_risk: BTreeSet<ObjectKey>,
-    /// True if a step that cannot be undone is not a restart.
+    /// True if a step other than an upgrade puts rows at risk.
     deletes: bool,
 }
 
@@ -75,9 +72,8 @@ fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, 
         {
             let steps = all.entry(cluster.name).or_default();
             steps.acting.push(id.clone());
-            // Retention deletes backups, and a cluster that is being restored has only a backup's
-            // rows.
-            if action.task == BackupTask::Load && step.risk == Risk::Deletes && !plan.covers_stack {
+            // A cluster that an apply restores has only a backup's rows.
+            if step.effect.puts_rows_at_risk() && !plan.covers_stack {
                 steps.at_risk.extend(cluster.sets().cloned());
                 steps.deletes = true;
             }
@@ -89,11 +85,9 @@ fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, 
         };
         let steps = all.entry(cluster).or_default();
         steps.acting.push(id.clone());
-        // An expansion cannot be undone either, but it puts no data at risk, and a full disk must
-        // not wait for a backup.
-        if why_irreversible(step).is_some() && !matches!(step.action, Action::Expand { .. }) {
+        if step.effect.puts_rows_at_risk() {
             steps.at_risk.insert(object.clone());
-            steps.deletes |= !step.has_effect(StepEffect::RestartsMember);
+            steps.deletes |= !step.effect.reversibility.is_upgrade();
         }
     }
     all

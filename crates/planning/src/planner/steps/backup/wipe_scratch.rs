@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::{Kind, LABEL_TIER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::step::{Expect, Risk, Step};
+use tsinfra_model::plan::effect::{DeletedData, Effect};
+use tsinfra_model::plan::step::Expect;
 
 use crate::desired::preparation;
 use crate::planner::draft::{PlanDraft, delete_id};
@@ -21,6 +22,9 @@ use crate::planner::steps::teardown::remove::{delete, deletion};
 
 const BECAUSE: &str = "the drill has ended";
 
+/// The volumes hold only a copy, so their size does not count as deleted data.
+const WIPE: Effect = Effect::deletion(DeletedData::Volume(0));
+
 /// Returns the Jobs, or `None` if the stack has objects that an ordinary destroy must delete first.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Option<BTreeSet<ObjectKey>> {
     let owned = |kind: Kind| ownership::owned(input).filter(move |(key, _)| key.kind == kind);
@@ -30,8 +34,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Option<BTreeSet<Obj
         return None;
     }
     for (key, claim) in local(Kind::PersistentVolumeClaim) {
-        let step = deletion(plan, key, claim, BECAUSE, BTreeSet::new());
-        plan.add_step(delete_id(key), Step { risk: Risk::Deletes, ..step });
+        let step = deletion(plan, key, claim, WIPE, BECAUSE, BTreeSet::new());
+        plan.add_step(delete_id(key), step);
     }
     let unbound = local(Kind::PersistentVolume).filter(|(_, live)| {
         live.claim_ref().is_none_or(|claim| !input.observed.objects.contains_key(&claim))
@@ -61,9 +65,8 @@ fn delete_volume(
         claim: claim.to_owned(),
     };
     let task = directory_job(&job, &manifest, "wipe", &directory, BECAUSE.to_owned());
-    let wiped =
-        HelperJob { is_suspended: true, expects: vec![belongs], risk: Risk::Deletes, ..task }
-            .steps(input, plan);
+    let wiped = HelperJob { is_suspended: true, expects: vec![belongs], effect: WIPE, ..task }
+        .steps(input, plan);
     delete(plan, key, live, BECAUSE, [wiped].into());
     Some(job)
 }

@@ -11,13 +11,15 @@ use db_engine::database_change::{DatabaseChange, DatabaseCondition, SPLIT};
 use db_engine::engine::{Login, host};
 use db_engine::statement::HIDDEN;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
 use crate::desired::members;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, create_id};
+use crate::planner::facts::databases::effects;
 use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::replica_space;
 use crate::planner::rules::databases::{database, database_consents, login};
 use crate::planner::steps::restart::handover;
 use crate::planner::steps::waits;
@@ -62,7 +64,8 @@ pub fn steps(
     plan.findings.merge(database::warn(cluster, &spec, &topology));
     let checked = database::pending_changes(cluster, &spec, &seeds, &topology);
     let Some(changes) = plan.findings.merge_checked(checked) else { return };
-    plan.findings.merge(database_consents::check(input, cluster.declared, &topology, &changes));
+    plan.findings.merge(database_consents::check(input, cluster, &topology, &changes));
+    plan.findings.merge(replica_space::check(input, cluster, &changes));
     let (changes, deferred) =
         database::defer_unsafe_changes(input, &plan.changes, cluster, &topology, changes);
     plan.findings.merge(deferred);
@@ -83,12 +86,7 @@ pub fn steps(
     }
     for change in changes {
         let change_name = change.name.clone();
-        let is_loss =
-            database_consents::deletes_rows(cluster.declared.engine, &topology, &change.condition);
-        let Some(mut step) = step(input, cluster, pool, change, after.clone()) else { continue };
-        if is_loss {
-            step.risk = Risk::Deletes;
-        }
+        let Some(step) = step(input, cluster, pool, change, after.clone()) else { continue };
         after = [plan.add_statement(cluster.name, &change_name, step)].into();
     }
 }
@@ -131,6 +129,10 @@ pub fn step(
             | DatabaseCondition::GroupCount { .. }
             | DatabaseCondition::ReadOnly { .. }
     );
+    let effect = match &action {
+        Action::Restart { .. } => effects::of_restart(cluster, pool, change.member.as_deref()?),
+        _ => effects::of_statement(input, cluster, &change.condition),
+    };
     let until = Until::Database { cluster: cluster.name.to_owned(), fact: change.condition };
     // If the restarted member becomes leader again, the next plan restarts it once more.
     let timeout = match action {
@@ -138,7 +140,7 @@ pub fn step(
         _ if is_quick => JOIN_TIMEOUT_SECONDS,
         _ => CHANGE_SECONDS,
     };
-    let step = Step::immediate(action, change.title, change.reason, after, timeout);
+    let step = Step::immediate(action, effect, change.title, change.reason, after, timeout);
     Some(Step { expects, until, ..step })
 }
 

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use db_engine::engine::{GroupMove, host};
 use db_engine::replication::followers::FollowerCondition;
 use tsinfra_model::diagnosis::replica::stuck_followers;
-use tsinfra_model::plan::step::{Expect, Risk, Step};
+use tsinfra_model::plan::effect::DeletedData;
+use tsinfra_model::plan::step::{Expect, Step};
 
 use super::change_database;
 use crate::model::cluster::ClusterModel;
@@ -54,8 +55,10 @@ pub(super) fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &Clust
                     members: from.clone(),
                 });
                 // A diverged replica can have rows that its peers never got.
-                let risk = if target == spare { Risk::Deletes } else { Risk::Moves };
-                let step = Step { timeout_seconds, risk, ..step };
+                if target == spare {
+                    step.effect = step.effect.and_deletion(DeletedData::Rows);
+                }
+                let step = Step { timeout_seconds, ..step };
                 after = [plan.add_statement(cluster.name, &name, step)].into();
             }
             from = to;

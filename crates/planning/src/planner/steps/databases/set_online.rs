@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::names;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
 use tsinfra_model::wording::summarize_names;
 
@@ -66,7 +67,8 @@ pub fn steps(
             Action::Execute { member: key.clone(), database: cluster.database.clone(), statement };
         let after: BTreeSet<StepId> =
             last.take().into_iter().chain([login_id(cluster.name)]).collect();
-        let step = Step::immediate(action, title, because, after, JOIN_TIMEOUT_SECONDS);
+        let step =
+            Step::immediate(action, Effect::HARMLESS, title, because, after, JOIN_TIMEOUT_SECONDS);
         let expects = vec![Expect::Ready { object: key.clone() }];
         last = Some(
             plan.add_step(StepName::SetOnline(cluster.name, &key.name), Step { expects, ..step }),

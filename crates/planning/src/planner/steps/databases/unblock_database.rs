@@ -8,6 +8,7 @@ use db_engine::cluster::Role;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::effect::{Effect, Reversibility, WriteEffect};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
@@ -111,7 +112,7 @@ fn restore_members(
     let action = Action::Scale { object, uid, from, to };
     let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
     let until = waits::until_idle(cluster);
-    let step = Step::immediate(action, title, *because, BTreeSet::new(), timeout);
+    let step = Step::immediate(action, Effect::HARMLESS, title, *because, BTreeSet::new(), timeout);
     plan.add_step(StepName::Scale(&pool.stateful_set), Step { expects, until, ..step });
 }
 
@@ -136,8 +137,10 @@ fn restart_suspects(
         let since = pod.as_pod().started_at().map(str::to_owned);
         let until = Until::Restarted { object, uid, since };
         let title = format!("restart the process of {} {} inside its pod", pool.title, key.name);
+        let effect = Effect::restart(WriteEffect::Interrupted, Reversibility::Reversible);
         let because = "it may be an elected leader that is stuck";
-        let step = Step::immediate(action, title, because, after, pool.ready_within_seconds);
+        let step =
+            Step::immediate(action, effect, title, because, after, pool.ready_within_seconds);
         after = [plan.add_step(StepName::Restart(key), Step { expects, until, ..step })].into();
     }
     if after.is_empty() {

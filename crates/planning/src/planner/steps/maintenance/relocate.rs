@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Expect, MemberFilter, Step, StepId, StepName, Until};
 
 use super::vacate::BECAUSE;
@@ -81,7 +82,7 @@ impl<'a> Relocation<'a> {
         let ready = vec![Expect::Ready { object: pool.stateful_set.clone() }];
 
         if let Some(drained) =
-            drain(plan, &self.shrinking, &self.departing, timeout, is_emptied, ready, &after)
+            drain(input, plan, &self.shrinking, &self.departing, timeout, is_emptied, ready, &after)
         {
             after = [drained].into();
         }
@@ -128,13 +129,13 @@ impl<'a> Relocation<'a> {
         let (member, removed) =
             (self.resident.member, self.shrinking.expect_removed(&self.departing));
         for (claim, live) in self.claims().filter(|(_, live)| !live.is_terminating()) {
-            let mut step = deletion(plan, claim, live, BECAUSE, last);
+            let mut step = deletion(plan, claim, live, Effect::HARMLESS, BECAUSE, last);
             (step.until, step.timeout_seconds) = (Until::Accepted, API_TIMEOUT_SECONDS);
             step.expects.push(removed.clone());
             last = [plan.add_step(delete_id(claim), step)].into();
         }
         if let Some(pod) = member.pod.filter(|pod| must_delete(input, pod, false)) {
-            let mut step = delete_step(&member.key, pod, BECAUSE, last);
+            let mut step = delete_step(&member.key, pod, Effect::HARMLESS, BECAUSE, last);
             step.title = format!("delete {} so that Kubernetes re-creates it", member.key);
             step.until = Until::UidGone { object: member.key.clone(), uid: pod.uid().to_owned() };
             step.timeout_seconds = STOP_TIMEOUT_SECONDS_MIN;
@@ -158,6 +159,13 @@ fn mark(
     }
     let action = set_label(claim, live, LABEL_FORCE_REMOVED, Some(VACATING));
     let title = format!("label {claim} to record that its member is moving");
-    let step = Step::immediate(action, title, BECAUSE, after.clone(), API_TIMEOUT_SECONDS);
+    let step = Step::immediate(
+        action,
+        Effect::HARMLESS,
+        title,
+        BECAUSE,
+        after.clone(),
+        API_TIMEOUT_SECONDS,
+    );
     Some(plan.add_step(StepName::MarkFailed(claim), step))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::LABEL_STOPPED;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::wording::count;
@@ -36,7 +37,8 @@ pub fn scale(
         Action::Scale { object: pool.key.clone(), uid: pool.live.uid().to_owned(), from, to };
     let title =
         format!("{} {members} of `{}`", if to == 0 { "stop" } else { "start" }, pool.key.name);
-    let step = Step::immediate(action, title, because, after, API_TIMEOUT_SECONDS);
+    let effect = if to == 0 { Effect::SHUTDOWN } else { Effect::HARMLESS };
+    let step = Step::immediate(action, effect, title, because, after, API_TIMEOUT_SECONDS);
     Step { expects: vec![expect_same(pool.key, pool.live)], ..step }
 }
 
@@ -58,6 +60,13 @@ pub fn mark(
     let value = replicas.map(|replicas| replicas.to_string());
     let action = set_label(pool.key, pool.live, LABEL_STOPPED, value.as_deref());
     let because = "the label records that the pool is stopped, and how many members it has";
-    let step = Step::immediate(action, title, because, after.clone(), API_TIMEOUT_SECONDS);
+    let step = Step::immediate(
+        action,
+        Effect::HARMLESS,
+        title,
+        because,
+        after.clone(),
+        API_TIMEOUT_SECONDS,
+    );
     Some(plan.add_step(StepName::Relabel(pool.key), step))
 }

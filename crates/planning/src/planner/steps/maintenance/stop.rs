@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use tsinfra_model::observed::Member;
-use tsinfra_model::plan::step::{Risk, Step, StepId, StepName, Until};
+use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 
 use super::resize;
 use crate::model::cluster::ClusterModel;
@@ -93,7 +93,7 @@ fn stop_pool(
         };
         let step = resize::scale(input, plan, pool, 0, BECAUSE, after.clone());
         let grace_wait_seconds = grace_wait_seconds(pool.live);
-        let step = Step { until, timeout_seconds, risk: Risk::Stops, grace_wait_seconds, ..step };
+        let step = Step { until, timeout_seconds, grace_wait_seconds, ..step };
         last.insert(plan.add_step(StepName::Shrink(pool.key, 0), step));
     }
     let scaled = if last.is_empty() { after.clone() } else { last.clone() };

@@ -4,14 +4,16 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::step::{MemberFilter, Risk, Step, StepId, StepName};
+use tsinfra_model::plan::step::{MemberFilter, Step, StepId, StepName};
 use tsinfra_model::wording::summarize_names;
 
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::databases::effects;
+use crate::planner::facts::databases::versions::ReleaseChange;
 use crate::planner::facts::membership::live_pools::is_on_down_node;
-use crate::planner::facts::membership::quorum::is_indispensable;
+use crate::planner::facts::membership::members::is_rolling;
 use crate::planner::facts::membership::residents::{Resident, VacatedNode};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::maintenance::relocation;
@@ -128,11 +130,14 @@ pub fn restart(
         let running = RunningMember { pool, key: &member.key, pod, address: member.address, entry };
         plan.findings.merge(rollout::warn_downtime(topology, pool, 1));
         before = handover::steps(input, plan, &running, before);
-        let mut step = rolling_restart::restart_step(&running, BECAUSE, before);
-        step.title.push_str(" on another node");
-        if is_indispensable(cluster, pool, topology, member.address) {
-            step.risk = Risk::Stops;
+        let reversibility = ReleaseChange::new(input, cluster, pool).of_restart(&member.key, pod);
+        let mut effect = effects::of_restart(cluster, pool, member.address);
+        // The new pod gets the live template, which has the declared release only during a rollout.
+        if is_rolling(input, pool) {
+            effect.reversibility = reversibility;
         }
+        let mut step = rolling_restart::restart_step(&running, effect, BECAUSE, before);
+        step.title.push_str(" on another node");
         before = [plan.add_step(delete_id(&member.key), step)].into();
     }
     before

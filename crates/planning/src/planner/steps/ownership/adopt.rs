@@ -10,6 +10,7 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::views::ObjectView;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::actions::labels::{self, Relabeling};
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepName};
 use tsinfra_model::plan::{Change, ChangeOperation};
@@ -130,8 +131,10 @@ pub fn relabel(
     let expects = vec![Expect::Unchanged { object: key.clone(), uid: uid.clone(), digest }];
     let (action, title) =
         (Action::Relabel { object: key.clone(), uid, labels }, format!("{verb} {key}"));
-    let step =
-        Step { expects, ..Step::immediate(action, title, because, BTreeSet::new(), LABEL_SECONDS) };
+    let step = Step {
+        expects,
+        ..Step::immediate(action, Effect::HARMLESS, title, because, BTreeSet::new(), LABEL_SECONDS)
+    };
     plan.add_step(StepName::Relabel(key), step);
 }
 

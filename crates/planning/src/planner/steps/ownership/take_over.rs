@@ -14,6 +14,7 @@ use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{ANNOTATION_PENDING_RESTART, ObjectKey};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::observed::foreign::{self, is_foreign_set};
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
@@ -157,6 +158,7 @@ impl Takeover<'_, '_> {
             let title = format!("delete {key}, leaving its {pods} running");
             let step = Step::immediate(
                 action,
+                Effect::HARMLESS,
                 title,
                 "its pod template and claim templates cannot be converted in place",
                 after.clone(),
@@ -177,6 +179,7 @@ impl Takeover<'_, '_> {
         let title = format!("create {key} and adopt its {pods}, without a restart");
         let step = Step::immediate(
             Action::Create { object: key.clone(), manifest },
+            Effect::HARMLESS,
             title,
             because,
             after,

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::names;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName, Until};
 
 use crate::model::cluster::ClusterModel;
@@ -40,7 +41,14 @@ pub fn steps(
     let title = format!("bootstrap the cluster on {}: `{}`", member.name, statement.text);
     let because = "the members do not become ready until the cluster is bootstrapped";
     let action = Action::Execute { member, database, statement };
-    let step = Step::immediate(action, title, because, [last].into(), API_TIMEOUT_SECONDS);
+    let step = Step::immediate(
+        action,
+        Effect::HARMLESS,
+        title,
+        because,
+        [last].into(),
+        API_TIMEOUT_SECONDS,
+    );
     let id = plan.add_step(StepName::Bootstrap(cluster.name), step);
     if !plan.steps.contains(&ready_id(set)) {
         waits::wait_rolled_out(plan, pool, replicas, because, [id.clone()].into());

@@ -14,8 +14,9 @@ use db_engine::placement::separation::Separation;
 use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
 use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::effect::MovedData;
 use tsinfra_model::plan::region_impact::{MoveSummary, RegionMove};
-use tsinfra_model::plan::step::{Expect, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::plan::step::{Expect, Step, StepId, StepName, Until};
 use tsinfra_model::wording::bytes as size;
 
 use crate::model::cluster::ClusterModel;
@@ -283,7 +284,9 @@ pub fn steps(
             let step = change_database::step(input, cluster, pool, change, after);
             let Some(step) = step else { return queues.last() };
             let timeout_seconds = move_seconds(input, cluster.name, replica_move.bytes);
-            let mut step = Step { timeout_seconds, risk: Risk::Moves, ..step };
+            let mut step = Step { timeout_seconds, ..step };
+            step.effect.moves =
+                MovedData::from_size(regions.replica_map.has_sizes.then_some(replica_move.bytes));
             if queues.concurrency.is_some() {
                 let (object, cluster) = (pool.stateful_set.clone(), cluster.name.to_owned());
                 step.expects = vec![Expect::OnlyMoves { object, cluster }];

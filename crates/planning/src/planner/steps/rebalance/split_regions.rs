@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
 use db_engine::placement::separation_loss::SeparationLoss;
-use tsinfra_model::plan::step::{Risk, Step};
+use tsinfra_model::plan::step::Step;
 use tsinfra_model::wording::bytes as size;
 
 use crate::planner::draft::PlanDraft;
@@ -78,7 +78,7 @@ pub fn steps(plan: &mut PlanDraft, context: &RegionContext<'_>, departing: &BTre
         let Some(step) = change_database::step(input, cluster, pool, change, after) else {
             return false;
         };
-        let step = Step { timeout_seconds: drain_seconds(bytes), risk: Risk::Moves, ..step };
+        let step = Step { timeout_seconds: drain_seconds(bytes), ..step };
         after = [plan.add_statement(cluster.name, &change_name, step)].into();
     }
     plan.findings.defer(

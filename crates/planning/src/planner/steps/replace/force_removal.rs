@@ -4,9 +4,11 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::LABEL_FORCE_REMOVED;
-use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::plan::effect::Effect;
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
 use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::effects;
 use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementWork};
 use crate::planner::facts::membership::durations;
 use crate::planner::input::PlanInput;
@@ -52,7 +54,14 @@ pub fn mark_claims(
             ),
         };
         let action = set_label(claim, live, LABEL_FORCE_REMOVED, Some(value));
-        let step = Step::immediate(action, title, BECAUSE, after.clone(), API_TIMEOUT_SECONDS);
+        let step = Step::immediate(
+            action,
+            Effect::HARMLESS,
+            title,
+            BECAUSE,
+            after.clone(),
+            API_TIMEOUT_SECONDS,
+        );
         marked.insert(plan.add_step(name, step));
     }
     marked
@@ -85,14 +94,13 @@ pub fn force_removal(
         let title =
             format!("force-remove failed {member_title} {} ({consequence}): `{text}`", pod.name);
         let expects = vec![Expect::MemberLost { object, cluster, address, id: *id }];
-        let base = Step::immediate(action, title, BECAUSE, before, API_TIMEOUT_SECONDS);
-        let risk = match (removal.is_data_loss(), regions) {
-            (true, _) => Risk::Deletes,
-            (false, 1..) => Risk::Moves,
-            (false, 0) => base.risk,
-        };
-        before =
-            [plan.add_step(StepName::ForceRemove(&pod), Step { expects, risk, ..base })].into();
+        let effect = effects::of_forced_removal(
+            lost.cluster.declared.engine,
+            *regions,
+            removal.is_data_loss(),
+        );
+        let base = Step::immediate(action, effect, title, BECAUSE, before, API_TIMEOUT_SECONDS);
+        before = [plan.add_step(StepName::ForceRemove(&pod), Step { expects, ..base })].into();
         let marked = mark_claims(plan, work, &sent_label, &before);
         before = if marked.is_empty() { before } else { marked };
     } else if let Some((claim, _)) = work.claims.last() {

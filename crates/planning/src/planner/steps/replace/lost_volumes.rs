@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::VolumeContent;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Expect, Step, StepId, StepName, Until};
 
 use crate::planner::draft::{PlanDraft, delete_id};
@@ -53,7 +54,7 @@ pub fn delete_claims_and_pod(
             "a failed member's volume may hold the only copy of some rows",
         );
         if !live.is_terminating() {
-            let mut step = deletion(plan, claim, live, BECAUSE, last);
+            let mut step = deletion(plan, claim, live, Effect::HARMLESS, BECAUSE, last);
             (step.until, step.timeout_seconds) = (Until::Accepted, API_TIMEOUT_SECONDS);
             step.expects.extend(expect_not_ready(lost, work).into_iter().chain([member_removed()]));
             last = [plan.add_step(delete_id(claim), step)].into();
@@ -121,7 +122,8 @@ fn delete_pod(
     let expects =
         (!live.pod_state().passes_probe()).then_some(not_ready).into_iter().chain([member_removed]);
     let title = format!("delete {pod} so that Kubernetes re-creates it");
-    let step = Step { title, until, ..delete_step(&pod, live, BECAUSE, after.clone()) };
+    let step =
+        Step { title, until, ..delete_step(&pod, live, Effect::HARMLESS, BECAUSE, after.clone()) };
     let step =
         Step { expects: expects.collect(), timeout_seconds: STOP_TIMEOUT_SECONDS_MIN, ..step };
     plan.add_step(delete_id(&pod), step)

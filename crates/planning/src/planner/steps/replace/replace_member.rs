@@ -13,6 +13,7 @@ use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::ChangeOperation;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
 use tsinfra_model::{names, wording};
 
@@ -161,8 +162,14 @@ pub fn unmark_recovered_claims(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             let action = set_label(claim, live, LABEL_FORCE_REMOVED, None);
             let title = format!("remove label {LABEL_FORCE_REMOVED} from {claim}");
             let because = "its member is running";
-            let step =
-                Step::immediate(action, title, because, BTreeSet::new(), API_TIMEOUT_SECONDS);
+            let step = Step::immediate(
+                action,
+                Effect::HARMLESS,
+                title,
+                because,
+                BTreeSet::new(),
+                API_TIMEOUT_SECONDS,
+            );
             plan.add_step(StepName::UnmarkFailed(claim), step);
         }
     }
@@ -232,7 +239,8 @@ fn seed_from_peer(
     let action = Action::Update { object: object.clone(), uid, digest, manifest, force: false };
     let title = format!("configure {} to join through {}", host(seed), host(peer));
     let because = "an empty seed node would otherwise bootstrap a second cluster";
-    let step = Step::immediate(action, title, because, after, API_TIMEOUT_SECONDS);
+    let step =
+        Step::immediate(action, Effect::HARMLESS, title, because, after, API_TIMEOUT_SECONDS);
     let step = Step { expects: vec![expect], until: Until::ControllerSynced { object }, ..step };
     let id = plan.add_step(StepName::SetSeed(&pool.stateful_set), step);
     plan.findings.defer(format!(

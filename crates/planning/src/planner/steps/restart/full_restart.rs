@@ -6,12 +6,14 @@ use std::collections::BTreeSet;
 use db_engine::engine::Topology;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, Until};
+use tsinfra_model::plan::effect::{Effect, WriteEffect};
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, Until};
 
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, delete_id, update_id};
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
+use crate::planner::facts::databases::versions::ReleaseChange;
 use crate::planner::facts::databases::versions::{self, ALL_POOLS};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::teardown::remove::expect_same;
@@ -49,16 +51,23 @@ pub fn restart_all(
     } else {
         "members on the old and new versions cannot communicate"
     };
-    let upgrades = versions::upgrades(input, &plan.changes, &pool.stateful_set);
+    let release = ReleaseChange::new(input, cluster, pool);
     let mut restarted = BTreeSet::new();
     for (key, pod) in pods {
         let expects =
             vec![expect_same(key, pod), Expect::Present { object: pool.stateful_set.clone() }];
         let title = format!("restart {} {} together with all other members", pool.title, key.name);
         let (action, until) = recreate_pod(&pool.stateful_set, key, pod);
-        let step =
-            Step::immediate(action, title, because, after.clone(), pool.ready_within_seconds);
-        plan.add_step(delete_id(key), Step { expects, until, risk: Risk::Stops, upgrades, ..step });
+        let effect = Effect::restart(WriteEffect::Stopped, release.of_restart(key, pod));
+        let step = Step::immediate(
+            action,
+            effect,
+            title,
+            because,
+            after.clone(),
+            pool.ready_within_seconds,
+        );
+        plan.add_step(delete_id(key), Step { expects, until, ..step });
         restarted.insert(delete_id(key));
     }
     let because = "all members must run the new pod template";

@@ -8,11 +8,11 @@ use db_engine::database_change::DatabaseCondition;
 use db_engine::engine::{Engine, StopDelay, TopologyMember, host};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::{LiveObject, stop_delay};
+use tsinfra_model::plan::effect::{Effect, Reversibility, WriteEffect};
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
 use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::databases::versions;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::repairs;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
@@ -91,15 +91,15 @@ pub fn steps(
     let because = "its DNS name must resolve until a new leader is elected";
     let condition = DatabaseCondition::NotLeader { address: address.to_owned() };
     let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
-    let base = Step::immediate(action, title, because, before, timeout);
+    // The process restarts in its old container, and so with its old release.
+    let writes = if voters < MIN_VOTERS { WriteEffect::Stopped } else { WriteEffect::Interrupted };
+    let effect = Effect::restart(writes, Reversibility::Reversible);
+    let base = Step::immediate(action, effect, title, because, before, timeout);
     let expects = vec![others_running, Expect::Ready { object }];
     let until = Until::Database { cluster, fact: condition };
     let repair = repairs::of_restart(input, plan, pool, pod);
-    let upgrades = versions::upgrades(input, &plan.changes, &pool.stateful_set);
-    let id = plan.add_step(
-        StepName::TransferLeadership(key),
-        Step { expects, until, repair, upgrades, ..base },
-    );
+    let id =
+        plan.add_step(StepName::TransferLeadership(key), Step { expects, until, repair, ..base });
     // A skipped transfer restarts nothing, so any start time is acceptable.
     let until = Until::Restarted { object: key.clone(), uid: pod.uid().to_owned(), since: None };
     let title = format!("wait for {} {} to be ready", pool.title, key.name);

@@ -18,11 +18,13 @@ use tsinfra_model::k8s::object::ANNOTATION_RESTARTED;
 use tsinfra_model::k8s::views::{EnvView, StatefulSetView, containers_mut};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Change;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::wording::count;
 
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, create_id};
+use crate::planner::facts::databases::effects;
 use crate::planner::facts::objects::recreation::POD_MANAGEMENT_POLICY_FIELD;
 use crate::planner::facts::storage::expansion::{self, SizeChange};
 use crate::planner::input::PlanInput;
@@ -86,7 +88,11 @@ pub fn steps(
     let (uid, generation) = (live.uid().to_owned(), live.metadata().generation().unwrap_or(0));
     let action = Action::Orphan { object: key.clone(), uid, generation };
     let title = format!("delete {key}, leaving its {members} running");
-    let step = Step { action, title, ..delete_step(key, live, texts.delete_reason, after.clone()) };
+    let step = Step {
+        action,
+        title,
+        ..delete_step(key, live, Effect::HARMLESS, texts.delete_reason, after.clone())
+    };
     let gone = Until::Gone { object: key.clone() };
     let step = Step { until: gone, timeout_seconds: ORPHAN_TIMEOUT_SECONDS, ..step };
     after.insert(plan.add_step(StepName::Orphan(key), step));
@@ -94,7 +100,8 @@ pub fn steps(
     let manifest = with_restart_annotation(Some(live.as_set().template().0), manifest);
     let action = Action::Create { object: key.clone(), manifest };
     let title = format!("re-create {key} {} and adopt its running pods", texts.title_suffix);
-    let step = Step::immediate(action, title, texts.create_reason, after, timeout_seconds);
+    let effect = effects::of_stateful_set(input, pool);
+    let step = Step::immediate(action, effect, title, texts.create_reason, after, timeout_seconds);
     let repair = repairs::of_creation(input, plan, key);
     let step = Step { expects: vec![Expect::Gone { object: key.clone() }], until, repair, ..step };
     stateful_set::add_step(input, plan, key, create_id(key), step)

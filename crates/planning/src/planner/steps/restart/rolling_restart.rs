@@ -12,9 +12,8 @@ use db_engine::cluster::Role;
 use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
-use tsinfra_model::plan::step::{
-    Action, Expect, MemberFilter, Risk, Step, StepId, StepName, Until,
-};
+use tsinfra_model::plan::effect::{Effect, WriteEffect};
+use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
 use tsinfra_model::wording::count;
 
 use super::handover::RunningMember;
@@ -23,10 +22,11 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::database::is_queryable;
+use crate::planner::facts::databases::effects;
 use crate::planner::facts::databases::versions;
+use crate::planner::facts::databases::versions::ReleaseChange;
 use crate::planner::facts::membership::durations::ready_seconds;
 use crate::planner::facts::membership::members::{has_old_template, is_restart_requested};
-use crate::planner::facts::membership::quorum::is_indispensable;
 use crate::planner::facts::membership::{dead_member, seed};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{quorum, rollout};
@@ -168,16 +168,18 @@ impl<'a> RollingRestart<'a> {
         ready.sort_by_key(|(key, _)| {
             (!is_read_only(key), is_leader(key), Reverse(names::ordinal(key)))
         });
+        let release = ReleaseChange::new(input, cluster, pool);
         for (key, pod) in ready {
             let address = address(input, key);
             let Some(entry) = topology.members.get(&address) else { continue };
             let member = RunningMember { pool, key, pod, address: &address, entry };
             before = handover::steps(input, plan, &member, before);
-            let mut step = restart_step(&member, why, before);
-            step.upgrades = versions::upgrades(input, &plan.changes, &pool.stateful_set);
-            if is_indispensable(cluster, pool, topology, &address) {
-                step.risk = Risk::Stops;
-            } else {
+            let effect = Effect {
+                reversibility: release.of_restart(key, pod),
+                ..effects::of_restart(cluster, pool, &address)
+            };
+            let mut step = restart_step(&member, effect, why, before);
+            if effect.writes != WriteEffect::Stopped {
                 step.repair = repairs::of_restart(input, plan, pool, pod);
             }
             before = [plan.add_step(delete_id(key), step)].into();
@@ -236,6 +238,8 @@ pub fn restart_broken(
     why: &str,
     before: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
+    let Some(cluster) = input.model.cluster(&pool.cluster.name) else { return before };
+    let release = ReleaseChange::new(input, cluster, pool);
     for (key, pod) in broken {
         let object = (*key).clone();
         let (symptom, expect) = if pod.pod_state().passes_probe() {
@@ -249,11 +253,12 @@ pub fn restart_broken(
         };
         let title = format!("restart {} {} ({symptom})", pool.title, key.name);
         let (action, until) = recreate_pod(&pool.stateful_set, key, pod);
-        let step = Step::immediate(action, title, why, before.clone(), STOP_TIMEOUT_SECONDS_MIN);
+        let effect = Effect::restart(WriteEffect::Continue, release.of_restart(key, pod));
+        let step =
+            Step::immediate(action, effect, title, why, before.clone(), STOP_TIMEOUT_SECONDS_MIN);
         let expects = vec![expect, Expect::Present { object: pool.stateful_set.clone() }];
         let repair = repairs::of_recovery(input, plan, pool, pod);
-        let upgrades = versions::upgrades(input, &plan.changes, &pool.stateful_set);
-        let step = Step { expects, until, risk: Risk::Restarts, repair, upgrades, ..step };
+        let step = Step { expects, until, repair, ..step };
         plan.add_step(delete_id(key), step);
     }
     if broken.is_empty() { before } else { broken.iter().map(|(key, _)| delete_id(key)).collect() }
@@ -276,7 +281,12 @@ fn wait_for_rejoin(
     [plan.add_step(name, Step::waiting(title, because, after, until, timeout))].into()
 }
 
-pub fn restart_step(member: &RunningMember<'_>, why: &str, after: BTreeSet<StepId>) -> Step {
+pub fn restart_step(
+    member: &RunningMember<'_>,
+    effect: Effect,
+    why: &str,
+    after: BTreeSet<StepId>,
+) -> Step {
     let RunningMember { pool, key, pod, address, entry } = *member;
     let (object, uid) = (key.clone(), pod.uid().to_owned());
     let (cluster, address) = (pool.cluster.name.clone(), address.to_owned());
@@ -294,6 +304,7 @@ pub fn restart_step(member: &RunningMember<'_>, why: &str, after: BTreeSet<StepI
     let until = Until::MemberRejoined { object, uid, cluster, address, since: entry.since.clone() };
     let title = format!("restart {} {}", pool.title, key.name);
     let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
-    let step = Step::immediate(Action::restart_pod(key.clone(), pod), title, why, after, timeout);
-    Step { expects, until, risk: Risk::Restarts, ..step }
+    let step =
+        Step::immediate(Action::restart_pod(key.clone(), pod), effect, title, why, after, timeout);
+    Step { expects, until, ..step }
 }

@@ -6,15 +6,15 @@ use db_engine::cluster::Role;
 use db_engine::database_change::DatabaseChange;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::{DatabaseScope, LiveObject};
-use tsinfra_model::plan::step::{
-    Action, Expect, MemberFilter, Risk, Step, StepId, StepName, Until,
-};
+use tsinfra_model::plan::effect::{Effect, MovedData};
+use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
 use tsinfra_model::wording;
 
 use crate::desired::members;
 use crate::planner::draft::{PlanDraft, drain_id};
+use crate::planner::facts::databases::effects;
+use crate::planner::facts::databases::sizes;
 use crate::planner::facts::membership::departures::ShrinkingPool;
-use crate::planner::facts::membership::forced_removal::ForcedRemoval;
 use crate::planner::facts::membership::members::is_ready;
 use crate::planner::facts::membership::removal::{DepartingMember, ListedMember, Removal};
 use crate::planner::facts::membership::{durations, removal};
@@ -57,7 +57,7 @@ pub fn remove_one_at_a_time(
     let is_drained_first = |member: &DepartingMember| member.is_lost && is_in_set(member);
     let drain = |plan: &mut PlanDraft, member: &DepartingMember, after: &BTreeSet<StepId>| {
         let ready = ready_preconditions(shrinking, &departing, member.ordinal);
-        drain(plan, shrinking, member, timeout, is_emptied, ready, after)
+        drain(input, plan, shrinking, member, timeout, is_emptied, ready, after)
     };
     for member in departing.iter().filter(|member| is_drained_first(member)) {
         before.extend(drain(plan, member, &before));
@@ -152,6 +152,7 @@ fn ready_preconditions(
 /// Adds the step that drains and decommissions a member, if the database lists it and the step is
 /// not planned yet. `is_emptied` is whether earlier steps move the member's replicas.
 pub fn drain(
+    input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
     member: &DepartingMember,
@@ -163,14 +164,14 @@ pub fn drain(
     let ListedMember { id, regions, down_status, removal } = member.listed.as_ref()?;
     let (pod, address) = (&member.pod, &member.address);
     let (cluster_name, database) = (shrinking.cluster.name, &shrinking.cluster.database);
-    let (title, name, mut is_loss) = (shrinking.desired.title, &pod.name, false);
+    let title = shrinking.desired.title;
+    let name = &pod.name;
     let is_storing = shrinking.desired.role != Role::Control;
     let is_emptied = is_emptied && removal.is_some() && *regions > 0;
     let (action, expects, heading) = match removal {
         Some(Removal { statement, forced, .. }) => {
             let terms = shrinking.cluster.engine.info().terms;
             let (holds, text) = (wording::replica_count(*regions, terms), &statement.text);
-            is_loss = forced.as_ref().is_some_and(ForcedRemoval::is_data_loss);
             let heading = match (down_status, forced) {
                 (Some(_), Some(forced)) => {
                     let message = forced_removals::describe_effect(forced, *regions);
@@ -221,14 +222,18 @@ pub fn drain(
         address: address.clone(),
         id: *id,
     };
-    // A member that is down has no data to move.
-    let risk = match down_status {
-        None if *regions > 0 && !is_emptied => Risk::Moves,
-        Some(_) if is_loss => Risk::Deletes,
-        _ => Risk::None,
+    let effect = if let Some(forced) = removal.as_ref().and_then(|removal| removal.forced.as_ref())
+    {
+        effects::of_forced_removal(database.engine, *regions, forced.is_data_loss())
+    } else if *regions > 0 && !is_emptied {
+        let held = sizes::reported(input, cluster_name, None);
+        let bytes = held.and_then(|held| held.get(address.as_str()).copied());
+        Effect::data_move(database.engine, MovedData::from_size(bytes))
+    } else {
+        Effect::HARMLESS
     };
-    let step = Step::immediate(action, heading, because, after, timeout_seconds);
-    let step = Step { expects, until, risk, ..step };
+    let step = Step::immediate(action, effect, heading, because, after, timeout_seconds);
+    let step = Step { expects, until, ..step };
     if !plan.steps.contains(&step_id) {
         plan.add_step(step_id.clone(), step);
     }
@@ -251,8 +256,14 @@ fn add_preparation_step(
         None => Action::Await,
     };
     let until = Until::Database { cluster: cluster.to_owned(), fact: change.condition };
-    let step =
-        Step::immediate(action, change.title, change.reason, after.clone(), JOIN_TIMEOUT_SECONDS);
+    let step = Step::immediate(
+        action,
+        Effect::HARMLESS,
+        change.title,
+        change.reason,
+        after.clone(),
+        JOIN_TIMEOUT_SECONDS,
+    );
     if !plan.steps.contains(&id) {
         plan.add_step(id.clone(), Step { until, ..step });
     }

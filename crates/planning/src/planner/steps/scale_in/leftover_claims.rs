@@ -124,7 +124,7 @@ fn remove_leftover_member(
     };
     let precondition = shrinking.expect_removed(&departing);
     let timeout = shrinking.drain_seconds(input);
-    let drained = drain(plan, &shrinking, &departing, timeout, false, Vec::new(), &stopped);
+    let drained = drain(input, plan, &shrinking, &departing, timeout, false, Vec::new(), &stopped);
     stopped.extend(drained);
     Some((precondition, stopped))
 }

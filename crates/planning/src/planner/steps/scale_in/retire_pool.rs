@@ -7,6 +7,7 @@ use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::ChangeOperation;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::wording::count;
 
@@ -72,7 +73,7 @@ fn scale_down(
     let action = Action::Scale { object: set.clone(), uid, from: ordinal + 1, to: ordinal };
     let title = format!("scale {set} down to {members} (stops {})", departing.pod.name);
     let timeout = shrinking.desired.ready_within_seconds * u64::from(ordinal.max(1));
-    let step = Step::immediate(action, title, POOL_UNDECLARED, after, timeout);
+    let step = Step::immediate(action, Effect::HARMLESS, title, POOL_UNDECLARED, after, timeout);
     let expects = vec![expect_same(set, live), shrinking.expect_removed(departing)];
     plan.add_step(StepName::Shrink(set, ordinal), Step { expects, until, ..step })
 }
@@ -89,7 +90,7 @@ fn delete_pod(
         return drain::force_delete(input, plan, shrinking, departing, after);
     }
     let Some(live) = input.observed.objects.get(&departing.pod) else { return after };
-    let mut step = deletion(plan, &departing.pod, live, POOL_UNDECLARED, after);
+    let mut step = deletion(plan, &departing.pod, live, Effect::HARMLESS, POOL_UNDECLARED, after);
     step.until = Until::Gone { object: departing.pod.clone() };
     step.timeout_seconds = STOP_TIMEOUT_SECONDS_MIN;
     let stateful_set_gone = Expect::Gone { object: shrinking.desired.stateful_set.clone() };
@@ -131,7 +132,7 @@ fn delete_set_and_service(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &De
     let member_steps = plan.steps.all().filter(|(_, step)| affects_pool(step));
     let mut after: BTreeSet<StepId> = member_steps.map(|(id, _)| id.clone()).collect();
     if let Some(live) = input.observed.objects.get(set) {
-        let mut step = deletion(plan, set, live, POOL_UNDECLARED, after);
+        let mut step = deletion(plan, set, live, Effect::HARMLESS, POOL_UNDECLARED, after);
         step.until = Until::PodsGone { object: set.clone() };
         step.timeout_seconds = pool.ready_within_seconds;
         step.action = Action::DeleteEmptySet { object: set.clone(), uid: live.uid().to_owned() };
@@ -143,7 +144,7 @@ fn delete_set_and_service(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &De
     let is_ours =
         |live: &&LiveObject| ownership::is_managed(input.stack, input.observed, &service, live);
     if let Some(live) = input.observed.objects.get(&service).filter(is_ours) {
-        let step = deletion(plan, &service, live, POOL_UNDECLARED, after);
+        let step = deletion(plan, &service, live, Effect::HARMLESS, POOL_UNDECLARED, after);
         plan.add_step(delete_id(&service), Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step });
     }
 }

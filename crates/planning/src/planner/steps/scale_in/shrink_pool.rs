@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Change;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
 use tsinfra_model::wording::count;
 use tsinfra_model::world::Preview;
@@ -84,7 +85,7 @@ fn shrink(
         expects,
         until,
         repair,
-        ..Step::immediate(action, title, &change.reason, after, timeout)
+        ..Step::immediate(action, Effect::HARMLESS, title, &change.reason, after, timeout)
     };
     if is_last {
         stateful_set::add_step(input, plan, set, update_id(set), step)

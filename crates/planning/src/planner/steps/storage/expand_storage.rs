@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::plan::effect::{Effect, Reversibility};
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 use tsinfra_model::stack::Repair;
 
@@ -83,7 +84,9 @@ fn add_step(
         format!("wait for the pending expansion of {key} to {size}")
     };
     let until = Until::Expanded { claim: key.clone(), size: size.to_owned() };
-    let step = Step { until, ..Step::immediate(action, title, because, after, EXPAND_SECONDS) };
+    let effect = Effect { reversibility: Reversibility::Expansion, ..Effect::HARMLESS };
+    let step =
+        Step { until, ..Step::immediate(action, effect, title, because, after, EXPAND_SECONDS) };
     let expects = vec![expect_same(key, live)];
     plan.add_step(expansion::expand_id(key), Step { expects, ..step });
 }

@@ -15,7 +15,8 @@ use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, LABEL_TASK, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::job;
-use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::plan::effect::Effect;
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
 use crate::desired::labels;
 use crate::planner::draft::{PlanDraft, after_namespace, create_id, delete_id};
@@ -37,9 +38,8 @@ pub struct HelperJob<'a> {
     /// Whether the Job is created suspended and started by a separate step.
     pub is_suspended: bool,
     pub expects: Vec<Expect>,
-    pub risk: Risk,
-    /// The amount of storage that the Job deletes.
-    pub bytes: u64,
+    /// The effect of the step that starts a suspended Job.
+    pub effect: Effect,
 }
 
 impl HelperJob<'_> {
@@ -49,7 +49,7 @@ impl HelperJob<'_> {
         let (job, mut after) = (self.job, after_namespace(self.job));
         let labels = labels::from_manifest(self.manifest);
         let resume = Action::ResumeJob { job: job.clone(), labels: labels.clone() };
-        let start = |after| Step { risk: self.risk, bytes: self.bytes, ..self.run(resume, after) };
+        let start = |after| Step { effect: self.effect, ..self.run(resume, after) };
         let leftover = input.observed.objects.get(job);
         let absent = match leftover.filter(|live| is_owned_job(input, job, live)) {
             Some(live) if live.is_terminating() || job::has_condition(&live.value, "Failed") => {
@@ -82,7 +82,14 @@ impl HelperJob<'_> {
         }
         let action = Action::DeleteCompletedJob { job: job.clone(), labels };
         let title = format!("delete {job}");
-        let step = Step::immediate(action, title, "it has completed", [last].into(), STOP_SECONDS);
+        let step = Step::immediate(
+            action,
+            Effect::HARMLESS,
+            title,
+            "it has completed",
+            [last].into(),
+            STOP_SECONDS,
+        );
         plan.add_step(
             delete_id(job),
             Step { until: Until::PodsGone { object: job.clone() }, ..step },
@@ -92,7 +99,14 @@ impl HelperJob<'_> {
     /// The step that starts the Job with `action`, and waits for its success.
     fn run(&self, action: Action, after: BTreeSet<StepId>) -> Step {
         let title = format!("{} using {}", self.task, self.job);
-        let step = Step::immediate(action, title, &self.because, after, self.timeout_seconds);
+        let step = Step::immediate(
+            action,
+            Effect::HARMLESS,
+            title,
+            &self.because,
+            after,
+            self.timeout_seconds,
+        );
         Step { expects: self.expects.clone(), until: self.success.clone(), ..step }
     }
 
@@ -128,5 +142,10 @@ fn is_owned_job(input: &PlanInput<'_>, job: &ObjectKey, live: &LiveObject) -> bo
 fn remove(job: &ObjectKey, live: &LiveObject, because: &str, after: BTreeSet<StepId>) -> Step {
     let title = format!("delete {job} ({because})");
     let until = Until::PodsGone { object: job.clone() };
-    Step { title, until, timeout_seconds: STOP_SECONDS, ..delete_step(job, live, because, after) }
+    Step {
+        title,
+        until,
+        timeout_seconds: STOP_SECONDS,
+        ..delete_step(job, live, Effect::HARMLESS, because, after)
+    }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use tsinfra_model::k8s::object::ANNOTATION_DATABASE;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::identity::{self, ClaimOwners};
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 use tsinfra_model::wording::count;
@@ -115,6 +116,13 @@ pub fn step(
     };
     let because =
         "the IDs identify the member that owns a PVC, even when the database does not respond";
-    let step = Step::immediate(action, title, because, [joined].into(), API_TIMEOUT_SECONDS);
+    let step = Step::immediate(
+        action,
+        Effect::HARMLESS,
+        title,
+        because,
+        [joined].into(),
+        API_TIMEOUT_SECONDS,
+    );
     plan.add_step(StepName::Identify(&pool.stateful_set), step);
 }

@@ -7,7 +7,8 @@ use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::actions::job::NodeDirectory;
-use tsinfra_model::plan::step::{Risk, StepId, StepName, Until};
+use tsinfra_model::plan::effect::Effect;
+use tsinfra_model::plan::step::{StepId, StepName, Until};
 use tsinfra_model::stack::PrepareMode;
 use tsinfra_model::wording::count;
 
@@ -95,8 +96,7 @@ pub fn directory_job<'a>(
         because,
         is_suspended: false,
         expects: Vec::new(),
-        risk: Risk::None,
-        bytes: 0,
+        effect: Effect::HARMLESS,
     }
 }
 

@@ -8,6 +8,7 @@ use tsinfra_model::k8s::object::{ANNOTATION_REBOUND, Kind, ObjectKey};
 use tsinfra_model::k8s::views::ClaimView;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::expansion::bytes;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
 use tsinfra_model::plan::{Change, ChangeOperation, DEFAULT_CREATE_REASON, FieldChange};
@@ -91,7 +92,8 @@ fn rebind(input: &PlanInput<'_>, plan: &mut PlanDraft, volume: &StrandedVolume<'
         plan.changes.insert(object.clone(), change);
         let title = format!("reserve {key} for a new PVC {}", claim.name);
         let action = Action::Reserve { volume: object, uid, claim: old };
-        let step = Step::immediate(action, title, BECAUSE, after, API_TIMEOUT_SECONDS);
+        let step =
+            Step::immediate(action, Effect::HARMLESS, title, BECAUSE, after, API_TIMEOUT_SECONDS);
         after = [plan.add_step(StepName::Reserve(claim), Step { expects, ..step })].into();
     }
     let summary = format!("on volume {}", key.name);
@@ -135,8 +137,14 @@ fn create(
 ) {
     plan.record(key, ChangeOperation::Create, because, summary);
     let action = Action::Create { object: key.clone(), manifest };
-    let step =
-        Step::immediate(action, format!("create {key}"), because, after, API_TIMEOUT_SECONDS);
+    let step = Step::immediate(
+        action,
+        Effect::HARMLESS,
+        format!("create {key}"),
+        because,
+        after,
+        API_TIMEOUT_SECONDS,
+    );
     let expects = vec![Expect::Absent { object: key.clone() }];
     plan.add_step(create_id(key), Step { expects, ..step });
 }

@@ -10,6 +10,7 @@ use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_TIER, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::volume::held_claim_uid;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::stack::{Reclaim, Tier};
@@ -131,7 +132,14 @@ fn patch_volume(
     });
     let step = Step {
         repair,
-        ..Step::immediate(action, title, &because, BTreeSet::new(), API_TIMEOUT_SECONDS)
+        ..Step::immediate(
+            action,
+            Effect::HARMLESS,
+            title,
+            &because,
+            BTreeSet::new(),
+            API_TIMEOUT_SECONDS,
+        )
     };
     let field = FieldChange {
         path: ".spec.persistentVolumeReclaimPolicy".to_owned(),
@@ -162,12 +170,18 @@ fn recreate_class(
     let because = "the reclaim policy of a StorageClass is immutable";
     let title = format!("delete {class} (its volumes are kept)");
     let until = Until::Gone { object: class.clone() };
-    let step = Step { title, until, ..delete_step(class, live, because, after) };
+    let step = Step { title, until, ..delete_step(class, live, Effect::HARMLESS, because, after) };
     plan.add_step(delete_id(class), Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step });
     let action = Action::Create { object: class.clone(), manifest: wanted.manifest.clone() };
     let title = format!("re-create {class} with the new reclaim policy");
-    let step =
-        Step::immediate(action, title, because, [delete_id(class)].into(), API_TIMEOUT_SECONDS);
+    let step = Step::immediate(
+        action,
+        Effect::HARMLESS,
+        title,
+        because,
+        [delete_id(class)].into(),
+        API_TIMEOUT_SECONDS,
+    );
     let expects = vec![Expect::Gone { object: class.clone() }];
     plan.add_step(create_id(class), Step { expects, ..step });
 }

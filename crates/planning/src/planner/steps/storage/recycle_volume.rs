@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::ChangeOperation;
-use tsinfra_model::plan::step::{Action, Expect, Risk, Step};
+use tsinfra_model::plan::effect::{DeletedData, Effect};
+use tsinfra_model::plan::step::{Action, Expect, Step};
 use tsinfra_model::stack::Tier;
 use tsinfra_model::stack::quantity::Quantity;
 
@@ -55,17 +56,19 @@ fn recycle(
     let helper = HelperJob {
         is_suspended: true,
         expects: vec![belongs.clone(), claim_gone.clone()],
-        risk: Risk::Deletes,
-        bytes: size.parse::<Quantity>().map_or(0, |size| size.bytes()),
+        effect: Effect::deletion(DeletedData::Volume(
+            size.parse::<Quantity>().map_or(0, |size| size.bytes()),
+        )),
         ..directory_job(&job, &job_manifest, "wipe", &directory, because.clone())
     };
     let wiped = helper.steps(input, plan);
-    let mut deletion = delete_step(key, live, &because, [wiped].into());
+    let mut deletion = delete_step(key, live, Effect::HARMLESS, &because, [wiped].into());
     deletion.expects.extend([belongs, claim_gone]);
     let deleted = [plan.add_step(delete_id(key), deletion)].into();
     let (action, title) =
         (Action::Create { object: key.clone(), manifest }, format!("create {key}"));
-    let step = Step::immediate(action, title, &because, deleted, API_TIMEOUT_SECONDS);
+    let step =
+        Step::immediate(action, Effect::HARMLESS, title, &because, deleted, API_TIMEOUT_SECONDS);
     let expects = vec![Expect::Gone { object: key.clone() }];
     plan.add_step(create_id(key), Step { expects, ..step });
     plan.record(key, ChangeOperation::Recycle, &because, size.to_owned());

@@ -10,6 +10,7 @@ use tsinfra_model::k8s::views::ClaimView;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::expansion::bytes;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Expect, StepId, Until};
 
@@ -51,12 +52,12 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     let mut after: BTreeSet<StepId> =
         pools.iter().filter_map(|pool| delete_set(input, plan, pool)).collect();
     for (key, live) in classes.iter().filter_map(|key| input.observed.objects.get_key_value(key)) {
-        let step = deletion(plan, key, live, BECAUSE, after.clone());
+        let step = deletion(plan, key, live, Effect::HARMLESS, BECAUSE, after.clone());
         after.insert(plan.add_step(delete_id(key), step));
     }
     for pool in pools {
         for (key, live) in empty_claims(input, &pool.stateful_set) {
-            let mut step = deletion(plan, key, live, BECAUSE, after.clone());
+            let mut step = deletion(plan, key, live, Effect::HARMLESS, BECAUSE, after.clone());
             step.expects.push(Expect::NeverBound { object: key.clone() });
             step.expects.push(Expect::Gone { object: pool.stateful_set.clone() });
             plan.add_step(delete_id(key), step);
@@ -144,7 +145,7 @@ fn outdated_classes(input: &PlanInput<'_>, pools: &[&PoolModel<'_>]) -> BTreeSet
 
 fn delete_set(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &PoolModel<'_>) -> Option<StepId> {
     let set = &pool.stateful_set;
-    let mut step = deletion(plan, set, pool.live?, BECAUSE, BTreeSet::new());
+    let mut step = deletion(plan, set, pool.live?, Effect::HARMLESS, BECAUSE, BTreeSet::new());
     step.until = Until::PodsGone { object: set.clone() };
     for (claim, _) in empty_claims(input, set) {
         step.expects.push(Expect::NeverBound { object: claim.clone() });

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tsinfra_model::k8s::kinds::KindPhase;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, PodShutdown, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{ChangeOperation, PlanPurpose};
 
@@ -109,7 +110,7 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             Kind::StatefulSet => {}
             Kind::Service if retired_pools::is_retired_pool_service(input, key) => {}
             _ => {
-                let step = deletion(plan, key, live, because, BTreeSet::new());
+                let step = deletion(plan, key, live, Effect::HARMLESS, because, BTreeSet::new());
                 plan.add_step(
                     delete_id(key),
                     Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step },
@@ -145,8 +146,11 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
     for (key, live) in &sets {
         let after = if members::is_control(live) { data.clone() } else { BTreeSet::new() };
         let until = Until::PodsGone { object: (*key).clone() };
-        let mut step =
-            Step { until, grace_wait_seconds, ..deletion(plan, key, live, because, after) };
+        let mut step = Step {
+            until,
+            grace_wait_seconds,
+            ..deletion(plan, key, live, Effect::SHUTDOWN, because, after)
+        };
         if is_discarded && let Action::Delete { shutdown, .. } = &mut step.action {
             *shutdown = Some(PodShutdown { grace_seconds: DISCARD_GRACE_SECONDS, container: None });
         }
@@ -213,7 +217,7 @@ fn delete_pods(
     let mut deleted: BTreeSet<StepId> = BTreeSet::new();
     for (key, pod) in orphans::for_stateful_set(input, set) {
         let until = Until::Gone { object: key.clone() };
-        let step = deletion(plan, key, pod, because, after.clone());
+        let step = deletion(plan, key, pod, Effect::SHUTDOWN, because, after.clone());
         let step = Step { until, timeout_seconds: STOP_TIMEOUT_SECONDS_MIN, ..step };
         deleted.insert(plan.add_step(delete_id(key), step));
     }

@@ -8,7 +8,7 @@ use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey, claim_templates};
 use tsinfra_model::k8s::views::ClaimView;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::step::{Risk, Step, StepId, StepName, Until};
+use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::objects::ownership;
@@ -94,7 +94,7 @@ fn released_object(step: &Step) -> Option<&ObjectKey> {
     match &step.until {
         Until::PodsGone { object } => Some(object),
         _ => step.action.object().filter(|object| {
-            object.kind == Kind::PersistentVolumeClaim || step.risk == Risk::Deletes
+            object.kind == Kind::PersistentVolumeClaim || step.effect.deletes_data()
         }),
     }
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Expect, Step, StepId, Until};
 
 use crate::planner::draft::{PlanDraft, delete_id};
@@ -88,7 +89,7 @@ pub fn delete_departed_claim(
         }
         _ => {}
     }
-    let mut step = deletion(plan, claim, live, DECOMMISSIONED, after);
+    let mut step = deletion(plan, claim, live, Effect::HARMLESS, DECOMMISSIONED, after);
     if let (DeletionEffect::Kept(_), Some((volume, _))) | (&DeletionEffect::Purged(volume, _), _) =
         (&fate, volume)
     {
@@ -166,7 +167,7 @@ pub fn delete_claims(
                 let mut after = stopped.clone();
                 after.extend(retain_volume(input, plan, key, live, BTreeSet::new(), &[]));
                 let until = Until::Released { claim: (*key).clone(), volume: volume.clone() };
-                let step = deletion(plan, key, live, DELETED, after);
+                let step = deletion(plan, key, live, Effect::HARMLESS, DELETED, after);
                 plan.add_step(delete_id(key), Step { until, ..step });
                 purges.push(Purge::new((*key).clone(), live.uid(), volume, volume_live));
             }

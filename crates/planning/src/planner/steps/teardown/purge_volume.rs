@@ -8,7 +8,8 @@ use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_POOL, LABEL_TIER, Labels, 
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::actions::volume::is_held;
-use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::plan::effect::{DeletedData, Effect};
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
 use crate::desired::labels;
 use crate::planner::draft::PlanDraft;
@@ -46,7 +47,8 @@ pub fn retain_volume(
     let action = Action::Hold { volume: volume.clone(), uid, claim: claim_uid, labels };
     let title = format!("retain the volume of {claim} until a later step deletes it");
     let because = "deleting the PVC must not delete the data yet";
-    let step = Step::immediate(action, title, because, after, API_TIMEOUT_SECONDS);
+    let step =
+        Step::immediate(action, Effect::HARMLESS, title, because, after, API_TIMEOUT_SECONDS);
     Some(plan.add_step(StepName::Hold(claim), Step { expects, ..step }))
 }
 
@@ -122,8 +124,15 @@ impl Purge {
         let expects = [belongs, vec![Expect::Gone { object: claim }], expects].concat();
         let until = Until::Gone { object: volume.clone() };
         let action = Action::Purge { volume, uid, claim: claim_uid };
-        let step = Step::immediate(action, title, DELETED, after, VOLUME_DELETE_TIMEOUT_SECONDS);
-        plan.add_step(id, Step { expects, until, risk: Risk::Deletes, bytes, ..step });
+        let step = Step::immediate(
+            action,
+            Effect::deletion(DeletedData::Volume(bytes)),
+            title,
+            DELETED,
+            after,
+            VOLUME_DELETE_TIMEOUT_SECONDS,
+        );
+        plan.add_step(id, Step { expects, until, ..step });
     }
 }
 

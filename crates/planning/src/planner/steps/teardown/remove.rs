@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, Until};
 use tsinfra_model::plan::{Change, ChangeOperation};
 
@@ -66,16 +67,17 @@ pub fn set_label(key: &ObjectKey, live: &LiveObject, name: &str, value: Option<&
 pub fn delete_step(
     key: &ObjectKey,
     live: &LiveObject,
+    effect: Effect,
     because: &str,
     after: BTreeSet<StepId>,
 ) -> Step {
     let action = Action::delete(key.clone(), live.uid().to_owned());
     let (title, timeout) = (format!("delete {key}"), VOLUME_DELETE_TIMEOUT_SECONDS);
-    let step = Step::immediate(action, title, because, after, timeout);
+    let step = Step::immediate(action, effect, title, because, after, timeout);
     Step { expects: vec![expect_same(key, live)], until: until_deleted(key, live), ..step }
 }
 
-/// Adds the change and the step that delete an object.
+/// Adds the change and the step that delete an object that holds no data and runs no member.
 pub fn delete(
     plan: &mut PlanDraft,
     key: &ObjectKey,
@@ -83,7 +85,7 @@ pub fn delete(
     because: &str,
     after: BTreeSet<StepId>,
 ) {
-    let step = deletion(plan, key, live, because, after);
+    let step = deletion(plan, key, live, Effect::HARMLESS, because, after);
     plan.add_step(delete_id(key), step);
 }
 
@@ -94,11 +96,12 @@ pub fn deletion(
     plan: &mut PlanDraft,
     key: &ObjectKey,
     live: &LiveObject,
+    effect: Effect,
     because: &str,
     after: BTreeSet<StepId>,
 ) -> Step {
     plan.record(key, ChangeOperation::Delete, because, describe(key, live));
-    let step = delete_step(key, live, because, after);
+    let step = delete_step(key, live, effect, because, after);
     // An interrupted run has deleted it already, so it can disappear at any moment.
     if key.kind == Kind::PersistentVolume && live.is_terminating() {
         Step {
@@ -129,7 +132,8 @@ pub fn force_delete_pod(
         .then(|| Expect::NotReady { object: object.clone(), uid: uid.clone() });
     let action = Action::ForceDeletePod { pod: object, uid };
     let title = format!("force-delete {pod} (its node is down)");
-    let step = Step::immediate(action, title, because, after, STOP_TIMEOUT_SECONDS_MIN);
+    let step =
+        Step::immediate(action, Effect::HARMLESS, title, because, after, STOP_TIMEOUT_SECONDS_MIN);
     let expects = not_ready.into_iter().chain([decommissioned]).collect();
     plan.add_step(delete_id(pod), Step { expects, until, ..step })
 }

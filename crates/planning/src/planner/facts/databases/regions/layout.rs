@@ -72,12 +72,12 @@ pub fn count_colocated(layout: &Layout) -> (u64, u64) {
 }
 
 /// Returns the capacity of a PVC in bytes, or its request if it is unbound.
-fn pvc_bytes(claim: &LiveObject) -> u64 {
+pub fn pvc_bytes(claim: &LiveObject) -> u64 {
     let size = claim.as_claim().capacity();
     size.or_else(|| claim.as_claim().request()).map_or(0, bytes)
 }
 
 /// Returns the usable bytes of a volume, or `u64::MAX` if its size is unknown.
-fn usable_bytes(size: u64) -> u64 {
+pub fn usable_bytes(size: u64) -> u64 {
     if size == 0 { u64::MAX } else { size - size / 1000 * RESERVED_PER_MILLE }
 }

@@ -13,6 +13,7 @@ use tsinfra_model::observed::foreign::owners::{self, PreviousOwner};
 use tsinfra_model::observed::foreign::{self, ForeignSet};
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::actions::takeover::changes;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 use tsinfra_model::stack::Pool;
 
@@ -169,7 +170,14 @@ impl Takeover<'_, '_> {
                 Action::TakeOver { object: key.clone(), uid: live.uid().to_owned(), patch };
             self.plan.add_step(
                 id,
-                Step::immediate(action, title, because, after.clone(), API_TIMEOUT_SECONDS),
+                Step::immediate(
+                    action,
+                    Effect::HARMLESS,
+                    title,
+                    because,
+                    after.clone(),
+                    API_TIMEOUT_SECONDS,
+                ),
             )
         })
     }

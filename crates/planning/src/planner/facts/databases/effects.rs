@@ -1,0 +1,153 @@
+//! The effects of statements, restarts and changes to a StatefulSet.
+
+use std::cmp::Ordering;
+
+use db_engine::cluster::{Durability, EngineKind};
+use db_engine::database_change::DatabaseCondition;
+use db_engine::drivers::driver;
+use db_engine::engine::Topology;
+use db_engine::engine::database_option::ttl_ms;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::observed::replication::durability;
+use tsinfra_model::plan::effect::{
+    DeletedData, Effect, MovedData, Protection, Reversibility, WriteEffect,
+};
+
+use super::sizes::ReplicaGrowth;
+use super::versions::ReleaseChange;
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
+use crate::planner::facts::membership::quorum::is_indispensable;
+use crate::planner::input::PlanInput;
+
+/// Returns the effect of the statement that brings a database into `condition`.
+pub fn of_statement(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    condition: &DatabaseCondition,
+) -> Effect {
+    // A new cluster has no data and no clients.
+    let Some(topology) = cluster.topology else { return Effect::HARMLESS };
+    let engine = cluster.declared.engine;
+    let unknown_move = Effect::data_move(engine, MovedData::UnknownAmount);
+    let of_replicas = |current: u32, wanted: u32| match wanted.cmp(&current) {
+        Ordering::Equal => Effect::HARMLESS,
+        Ordering::Less => Effect::data_move(engine, MovedData::None),
+        Ordering::Greater => {
+            let bytes = ReplicaGrowth::new(input, cluster, condition).map(|growth| growth.bytes);
+            Effect::data_move(engine, MovedData::from_size(bytes))
+        }
+    };
+    let effect = match condition {
+        DatabaseCondition::DatabaseReady { database, replicas, .. } => {
+            let current = topology.databases.get(database);
+            of_replicas(current.map_or(*replicas, |current| current.replicas), *replicas)
+        }
+        DatabaseCondition::DefaultReplicas { replicas } => {
+            of_replicas(topology.default_replicas, *replicas)
+        }
+        DatabaseCondition::GroupSplit { .. } => {
+            Effect { reversibility: Reversibility::GroupSplit, ..unknown_move }
+        }
+        DatabaseCondition::ReplicasOn { .. }
+        | DatabaseCondition::EmptyComputeNode { .. }
+        | DatabaseCondition::Balanced { .. } => unknown_move,
+        DatabaseCondition::DurabilitySet { database, is_sync: false }
+            if topology.database_durability.get(database) == Some(&Durability::Sync) =>
+        {
+            Effect { weakens: Some(Protection::Durability), ..Effect::HARMLESS }
+        }
+        DatabaseCondition::DurabilitySet { .. }
+        | DatabaseCondition::Idle
+        | DatabaseCondition::MemberRunning { .. }
+        | DatabaseCondition::Voter { .. }
+        | DatabaseCondition::NotLeader { .. }
+        | DatabaseCondition::NotVoter { .. }
+        | DatabaseCondition::HasQnode { .. }
+        | DatabaseCondition::HasSnode { .. }
+        | DatabaseCondition::NoSnode { .. }
+        | DatabaseCondition::ReadOnly { .. }
+        | DatabaseCondition::NoPlacementConstraint
+        | DatabaseCondition::OptionsSet { .. }
+        | DatabaseCondition::GroupCount { .. }
+        | DatabaseCondition::SplitSize { .. }
+        | DatabaseCondition::SettingApplied { .. }
+        | DatabaseCondition::PasswordSet => Effect::HARMLESS,
+    };
+    if deletes_rows(engine, topology, condition) {
+        effect.and_deletion(DeletedData::Rows)
+    } else {
+        effect
+    }
+}
+
+/// Returns the effect of restarting the running member at `address`, with the release that it has.
+pub fn of_restart(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>, address: &str) -> Effect {
+    let stops =
+        cluster.topology.is_some_and(|topology| is_indispensable(cluster, pool, topology, address));
+    let writes = if stops { WriteEffect::Stopped } else { WriteEffect::Interrupted };
+    Effect::restart(writes, Reversibility::Reversible)
+}
+
+/// Returns the effect of removing a failed member, whose `replicas` the other members then rebuild.
+pub fn of_forced_removal(engine: EngineKind, replicas: u64, is_data_loss: bool) -> Effect {
+    let rebuild = if replicas > 0 {
+        Effect::data_move(engine, MovedData::UnknownAmount)
+    } else {
+        Effect::HARMLESS
+    };
+    if is_data_loss {
+        rebuild.and_deletion(DeletedData::Rows)
+    } else {
+        Effect { reversibility: Reversibility::ForcedRemoval, ..rebuild }
+    }
+}
+
+/// Returns the effect of writing a pool's desired StatefulSet, apart from the restarts that follow.
+pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
+    let mut effect = Effect::HARMLESS;
+    let Some(cluster) = input.model.cluster(&pool.cluster.name) else { return effect };
+    if pool.members.iter().any(|member| member.pod.is_none()) {
+        effect.reversibility = ReleaseChange::new(input, cluster, pool).of_new_pods();
+    }
+    let adds_members =
+        cluster.topology.is_some() && pool.members.iter().any(|member| member.pod.is_none());
+    if adds_members && cluster.engine.info().rebalances_automatically {
+        effect.moves = MovedData::UnknownAmount;
+    }
+    let engine = cluster.declared.engine;
+    let is_synced = |pod: &LiveObject| durability(engine, &pod.value) == Some(Durability::Sync);
+    if durability(engine, pool.template().0) == Some(Durability::Async)
+        && pool.members.iter().filter_map(|member| member.pod).any(is_synced)
+    {
+        effect.weakens = Some(Protection::Durability);
+    }
+    effect
+}
+
+/// True if a database change shortens the retention period and so deletes existing rows.
+fn deletes_rows(engine: EngineKind, topology: &Topology, condition: &DatabaseCondition) -> bool {
+    if shorter_ttl(topology, condition).is_some() {
+        return true;
+    }
+    if !driver(engine).info().database_keys.retention_is_retroactive {
+        return false;
+    }
+    let DatabaseCondition::DatabaseReady { database, retention_days: Some(days), .. } = condition
+    else {
+        return false;
+    };
+    let current = topology.databases.get(database);
+    current.is_some_and(|current| current.keep_days.is_none_or(|was| was > *days))
+}
+
+/// Returns the database and its current and new TTL in milliseconds, if a change shortens the TTL
+/// of an existing database.
+pub fn shorter_ttl<'a>(
+    topology: &Topology,
+    condition: &'a DatabaseCondition,
+) -> Option<(&'a str, u64, u64)> {
+    let DatabaseCondition::OptionsSet { database, options } = condition else { return None };
+    let (current, ttl) = (ttl_ms(topology.database_options.get(database)?)?, ttl_ms(options)?);
+    (ttl < current).then_some((database.as_str(), current, ttl))
+}
