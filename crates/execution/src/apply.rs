@@ -102,6 +102,7 @@ pub async fn run_supervised(
         plan,
         restarts: &PlannedRestarts::from_plan(plan),
         first_seen: &RefCell::default(),
+        has_written: &Cell::new(false),
         stop,
         lock_request,
         lock: None,
@@ -111,11 +112,12 @@ pub async fn run_supervised(
     };
     let on_event = RefCell::new(on_event);
     let run = ApplyRun { supervisor, context, on_event: &|event| on_event.borrow_mut()(event) };
-    if plan.only_reads_databases() {
+    let outcome = if plan.only_reads_databases() {
         run.run_without_lock().await
     } else {
         run.run_under_lock(&mut on_lock_event).await
-    }
+    };
+    ApplyOutcome { has_written: context.has_written.get(), ..outcome }
 }
 
 impl ApplyRun<'_> {

@@ -114,6 +114,10 @@ pub struct Plan {
     /// Set if more plans follow this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow_up: Option<FollowUp>,
+    /// The current names of the clusters that the plan only recovers. The request reaches them in
+    /// the next plan.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub recovering: BTreeSet<String>,
     /// The upgrades that the plan starts or continues.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upgrades: Vec<UpgradeProgress>,

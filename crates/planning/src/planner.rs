@@ -13,17 +13,20 @@ pub mod steps;
 pub mod phases;
 
 use facts::databases::versions::planned_upgrade;
+use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::effect::Reversibility;
-use tsinfra_model::plan::selection::{ObjectOwners, Selection};
+use tsinfra_model::plan::selection::{Address, Selection};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
+use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::world::DryRunRequest;
 
 use crate::desired::{Desired, interference_warnings};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions;
+use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::facts::objects::{differences, parts};
 use crate::planner::findings::NoteObjects;
 use crate::planner::input::PlanInput;
@@ -32,7 +35,7 @@ use crate::planner::rules::databases::{
 };
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{
-    capacity, down_members, failed_members, health, memory, region_memory, restarts,
+    capacity, down_members, failed_members, health, memory, region_memory, restarts, shape,
 };
 use crate::planner::rules::objects::{
     admission, consent, job_images, omissions, renamed, warnings,
@@ -66,22 +69,119 @@ pub fn plan(input: &PlanInput<'_>) -> Plan {
     plan_selection(input, &Selection::default())
 }
 
-/// Plans the steps that `--target` and `--exclude` select. The operation only contributes steps:
-/// all operations share the safeguards, the review and the state.
+/// Plans the part of the stack that the operation, `--target` and `--exclude` select. Each cluster
+/// gets either its recovery or the request.
 pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
-    let selection = &input.operation.selection().unwrap_or_else(|| selection.clone());
+    let selection = &input.operation.selection(input.stack).unwrap_or_else(|| selection.clone());
+    if let Some(plan) = plan_ownership(input, selection) {
+        return plan;
+    }
+    let scope = PlanScope::new(input, selection);
+    let Some(recovery) = plan_recovery(input, &scope, None) else {
+        return plan_request(input, &scope);
+    };
+    let Some(others) = beside_recovery(input, selection, &recovery) else { return recovery };
+    let request = plan_request(input, &PlanScope::new(input, &others));
+    // A refusal of another cluster must not delay the recovery. The next plan reports it.
+    if !request.refusals.is_empty() {
+        return recovery;
+    }
+    let recovery =
+        plan_recovery(input, &scope, Some(request.inventory.clone())).unwrap_or(recovery);
+    combine(recovery, request)
+}
+
+/// Plans or refuses what must happen before the stack manages its objects, if anything must.
+fn plan_ownership(input: &PlanInput<'_>, selection: &Selection) -> Option<Plan> {
     let mut draft = PlanDraft::new(input);
-    phases::operation::steps(input, &mut draft, selection);
-    phases::safeguards(input, &mut draft);
+    let is_copy = draft.findings.merge_refused(renamed::check_copied(input));
+    if is_copy || input.operation.uses_clusters() && take_over::steps(input, &mut draft, selection)
+    {
+        draft.findings.merge(consent::warn_unused(input, &draft));
+        return Some(seal(input, build(input, draft)));
+    }
+    None
+}
+
+/// Plans the recovery of the selected clusters. `inventory` is the state that the other steps of
+/// the plan need.
+fn plan_recovery(
+    input: &PlanInput<'_>,
+    scope: &PlanScope<'_>,
+    inventory: Option<Inventory>,
+) -> Option<Plan> {
+    let mut draft = PlanDraft::new(input);
+    draft.inventory = inventory;
+    phases::recovery::steps(input, &mut draft, &scope.clusters(input));
+    if draft.recovering.is_empty() {
+        return None;
+    }
+    draft.findings.has_follow_up = true;
+    draft.findings.merge(shape::check_identity(input));
+    draft.findings.refusals.retain(|refusal| scope.concerns(refusal));
+    // A targeted pool depends on the recovery of its whole cluster, so only the excludes apply.
+    let excludes = Selection { excludes: scope.selection.excludes.clone(), ..Selection::default() };
+    let plan = excludes.filter_plan(build(input, draft), &scope.owners);
+    (!plan.is_empty()).then(|| seal(input, Plan { selection: None, ..plan }))
+}
+
+/// Returns the selection of the clusters that need no recovery, if the request continues for any.
+fn beside_recovery(
+    input: &PlanInput<'_>,
+    selection: &Selection,
+    recovery: &Plan,
+) -> Option<Selection> {
+    let owners = parts::parts(input.stack, input.desired, input.observed);
+    let mut others = selection.clusters(&owners);
+    others.retain(|name| !recovery.recovering.contains(*name));
+    if others.is_empty() || input.operation.is_task() {
+        return None;
+    }
+    let address = |name: &str| Address::ObjectOwner(ResourceAddress::cluster(name));
+    let mut selection = selection.clone();
+    // The tiers wait too, because their volumes may belong to a cluster that is recovering.
+    if selection.targets.is_empty() {
+        selection.targets = others.into_iter().map(address).collect();
+    }
+    selection.excludes.extend(recovery.recovering.iter().map(|name| address(name)));
+    let shared = recovery.changes.keys().filter(|key| key.kind != Kind::Namespace);
+    selection.excludes.extend(shared.cloned().map(Address::Object));
+    Some(selection)
+}
+
+fn combine(recovery: Plan, mut request: Plan) -> Plan {
+    let Plan {
+        changes, steps, refusals, notes, remedies, inventory, follow_up, recovering, ..
+    } = recovery;
+    request.changes.extend(changes);
+    request.steps.extend(steps);
+    request.remedies.extend(remedies);
+    request.notes.splice(..0, notes);
+    Plan { refusals, inventory, follow_up, recovering, selection: None, ..request }
+}
+
+/// The operation only contributes steps: all operations share the safeguards, the review and the
+/// state.
+fn plan_request(input: &PlanInput<'_>, scope: &PlanScope<'_>) -> Plan {
+    let mut draft = PlanDraft::new(input);
+    phases::operation::steps(input, &mut draft, scope.selection);
+    phases::safeguards(input, &mut draft, scope);
     review(input, &mut draft);
-    finish(input, draft, selection)
+    if !input.operation.is_task() {
+        return finish(input, draft, scope);
+    }
+    // A task has steps only for what it names.
+    if input.purpose() == PlanPurpose::Apply {
+        draft.findings.refusals.retain(|refusal| scope.concerns(refusal));
+    }
+    seal(input, build(input, draft))
 }
 
 /// Runs the rules that need the complete list of steps.
 fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
     draft.findings.merge(replication::check(input, draft));
     draft.findings.merge(stuck_replicas::check(input, draft));
-    if draft.converges(input) {
+    if input.operation.converges() {
         draft.findings.merge(restarts::refuse_other_changes(input, draft));
         draft.findings.merge(restarts::note_pending(input, draft));
         draft.findings.merge(restarts::note_replaced_templates(input, draft));
@@ -104,20 +204,32 @@ fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
     draft.findings.merge(consent::warn_unused(input, draft));
 }
 
-/// Turns a draft into the plan of the selected steps, with the state that those steps need.
-fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, selection: &Selection) -> Plan {
-    let covers_stack = draft.covers_stack;
-    let note_objects = std::mem::take(&mut draft.findings.note_objects);
+fn build(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
     let inventory = draft.inventory.take().unwrap_or_else(|| state::current(input));
-    let mut plan = draft.finish(input, inventory);
-    if covers_stack {
-        plan = select(input, stopped_clusters::hold_back(input, plan), selection, &note_objects);
-    }
+    draft.finish(input, inventory)
+}
 
+/// Completes a plan whose steps and refusals are final.
+fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     state::record_progress(input, &mut plan);
-    if covers_stack && plan.purpose == PlanPurpose::Apply {
+    let continues = input.operation.has_follow_ups()
+        || input.operation.is_restart()
+        || !plan.recovering.is_empty();
+    if !continues || plan.steps.is_empty() || !plan.refusals.is_empty() {
+        plan.follow_up = None;
+    }
+    plan
+}
+
+/// Turns the draft for a whole stack into the plan of the selected steps, with the state that those
+/// steps need.
+fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) -> Plan {
+    let note_objects = std::mem::take(&mut draft.findings.note_objects);
+    let whole = stopped_clusters::hold_back(input, build(input, draft));
+    let mut plan = select(input, whole, scope, &note_objects);
+    if plan.purpose == PlanPurpose::Apply {
         plan.expiring_backups = backup_changes::expiring_later(input, &plan);
-        let clusters = input.model.clusters.iter();
+        let clusters = scope.clusters(input).into_iter();
         plan.upgrades = clusters.filter_map(|cluster| planned_upgrade(input, cluster)).collect();
         for step in plan.steps.values_mut() {
             if !plan.expiring_backups.is_empty()
@@ -128,15 +240,16 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, selection: &Selection) ->
         }
     }
     plan.refusals.extend(restarts::refuse_rollout(input, &plan));
-    plan.follow_up.take_if(|_| {
-        plan.steps.is_empty() || !plan.refusals.is_empty() || !input.operation.has_follow_ups()
-    });
-    if covers_stack && plan.selection.is_none() {
+    plan.refusals.extend(restarts::refuse_skipped_member(input, &plan, scope));
+    let mut plan = seal(input, plan);
+    if plan.selection.is_none() {
         plan.is_state_outdated =
             !plan.inventory.has_same_content(input.observed.inventory.as_ref());
     }
     // The address of `restart` is the whole request, so nothing is left for a later plan.
-    plan.selection = plan.selection.filter(|_| plan.requested_by.is_none());
+    if plan.requested_by.is_some() {
+        plan.selection = None;
+    }
     failed_members::refuse_running_member(input, plan)
 }
 
@@ -144,31 +257,27 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, selection: &Selection) ->
 fn select(
     input: &PlanInput<'_>,
     full_plan: Plan,
-    selection: &Selection,
+    scope: &PlanScope<'_>,
     note_objects: &NoteObjects,
 ) -> Plan {
-    let parts = if selection.is_all() {
-        ObjectOwners::new()
-    } else {
-        parts::parts(input.stack, input.desired, input.observed)
-    };
+    let PlanScope { selection, owners: parts, .. } = scope;
     let moves = regions::partial::moves(&full_plan);
     // A replacement that leaves nothing out is a full plan.
     let is_full =
-        input.operation.replaced_pod().is_some() && selection.keeps_all(&full_plan, &parts);
-    let selection = if is_full { &Selection::default() } else { selection };
-    let mut plan = selection.filter_plan(full_plan, &parts);
+        input.operation.replaced_pod().is_some() && selection.keeps_all(&full_plan, parts);
+    let selection = if is_full { &Selection::default() } else { *selection };
+    let mut plan = selection.filter_plan(full_plan, parts);
     if !selection.is_all() {
         regions::partial::restrict_impacts(input, &mut plan, &moves);
         let is_selected =
-            |key: &ObjectKey| plan.changes.contains_key(key) || selection.selects(key, &parts);
+            |key: &ObjectKey| plan.changes.contains_key(key) || selection.selects(key, parts);
         plan.notes.retain(|note| {
             note_objects.get(note).is_none_or(|objects| objects.iter().any(is_selected))
         });
     }
     if plan.purpose == PlanPurpose::Apply {
-        plan.missing = down_members::find(input, &plan, selection, &parts);
+        plan.missing = down_members::find(input, &plan, selection, parts);
     }
-    plan.inventory = state::intent(input, &plan, &parts);
+    plan.inventory = state::intent(input, &plan, parts);
     plan
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 pub use limits::RunLimits;
 use limits::RunSupervisor;
-use replan::{REPLANS_MAX, ResumableApply};
+use replan::ResumableApply;
 pub use request::ReconcileRequest;
 pub use saved::SavedApplyError;
 
@@ -37,6 +37,9 @@ use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::world::World;
 use tsinfra_model::world::records::RecordError;
 use tsinfra_planning::survey::PlanError;
+
+/// The most follow-up plans of an apply. More indicate that the plans undo each other.
+const FOLLOW_UP_PLANS_MAX: usize = 8;
 
 /// The most follow-up plans of a maintenance task. `vacate` needs one for each member on local
 /// volumes, and a node runs 110 pods.
@@ -73,7 +76,7 @@ pub enum ReconcileEvent<'a> {
     /// The plan was applied, but planning again to check for remaining changes failed.
     CheckFailed(&'a Plan),
     /// Changes remain after an apply, but their plan is not run because the caller requested a
-    /// stop.
+    /// stop, or the command has run too many plans.
     FollowUpSkipped(&'a Plan),
     /// Planning again after an apply found more changes. The next event carries their plan.
     FollowUp,
@@ -144,6 +147,8 @@ pub enum ReconcileEnd {
     Postponed(Postponement),
     /// The caller requested a stop while work remained.
     Interrupted,
+    /// Every plan was applied, but more work remains or could not be ruled out.
+    Unfinished,
     /// The apply stopped before all steps had completed.
     Halted(Box<ApplyOutcome>),
 }
@@ -182,48 +187,75 @@ impl Reconciler<'_> {
         &self,
         request: &ReconcileRequest<'_>,
     ) -> Result<(Plan, ReconcileEnd), PlanError> {
-        let operation = &request.planning.operation;
-        // A backup that has become stale starts over, which is the decision of its caller.
-        let can_replan = operation.purpose() == PlanPurpose::Apply
-            && !matches!(operation, Operation::Backup { .. });
+        let mut request = request.clone();
+        let plan = Box::pin(self.plan_with_lookups(&mut request)).await?;
+        Box::pin(self.run_from(request, plan)).await
+    }
+
+    /// Like [`Self::run`], for a request that has its first plan.
+    pub async fn run_from(
+        &self,
+        mut request: ReconcileRequest<'_>,
+        mut plan: Plan,
+    ) -> Result<(Plan, ReconcileEnd), PlanError> {
+        let operation = request.planning.operation.clone();
         // Such a task is complete only when planning it again finds nothing to do.
         let is_maintenance = matches!(operation, Operation::Maintenance { .. });
-        // An unattended run decides again after each plan.
-        let has_follow_ups = operation.has_follow_ups() && self.limits.repair.is_none();
-        let mut request = request.clone();
-        let mut plan = Box::pin(self.plan_with_lookups(&mut request)).await?;
-        plan = self.with_estimate(&request, plan).await;
-        let mut end = self.approve_and_execute(&plan, can_replan.then_some(&request)).await;
-        if operation.is_restart() && end == ReconcileEnd::Complete && self.limits.repair.is_none() {
-            return Ok(Box::pin(self.empty_compute_members(&request, plan)).await);
-        }
-        for round in 1..=if is_maintenance { MAINTENANCE_PLANS_MAX } else { REPLANS_MAX } {
-            if !has_follow_ups || end != ReconcileEnd::Complete || plan.steps.is_empty() {
+        let mut plans_left =
+            if is_maintenance { MAINTENANCE_PLANS_MAX } else { FOLLOW_UP_PLANS_MAX };
+        loop {
+            plan = self.with_estimate(&request, plan).await;
+            let end = self.apply_plan(&request, &plan).await;
+            // An unattended run decides again after each plan.
+            if end != ReconcileEnd::Complete || self.limits.repair.is_some() {
+                return Ok((plan, end));
+            }
+            let continues = operation.has_follow_ups() || plan.follow_up.is_some();
+            if !continues || plan.steps.is_empty() {
                 break;
             }
             request.note_moves(&plan);
-            let remaining = match request.plan(self.world).await {
+            // A recovery has no restore steps, and so has chosen no backup.
+            request.selection.lookups.take_if(|lookups| lookups.is_empty());
+            let remaining = match Box::pin(self.plan_with_lookups(&mut request)).await {
                 Ok(remaining) => remaining,
                 // Success would mean that the machines are safe to switch off.
                 Err(error) if is_maintenance => return Err(error),
                 Err(_) => {
                     (self.on_event)(ReconcileEvent::CheckFailed(&plan));
-                    break;
+                    return Ok((plan, ReconcileEnd::Unfinished));
                 }
             };
             if remaining.is_empty() {
                 (self.on_event)(ReconcileEvent::Converged(&remaining));
                 break;
             }
-            if self.stop.load(Ordering::Relaxed) || round == MAINTENANCE_PLANS_MAX {
+            let is_stopped = self.stop.load(Ordering::Relaxed);
+            if is_stopped || plans_left == 0 {
                 (self.on_event)(ReconcileEvent::FollowUpSkipped(&remaining));
-                return Ok((plan, ReconcileEnd::Interrupted));
+                return Ok((
+                    plan,
+                    if is_stopped { ReconcileEnd::Interrupted } else { ReconcileEnd::Unfinished },
+                ));
             }
             (self.on_event)(ReconcileEvent::FollowUp);
-            plan = self.with_estimate(&request, remaining).await;
-            end = self.approve_and_execute(&plan, can_replan.then_some(&request)).await;
+            plans_left -= 1;
+            plan = remaining;
         }
-        Ok((plan, end))
+        if operation.is_restart() {
+            return Ok(Box::pin(self.empty_compute_members(&request, plan)).await);
+        }
+        Ok((plan, ReconcileEnd::Complete))
+    }
+
+    /// Gets approval for one plan of a request, and applies it. Plans again only if the plan becomes
+    /// stale.
+    pub async fn apply_plan(&self, request: &ReconcileRequest<'_>, plan: &Plan) -> ReconcileEnd {
+        let operation = &request.planning.operation;
+        // A backup that has become stale starts over, which is the decision of its caller.
+        let can_replan = operation.purpose() == PlanPurpose::Apply
+            && !matches!(operation, Operation::Backup { .. });
+        self.approve_and_execute(plan, can_replan.then_some(request)).await
     }
 
     /// Estimates the follow-up plans, if a person reviews the plan.

@@ -13,7 +13,7 @@ use tsinfra_model::world::{ReadError, StepOutput, WriteError};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepOutcome {
-    /// The cluster has changed since the plan was made. The step did nothing.
+    /// The cluster has changed since the plan was made.
     Stale(String),
     /// Kubernetes rejected the step's action, or the action failed permanently.
     Refused(String),
@@ -80,6 +80,8 @@ pub enum LockError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApplyOutcome {
     pub done: BTreeSet<StepId>,
+    /// True if the action of a step has taken effect, even if the step then failed.
+    pub has_written: bool,
     /// The output of each completed step that produced any, such as a Job's termination message.
     pub outputs: BTreeMap<StepId, StepOutput>,
     /// Steps that ended without completing.

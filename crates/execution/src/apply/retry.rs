@@ -191,6 +191,9 @@ async fn act(
         performed,
         Err(WriteError::Stale(_) | WriteError::Denied(_) | WriteError::Busy(_))
     );
+    if !not_done && step.action != Action::Await {
+        context.has_written.set(true);
+    }
     if not_done && let Some(lock_guard) = context.lock {
         lock_guard.finish(id).await;
     }

@@ -1,6 +1,6 @@
 //! What a running step shares with the rest of its apply.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ pub(super) struct StepContext<'a> {
     /// When this apply first observed each database process whose replication lag cannot be
     /// measured.
     pub(super) first_seen: &'a RefCell<FirstSeen>,
+    /// See [`ApplyOutcome::has_written`](super::ApplyOutcome::has_written).
+    pub(super) has_written: &'a Cell<bool>,
     pub(super) stop: &'a AtomicBool,
     pub(super) lock_request: &'a LockRequest,
     /// The stack lock, while this process holds it.

@@ -6,8 +6,8 @@ use crate::inventory::history::CommandKind;
 use crate::k8s::object::ObjectKey;
 use crate::plan::PlanPurpose;
 use crate::plan::selection::{Address, Selection};
-use crate::stack::BackupRequest;
 use crate::stack::addresses::ResourceAddress;
+use crate::stack::{BackupRequest, Stack};
 
 /// What to plan. A `command` is the command line that requested the operation, with `STACK` in
 /// place of the file name: `restart STACK cluster.db`.
@@ -90,6 +90,24 @@ impl Operation {
         matches!(self, Self::Apply | Self::Drill { .. } | Self::Maintenance { .. })
     }
 
+    /// True if the operation brings the selected resources to their declared state.
+    pub fn converges(&self) -> bool {
+        matches!(
+            self,
+            Self::Apply | Self::Restart { .. } | Self::Replace { .. } | Self::Drill { .. }
+        )
+    }
+
+    /// True if the operation does one job, and ignores the differences from the stack.
+    pub fn is_task(&self) -> bool {
+        !self.converges() && self.purpose() != PlanPurpose::Destroy
+    }
+
+    /// False if the operation works whatever has happened to the clusters.
+    pub fn uses_clusters(&self) -> bool {
+        !matches!(self, Self::Backup { request, .. } if request.only_uses_repository())
+    }
+
     pub fn purpose(&self) -> PlanPurpose {
         match self {
             Self::Destroy | Self::EndDrill { .. } => PlanPurpose::Destroy,
@@ -145,10 +163,27 @@ impl Operation {
     }
 
     /// Returns the part of the stack that the operation is limited to, if its arguments name one.
-    pub fn selection(&self) -> Option<Selection> {
+    pub fn selection(&self, stack: &Stack) -> Option<Selection> {
+        let named = |name: &String| Address::ObjectOwner(ResourceAddress::cluster(name));
         let targets = match self {
             Self::Restart { targets, .. } => targets.clone(),
             Self::Replace { pool, .. } => vec![Address::ObjectOwner(pool.clone())],
+            Self::Maintenance {
+                task: Maintenance::Stop(names) | Maintenance::Start(names),
+                ..
+            } => names.iter().map(named).collect(),
+            Self::Backup { request: BackupRequest::Restore { cluster, .. }, .. } => {
+                vec![named(cluster)]
+            }
+            Self::Backup {
+                request: BackupRequest::Create(names) | BackupRequest::CreateInTurn(names),
+                ..
+            } => {
+                let backups = names.iter().filter_map(|name| stack.backups.get(name));
+                backups
+                    .map(|backup| Address::ObjectOwner(stack.cluster_address(&backup.cluster)))
+                    .collect()
+            }
             _ => return None,
         };
         Some(Selection { targets, ..Selection::default() })

@@ -1,6 +1,8 @@
 //! Partial plans. `--target` keeps the selected steps and their dependencies, and `--exclude` drops
 //! the selected steps and their dependents. The remaining steps keep their order.
 
+pub mod destroy;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
@@ -9,11 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use super::graph::StepGraph;
 use super::rule::Rule;
-use super::step::{Action, Step, StepId, Until};
+use super::step::{Action, Step, StepId, StepName, Until};
 use super::{Change, ChangeOperation, Plan, Refusal};
 use crate::backup::contents::BackupLookup;
 use crate::k8s::object::{Kind, ObjectKey};
-use crate::names::{self, NameIndex};
+use crate::names::{self};
 use crate::stack::addresses::{ResourceAddress, module_address};
 use crate::stack::nearest::nearest;
 
@@ -167,66 +169,6 @@ pub struct UnknownAddress {
     pub near: Vec<String>,
 }
 
-/// The error for destroying a pool or a member's data without the rest of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{flag} {part} selects part of {cluster}, but a cluster can only be destroyed as a whole. \
-     {instead}. To destroy the whole cluster, select {cluster}"
-)]
-pub struct PartialDestroyError {
-    pub flag: &'static str,
-    /// The address of the pool, PVC or volume.
-    pub part: String,
-    pub cluster: String,
-    /// The text that explains why only a whole cluster can be destroyed, and what to do instead.
-    pub instead: String,
-}
-
-impl PartialDestroyError {
-    fn new(flag: &'static str, part: &Address, cluster: &str, instead: String) -> Self {
-        let cluster = ResourceAddress::cluster(cluster).to_string();
-        Self { flag, part: part.to_string(), cluster, instead }
-    }
-}
-
-/// Returns the cluster that owns a pool, PVC or volume, if the addresses in `named` select only
-/// some of its pools or PVCs.
-fn partly_selected_cluster<'a>(
-    address: &'a Address,
-    named: &[Address],
-    owners: &'a ObjectOwners,
-) -> Option<&'a String> {
-    let is_data =
-        |key: &ObjectKey| matches!(key.kind, Kind::PersistentVolumeClaim | Kind::PersistentVolume);
-    let (cluster, is_same_kind): (&String, fn(&ObjectKey) -> bool) = match address {
-        Address::ObjectOwner(ResourceAddress::Pool(cluster, _)) => (cluster, |_| true),
-        Address::Object(key) if is_data(key) => {
-            (owners.get(key)?.cluster.as_ref()?, |key| key.kind == Kind::PersistentVolumeClaim)
-        }
-        _ => return None,
-    };
-    let is_unselected = |(key, owner): (&ObjectKey, &ObjectOwner)| {
-        let is_of = owner.cluster.as_ref() == Some(cluster) && owner.pool.is_some();
-        is_of && is_same_kind(key) && !named.iter().any(|address| address.matches(key, owner))
-    };
-    owners.iter().any(is_unselected).then_some(cluster)
-}
-
-/// Explains why a part of a cluster cannot be destroyed alone, and suggests an alternative.
-fn instead(part: &Address, names: &NameIndex) -> String {
-    let Address::Object(claim) = part else {
-        return "Stopping only this pool would cause data loss.\nTo remove the pool, delete it \
-                from the stack and apply, which first moves its data to the other members"
-            .to_owned();
-    };
-    let member = names.member_of_claim(claim).unwrap_or("MEMBER");
-    format!(
-        "All members would stop, and the database would then wait for the member that had this \
-         data.\nIf that member has failed, run `tsinfra replace STACK {member}`. To scale in, \
-         lower `nodes`"
-    )
-}
-
 const MAX_SUGGESTIONS: usize = 6;
 
 fn format_suggestions(near: &[String]) -> String {
@@ -263,57 +205,6 @@ impl Selection {
             }
             None => Ok(()),
         }
-    }
-
-    /// Returns an untargeted cluster that uses the tier of `target`, if `target` is a volume that
-    /// no cluster owns. Destroying the volume would stop that cluster, although the cluster never
-    /// used it.
-    fn cluster_using_tier_of<'a>(
-        &self,
-        target: &Address,
-        owners: &'a ObjectOwners,
-    ) -> Option<&'a String> {
-        let Address::Object(volume) = target else { return None };
-        let owner = owners.get(volume).filter(|_| volume.kind == Kind::PersistentVolume)?;
-        let tier = owner.tier.as_ref().filter(|_| owner.cluster.is_none())?;
-        let runs = |cluster: &&String| {
-            owners.iter().any(|(key, owner)| {
-                let is_cluster_set =
-                    key.kind == Kind::StatefulSet && owner.cluster.as_ref() == Some(cluster);
-                is_cluster_set && !self.targets.iter().any(|target| target.matches(key, owner))
-            })
-        };
-        let of_tier = owners.iter().filter(|(key, owner)| {
-            key.kind == Kind::PersistentVolumeClaim && owner.tier.as_ref() == Some(tier)
-        });
-        of_tier.filter_map(|(_, owner)| owner.cluster.as_ref()).find(runs)
-    }
-
-    /// Rejects a destroy that targets a pool or a member's data but leaves the rest of the cluster.
-    pub fn check_destroy(
-        &self,
-        owners: &ObjectOwners,
-        names: &NameIndex,
-        flag: &'static str,
-    ) -> Result<(), PartialDestroyError> {
-        const COULD_BIND_VOLUME: &str = "The cluster could still bind this volume, so its members \
-                                         would be stopped.\nTo remove only the volume, delete it \
-                                         from its tier in the stack and apply";
-        for target in &self.targets {
-            let user = self
-                .cluster_using_tier_of(target, owners)
-                .map(|cluster| (cluster, COULD_BIND_VOLUME.to_owned()));
-            let partly_selected = || {
-                Some((
-                    partly_selected_cluster(target, &self.targets, owners)?,
-                    instead(target, names),
-                ))
-            };
-            if let Some((cluster, instead)) = user.or_else(partly_selected) {
-                return Err(PartialDestroyError::new(flag, target, cluster, instead));
-            }
-        }
-        Ok(())
     }
 
     /// Reduces a plan to the selection. Targets keep the matching steps, their transitive
@@ -361,10 +252,26 @@ impl Selection {
         (self.targets.is_empty() || named(&self.targets)) && !named(&self.excludes)
     }
 
+    /// Returns the current names of the clusters of which the selection includes a pool or a member.
+    pub fn clusters<'a>(&self, owners: &'a ObjectOwners) -> BTreeSet<&'a str> {
+        let members = owners.iter().filter(|(key, _)| {
+            matches!(key.kind, Kind::StatefulSet | Kind::Pod | Kind::PersistentVolumeClaim)
+        });
+        let selected = members.filter(|(key, _)| self.selects(key, owners));
+        selected.filter_map(|(_, owner)| owner.cluster.as_deref()).collect()
+    }
+
     fn selected_steps(&self, plan: &Plan, owners: &ObjectOwners) -> BTreeSet<StepId> {
         let (steps, names) = (&plan.steps, &plan.inventory.pools);
         let is_of = |addresses: &[Address], step: &Step| {
-            objects_of_step(step, owners).iter().any(|key| matches_any(addresses, key, owners))
+            let cluster = step
+                .database()
+                .map(|name| Address::ObjectOwner(ResourceAddress::cluster(&plan.called(name))));
+            cluster.is_some_and(|cluster| {
+                addresses.iter().any(|address| address.covers(&cluster, owners))
+            }) || objects_of_step(step, owners)
+                .iter()
+                .any(|key| matches_any(addresses, key, owners))
         };
         // A member's volumes are only useful together, so excluding one PVC also keeps the others.
         let is_excluded = |step: &Step| {
@@ -385,6 +292,14 @@ impl Selection {
             // Excluded steps do not pull in their dependencies.
             kept.retain(|id| is_of(&self.targets, &steps[id]));
             kept = graph.with_dependencies(&kept);
+            // The lock and the state are in the namespace.
+            let namespace = StepId::from(StepName::Create(&ObjectKey::cluster_scoped(
+                Kind::Namespace,
+                &plan.namespace,
+            )));
+            if !kept.is_empty() && steps.contains_key(&namespace) && !dropped.contains(&namespace) {
+                kept.insert(namespace);
+            }
             // Waits write nothing, so keep those that confirm the kept steps.
             extend_to_fixed_point(&mut kept, |kept| {
                 let waits = steps.iter().filter(|(id, step)| {

@@ -116,6 +116,22 @@ impl Step {
         step
     }
 
+    /// Returns the original name of the cluster whose database the step uses or waits for. Any other
+    /// step belongs to the cluster of its object, or else to the stack.
+    pub fn database(&self) -> Option<&str> {
+        match (&self.action, &self.until) {
+            (Action::Backup(action), _) => Some(&action.database.cluster),
+            (Action::Execute { database, .. }, _) => Some(&database.cluster),
+            (
+                _,
+                Until::Database { cluster, .. }
+                | Until::Joined { cluster, .. }
+                | Until::MemberRemoved { cluster, .. },
+            ) => Some(cluster),
+            _ => None,
+        }
+    }
+
     /// True if the step only waits, or only annotates PVCs with their members' IDs. Such a step
     /// needs no approval.
     pub fn is_passive(&self) -> bool {

@@ -40,9 +40,8 @@ pub struct PlanDraft {
     pub missing: Vec<String>,
     /// See [`Plan::conclusions`].
     pub conclusions: Vec<String>,
-    /// True if the draft has every step that applies or destroys the stack, so that a selection can
-    /// reduce it. Other drafts have a single task, and ignore the other differences from the stack.
-    pub covers_stack: bool,
+    /// See [`Plan::recovering`].
+    pub recovering: BTreeSet<String>,
     /// The state to save, if the operation changes more of it than its steps show.
     pub inventory: Option<Inventory>,
     /// See [`Plan::is_state_outdated`].
@@ -55,11 +54,6 @@ pub struct PlanDraft {
 impl PlanDraft {
     pub fn new(input: &PlanInput<'_>) -> Self {
         Self { steps: DraftSteps::new(input.stack.names.clone()), ..Self::default() }
-    }
-
-    /// True if the draft brings the whole stack to its declared state.
-    pub fn converges(&self, input: &PlanInput<'_>) -> bool {
-        self.covers_stack && input.purpose() == PlanPurpose::Apply
     }
 
     /// Adds a step that sends a statement to a cluster's database. `name` must be unique within the
@@ -143,6 +137,7 @@ impl PlanDraft {
             missing: self.missing,
             conclusions: self.conclusions,
             follow_up: self.findings.has_follow_up.then(FollowUp::default),
+            recovering: self.recovering,
             upgrades: Vec::new(),
             expiring_backups: BTreeMap::new(),
             inventory,

@@ -4,10 +4,11 @@
 
 mod maintenance;
 pub mod operation;
+mod pool_order;
+pub mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::cluster::Role;
 use tsinfra_model::inventory::history::CommandKind;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::ChangeOperation;
@@ -26,9 +27,10 @@ use crate::planner::facts::databases::versions::{
     ALL_POOLS, incompatible_versions, needs_full_restart,
 };
 use crate::planner::facts::membership::departures::ShrinkingPool;
-use crate::planner::facts::membership::{members, orphans, quorum, retired_pools, seed};
-use crate::planner::facts::objects::differences::any_restarts_members;
+use crate::planner::facts::membership::stage::ClusterStage;
+use crate::planner::facts::membership::{members, retired_pools, seed};
 use crate::planner::facts::objects::nodes;
+use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{replication, versions};
 use crate::planner::rules::membership::rollout;
@@ -103,9 +105,9 @@ fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 }
 
 /// Adds the steps that protect those of any operation, and orders them first.
-pub fn safeguards(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+pub fn safeguards(input: &PlanInput<'_>, plan: &mut PlanDraft, scope: &PlanScope<'_>) {
     // With `before_risky_steps`, a cluster's backup precedes every change to the cluster.
-    for SafetyBackup { last_step, changes } in safeguard::steps(input, plan) {
+    for SafetyBackup { last_step, changes } in safeguard::steps(input, plan, scope) {
         plan.steps.order_after(changes, [last_step]);
     }
     // A backup waits for the replicas too, so stalls are cleared even before the backup.
@@ -182,7 +184,7 @@ fn clear_stall(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMod
     }
     let is_repair =
         matches!(input.operation, Operation::Repair { .. } | Operation::FinishReplacement);
-    if (!waiting.is_empty() || is_repair || plan.converges(input))
+    if (!waiting.is_empty() || is_repair || input.operation.converges())
         && let Some(clearing) = clear_stall::steps(input, plan, cluster)
     {
         plan.steps.order_after(waiting, clearing.last().cloned());
@@ -329,7 +331,8 @@ fn finish_interrupted(
         let shared = shared_idle_wait(input, cluster.name, restarts[index + 1..].iter());
         plan.steps.reserve(reserved.iter().cloned().chain(shared).collect());
         let earlier = restarts[..index].iter().filter(|other| other.can_run());
-        let peers = earlier.filter(|other| are_peers(cluster, restart.pool, other.pool));
+        let peers =
+            earlier.filter(|other| pool_order::are_peers(cluster, restart.pool, other.pool));
         let ready = peers.map(|peer| ready_id(&peer.pool.stateful_set).if_planned());
         restart.steps(input, plan, ready.chain([login_id(cluster.name)]).collect());
     }
@@ -339,8 +342,7 @@ fn finish_interrupted(
     join::wait_for_missing_members(input, plan, cluster);
 }
 
-/// Plans the changes to a cluster's pools, control pools first. Other pools may start in parallel,
-/// but restart one at a time, because all storage pools share one quorum.
+/// Plans the changes to a cluster's pools, in the order of [`pool_order`].
 fn change_pools(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -348,69 +350,24 @@ fn change_pools(
     reserved: &BTreeSet<StepId>,
     can_empty: bool,
 ) {
-    // An unchanged pool may still be recovering from an interrupted restart. Its quorum peers wait
-    // for it, and it waits for none of them. The same applies to a pool with orphaned pods. A pool
-    // that lacks members precedes all others.
-    let lacking = cluster
-        .pools
-        .iter()
-        .filter(|pool| !quorum::members_to_restore(input, cluster.name, pool).is_empty());
-    let lacking: BTreeSet<&ObjectKey> = lacking.map(|pool| &pool.stateful_set).collect();
-    let lacks_members = |pool: &PoolModel<'_>| lacking.contains(&pool.stateful_set);
-    let is_unstable = |pool: &&PoolModel<'_>| {
-        !is_touched(input, plan, pool) && !members::is_rolled_out(input, pool)
-            || orphans::has_any(input, pool)
-            || lacks_members(pool)
-    };
-    let recovering: Vec<&PoolModel<'_>> = cluster.pools.iter().filter(is_unstable).collect();
-    let is_recovering = |pool: &PoolModel<'_>| {
-        recovering.iter().any(|other| other.stateful_set == pool.stateful_set)
-    };
-    let at_once = needs_full_restart(input, cluster.name);
-    let pools = members::pools_in_change_order(input, cluster);
+    let stage = ClusterStage::of(input, cluster);
+    let turns = pool_order::turns(input, &plan.changes, cluster);
+    let pools = Vec::from_iter(turns.iter().map(|turn| turn.pool));
     let operations: Vec<PoolOperation<'_>> =
         pools.iter().map(|pool| PoolOperation::choose(input, plan, cluster, pool)).collect();
-    let mut before: Vec<&PoolModel<'_>> = Vec::new();
-    for (index, pool) in pools.iter().copied().enumerate() {
-        let restarts = has_operation(plan, pool, ChangeOperation::Update)
-            || members::is_restart_requested(input, pool);
-        let is_recreated = has_operation(plan, pool, ChangeOperation::Replace);
-        let earlier = before.iter().filter(|other| {
-            let is_later = is_recovering(pool)
-                && (lacks_members(pool) || !orphans::has_any(input, other))
-                && !(lacks_members(pool) && lacks_members(other));
-            // Running control members restart only when every region has a leader, which may need
-            // these members.
-            let is_needed_first = other.role == Role::Control
-                && members::has_stopped_members(pool)
-                && has_operation(plan, pool, ChangeOperation::Create);
-            !(is_later && are_peers(cluster, pool, other) || is_needed_first)
-        });
-        let restarts_pods = plan
-            .changes
-            .get(&pool.stateful_set)
-            .is_some_and(|change| any_restarts_members(input, &pool.stateful_set, &change.fields));
-        let awaited = recovering.iter().filter(|other| {
-            let must_wait = lacks_members(other) && !members::is_rolled_out(input, pool);
-            (restarts || is_recreated && restarts_pods || must_wait)
-                && !lacks_members(pool)
-                && are_peers(cluster, pool, other)
-        });
-        // A scale-in follows all other changes and statements, so that its data can move to the new
-        // members.
-        let shrinks = members::shrinks(input, pool);
-        let changed =
-            pools[..index].iter().filter(|other| shrinks && is_touched(input, plan, other));
+    for (index, turn) in turns.iter().enumerate() {
+        let pool = turn.pool;
         let mut after = after_namespace(&pool.stateful_set);
         after.extend([login_id(cluster.name), split_id(cluster.name)]);
-        if shrinks {
+        if members::shrinks(input, pool) {
             after.extend(waits::last_statements(plan, cluster.name));
         }
         // No pod may start with the previous certificates.
         let secrets = pool.dependencies.iter().filter(|key| key.kind == Kind::Secret);
         after.extend(secrets.flat_map(after_reconcile));
-        if !at_once {
-            after.extend(earlier.chain(awaited).chain(changed).flat_map(|other| join_steps(other)));
+        let awaited = turns.iter().filter(|other| turn.waits_for(other, cluster, stage));
+        after.extend(awaited.flat_map(|other| join_steps(other.pool)));
+        if stage != ClusterStage::FullRestart {
             // Members cannot start without their Services, Secrets and volumes.
             after.extend(pool.dependencies.iter().flat_map(after_reconcile));
             let tiers = pool.tiers.iter().map(|tier| StepId::from(StepName::Volumes(tier)));
@@ -427,11 +384,8 @@ fn change_pools(
         reserved.extend(impossible_waits(input, cluster, shrinking));
         plan.steps.reserve(reserved);
         operations[index].steps(input, plan, cluster, pool, after, can_empty);
-        if pool.role == Role::Control || restarts || is_recreated || orphans::has_any(input, pool) {
-            before.push(pool);
-        }
     }
-    if at_once {
+    if stage == ClusterStage::FullRestart {
         // After a full restart, no pool is reported as running without the others.
         let ready = pools.iter().map(|pool| ready_id(&pool.stateful_set).if_planned());
         plan.steps.order_after(pools.iter().map(|pool| join_id(cluster.name, &pool.name)), ready);
@@ -444,11 +398,6 @@ fn is_touched(input: &PlanInput<'_>, plan: &PlanDraft, pool: &PoolModel<'_>) -> 
 
 fn has_operation(plan: &PlanDraft, pool: &PoolModel<'_>, operation: ChangeOperation) -> bool {
     plan.changes.get(&pool.stateful_set).is_some_and(|change| change.operation == operation)
-}
-
-fn are_peers(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>, other: &PoolModel<'_>) -> bool {
-    pool.stateful_set != other.stateful_set
-        && cluster.quorum_peers(pool).any(|peer| peer.stateful_set == other.stateful_set)
 }
 
 /// Plans the start of a new or stopped cluster. The seed pool starts first, and the other pools

@@ -292,11 +292,12 @@ pub(super) fn has_acted(plan: &Plan, outcome: &ApplyOutcome) -> bool {
                 | StepOutcome::ClusterIdMismatch(_)
         )
     };
-    plan.steps.iter().any(|(id, step)| {
-        let was_attempted =
-            outcome.done.contains(id) || outcome.failed.get(id).is_some_and(may_have_acted);
-        was_attempted && !matches!(step.action, Action::Await)
-    })
+    outcome.has_written
+        || plan.steps.iter().any(|(id, step)| {
+            let was_attempted =
+                outcome.done.contains(id) || outcome.failed.get(id).is_some_and(may_have_acted);
+            was_attempted && !matches!(step.action, Action::Await)
+        })
 }
 
 pub(super) fn is_stale(outcome: &ApplyOutcome) -> bool {

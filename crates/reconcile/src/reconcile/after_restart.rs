@@ -1,6 +1,7 @@
 //! Moves replicas off compute members after a restart. IoTDB can place new regions on a stopped
 //! compute member, which rejects their writes once it is back.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use db_engine::cluster::Role;
@@ -8,7 +9,9 @@ use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::effect::Risk;
 use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::selection::Address;
 use tsinfra_model::plan::step::Action;
+use tsinfra_planning::model::pool::PoolModel;
 use tsinfra_planning::survey::{self, PlanError};
 
 use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler};
@@ -21,7 +24,7 @@ impl Reconciler<'_> {
         request: &ReconcileRequest<'_>,
         restart: Plan,
     ) -> (Plan, ReconcileEnd) {
-        match self.plan_if_compute_holds_replicas(request).await {
+        match self.plan_if_compute_holds_replicas(request, &restart).await {
             Ok(None) => {}
             Ok(Some(plan)) if only_moves_replicas(&plan) && !self.stop.load(Ordering::Relaxed) => {
                 (self.on_event)(ReconcileEvent::FollowUp);
@@ -38,6 +41,7 @@ impl Reconciler<'_> {
     async fn plan_if_compute_holds_replicas(
         &self,
         request: &ReconcileRequest<'_>,
+        restart: &Plan,
     ) -> Result<Option<Plan>, PlanError> {
         let stack = request.planning.stack;
         let mut declared = stack.clusters.values().flat_map(|cluster| cluster.pools.values());
@@ -45,16 +49,27 @@ impl Reconciler<'_> {
             return Ok(None);
         }
         let survey = survey::observe(self.world, stack, |_| ()).await?;
-        let holds_replicas = survey
-            .model()
-            .pools()
-            .filter(|pool| pool.role == Role::Compute)
-            .flat_map(|pool| &pool.members)
-            .any(|member| matches!(member.condition(), MemberCondition::ReadOnly { .. }));
-        if !holds_replicas {
+        let restarted =
+            BTreeSet::from_iter(restart.steps.values().filter_map(|step| step.action.object()));
+        let model = survey.model();
+        let holds_replicas = |pool: &&PoolModel<'_>| {
+            pool.role == Role::Compute
+                && pool.members.iter().any(|member| {
+                    restarted.contains(&member.key)
+                        && matches!(member.condition(), MemberCondition::ReadOnly { .. })
+                })
+        };
+        let mut moves = request.with_operation(Operation::Apply);
+        for pool in model.pools().filter(holds_replicas) {
+            moves
+                .selection
+                .targets
+                .push(Address::ObjectOwner(survey.stack.cluster_address(&pool.cluster.name)));
+        }
+        if moves.selection.is_all() {
             return Ok(None);
         }
-        request.with_operation(Operation::Apply).plan(self.world).await.map(Some)
+        moves.plan(self.world).await.map(Some)
     }
 }
 

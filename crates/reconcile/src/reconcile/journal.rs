@@ -91,9 +91,10 @@ impl<'a> RunJournal<'a> {
                 (RunResult::Postponed, "RunPostponed")
             }
             ReconcileEnd::Postponed(_) => (RunResult::Postponed, "RunPostponed"),
-            ReconcileEnd::Halted(_) | ReconcileEnd::Refused | ReconcileEnd::NotAllowed(_) => {
-                (RunResult::Failed, "RunFailed")
-            }
+            ReconcileEnd::Halted(_)
+            | ReconcileEnd::Unfinished
+            | ReconcileEnd::Refused
+            | ReconcileEnd::NotAllowed(_) => (RunResult::Failed, "RunFailed"),
         };
         self.entry.replace_with(|entry| RunEntry {
             result,

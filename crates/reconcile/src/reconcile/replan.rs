@@ -34,6 +34,8 @@ enum ReplanError {
     /// Holds the first thing that only the new plan does, starting with a verb.
     #[error("the new plan goes beyond what you approved: it {0}")]
     Unapproved(String),
+    #[error("the new plan cannot finish the request until the cluster has recovered")]
+    Incomplete,
     #[error("the new plan is refused: {}: {}", .0.address, .0.reason)]
     Refused(Box<Refusal>),
 }
@@ -60,6 +62,7 @@ impl ResumableApply<'_> {
         mut on_replan: impl FnMut(ReplanEvent<'_>),
     ) -> (Plan, ApplyOutcome) {
         let (mut plan, mut replans, mut outputs) = (self.approved.clone(), 0, BTreeMap::new());
+        let mut has_written = false;
         loop {
             let events = |event: &StepEvent| on_event(&plan, event);
             let running = apply::run_supervised(
@@ -72,6 +75,8 @@ impl ResumableApply<'_> {
                 &mut on_lock_event,
             );
             let mut outcome = running.await;
+            has_written |= outcome.has_written;
+            outcome.has_written = has_written;
             outputs.append(&mut outcome.outputs);
             outcome.outputs.clone_from(&outputs);
             let stopped = self.stop.load(Ordering::Relaxed) || replans == REPLANS_MAX;
@@ -132,6 +137,13 @@ impl ResumableApply<'_> {
             let mut plan = plan.with_invocation(self.approved.called.clone());
             plan.basis.stack_file.clone_from(&self.approved.basis.stack_file);
             let Some(blocked) = plan.refusals.first() else {
+                // Only some commands plan again after a plan that announced no follow-up.
+                if plan.follow_up.is_some()
+                    && self.approved.follow_up.is_none()
+                    && !request.operation.has_follow_ups()
+                {
+                    return Err(ReplanError::Incomplete);
+                }
                 return match plan.first_unapproved(self.approved) {
                     None => Ok(plan),
                     Some(new) => Err(ReplanError::Unapproved(new)),

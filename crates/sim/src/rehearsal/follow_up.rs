@@ -15,6 +15,9 @@ use tsinfra_reconcile::reconcile::{
 
 use crate::rehearsal::forecast;
 
+/// The most steps that an estimate runs. Each step reads the whole database, so their cost is quadratic.
+const SIMULATED_STEPS_MAX: usize = 200;
+
 pub struct SimulatedFollowUps;
 
 #[async_trait::async_trait(?Send)]
@@ -35,12 +38,16 @@ impl FollowUpEstimator for SimulatedFollowUps {
     }
 }
 
-/// Returns the follow-up plans, or `None` if the copy does not behave like the cluster.
+/// Returns the follow-up plans, or `None` if the copy does not behave like the cluster, or if the
+/// plans are too large.
 async fn simulate(
     world: &dyn World,
     request: &ReconcileRequest<'_>,
     first: &Plan,
 ) -> Option<Vec<Plan>> {
+    if first.steps.len() > SIMULATED_STEPS_MAX {
+        return None;
+    }
     let stack = request.planning.stack;
     let observed = forecast::observe(world, stack, &request.planning.operation).await.ok()?;
     let copy = forecast::simulated_copy(&observed, stack, first).await.ok()?;
@@ -48,7 +55,9 @@ async fn simulate(
     let approve = |plan: &Plan| {
         let is_expected = !plans.borrow().is_empty() || writes(plan).eq(writes(first));
         plans.borrow_mut().push(plan.clone());
-        is_expected
+        // The last plan's impact is known without running it.
+        let steps: usize = plans.borrow().iter().map(|plan: &Plan| plan.steps.len()).sum();
+        is_expected && plan.follow_up.is_some() && steps <= SIMULATED_STEPS_MAX
     };
     let reconciler = Reconciler {
         world: &copy,
@@ -62,7 +71,10 @@ async fn simulate(
         on_event: &|_| (),
     };
     let (_, end) = Box::pin(reconciler.run(request)).await.ok()?;
-    (end == ReconcileEnd::Complete).then(|| plans.take().into_iter().skip(1).collect())
+    let later = Vec::from_iter(plans.take().into_iter().skip(1));
+    let has_last_plan =
+        end == ReconcileEnd::Declined && later.last().is_some_and(|plan| plan.follow_up.is_none());
+    (has_last_plan || end == ReconcileEnd::Complete).then_some(later)
 }
 
 fn writes(plan: &Plan) -> impl Iterator<Item = &StepId> {

@@ -14,6 +14,7 @@ use super::vgroups::{SimulatedVnode, Vgroup, VgroupEvent, VnodeMove, VnodeStage}
 use super::{TdengineSim, endpoint};
 use crate::cluster::Durability;
 use crate::engine::{Login, MemberState, ObservedDatabase, Topology, TopologyMember};
+use crate::placement::replica_map::ReplicaMap;
 
 /// The assumed duration of an observed transaction whose details are unknown. Most recorded
 /// transactions took this long.
@@ -25,6 +26,20 @@ const PREVIOUS_PASSWORD: &str = "the previous one";
 const NO_DNODE: i64 = 0;
 
 impl TdengineSim {
+    /// Gives the adopted vgroups their observed sizes and databases.
+    pub(super) fn adopt_sizes(&mut self, observed: &ReplicaMap) {
+        let Some(cluster) = self.clusters.first_mut() else { return };
+        let layout = &observed.layout;
+        for (index, id) in layout.groups().zip(&observed.groups) {
+            let Some(vgroup) = Arc::make_mut(&mut cluster.vgroups).get_mut(id) else { continue };
+            vgroup.database.clone_from(&observed.databases[layout.group(index).database as usize]);
+            if observed.has_sizes {
+                vgroup.bytes =
+                    layout.all_bytes()[layout.replicas(index)].iter().copied().max().unwrap_or(0);
+            }
+        }
+    }
+
     /// Adopts the state of an observed, long-running cluster: its ID, its member and mnode IDs, and
     /// each member's vnode count. Removals that were in progress restart at `now_ms`.
     ///

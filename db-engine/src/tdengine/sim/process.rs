@@ -7,6 +7,7 @@ use super::{DnodeProcess as Dnode, Entrypoint, TdengineBootstrap, TdengineSim};
 use crate::backup::fingerprint::fnv1a;
 use crate::census::Census;
 use crate::engine::{StopDelay, Topology};
+use crate::placement::replica_map::ReplicaMap;
 use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
 use crate::statement::{Answer, Statement};
@@ -47,6 +48,10 @@ impl TdengineSim {
 impl Simulation for TdengineSim {
     fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {
         Self::adopt_topology(self, observed, now_ms);
+    }
+
+    fn adopt_replicas(&mut self, observed: &ReplicaMap) {
+        self.adopt_sizes(observed);
     }
 
     fn member_up(&mut self, process: &DatabaseProcess, now_ms: u64) {

@@ -8,6 +8,7 @@ pub mod destinations;
 pub mod durations;
 pub mod retired_pools;
 pub mod seed;
+pub mod stage;
 pub mod quorum;
 pub mod forced_removal;
 pub mod dead_member;

@@ -6,3 +6,4 @@ pub mod recreation;
 pub mod differences;
 pub mod nodes;
 pub mod parts;
+pub mod scope;

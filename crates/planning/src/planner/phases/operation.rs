@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use tsinfra_model::plan::PlanPurpose;
 use tsinfra_model::plan::drift::state_updates;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
@@ -13,22 +12,20 @@ use crate::planner::input::PlanInput;
 use crate::planner::phases::{apply, maintenance};
 use crate::planner::rules::databases::{certificates, database_identity};
 use crate::planner::rules::membership::shape;
-use crate::planner::rules::objects::{changes, drift, renamed};
+use crate::planner::rules::objects::{changes, drift};
 use crate::planner::rules::storage::interrupted_destroy;
 use crate::planner::steps::backup::{commands, wipe_scratch};
-use crate::planner::steps::databases::{repair_replicas, unblock_database};
-use crate::planner::steps::ownership::{adopt, forget, take_over};
+use crate::planner::steps::databases::repair_replicas;
+use crate::planner::steps::ownership::{adopt, forget};
 use crate::planner::steps::repairs;
-use crate::planner::steps::storage::{
-    expand_storage, helper_job, label_claims, rebind, unprovisioned,
-};
+use crate::planner::steps::storage::{expand_storage, helper_job, label_claims};
 use crate::planner::steps::teardown::delete_objects;
 use crate::planner::{rules, state};
 
-/// Adds the steps of the requested operation, or of the work that must precede it.
+/// Adds the steps of the requested operation.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) {
-    if has_prerequisite(input, plan, selection) {
-        return;
+    if input.operation.uses_clusters() {
+        plan.findings.merge(shape::check_identity(input));
     }
     match input.operation {
         Operation::Apply
@@ -52,33 +49,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     }
 }
 
-/// Plans or refuses what must happen before the operation can be planned. Returns false if nothing
-/// must.
-fn has_prerequisite(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) -> bool {
-    if plan.findings.merge_refused(renamed::check_copied(input)) {
-        return true;
-    }
-    if matches!(input.operation, Operation::Backup { request, .. } if request.only_uses_repository())
-    {
-        return false;
-    }
-    if take_over::steps(input, plan, selection) {
-        return true;
-    }
-    plan.findings.merge(shape::check_identity(input));
-    if input.purpose() == PlanPurpose::Apply && rebind::steps(input, plan, selection) {
-        return true;
-    }
-    *input.operation == Operation::Apply && unprovisioned::steps(input, plan, selection)
-}
-
 fn converge(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    // Nothing else can be evaluated while a database is unresponsive.
-    if unblock_database::steps(input, plan) {
-        return;
-    }
     let (changes, found) = rules::before_steps(input);
-    plan.covers_stack = true;
     plan.renewals = repairs::renewals(input, &changes);
     plan.changes.extend(changes);
     plan.findings.merge(found);
@@ -86,7 +58,6 @@ fn converge(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 }
 
 fn destroy(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    plan.covers_stack = true;
     plan.findings.merge(drift::report(input, Changes::new()).1);
     delete_objects::destroy_stack(input, plan);
     plan.findings.merge(interrupted_destroy::warn_partial_retention(input, &plan.changes));
@@ -97,7 +68,6 @@ fn destroy(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 /// Wipes the local volumes of a drill's temporary stack, once a destroy has deleted its members.
 fn end_drill(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let Some(jobs) = wipe_scratch::steps(input, plan) else { return destroy(input, plan) };
-    plan.covers_stack = true;
     helper_job::delete_leftovers(input, plan, &jobs);
 }
 

@@ -11,7 +11,7 @@ use tsinfra_model::observed::LiveObject;
 use crate::desired::{DesiredCluster, DesiredPool};
 use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
-use crate::planner::facts::membership::orphans;
+use crate::planner::facts::membership::stage::ClusterStage;
 use crate::planner::input::PlanInput;
 
 /// Returns the pods that the database does not report as running, in a pool and in the pools that
@@ -25,34 +25,12 @@ pub fn not_running(cluster: &ClusterModel<'_>, pool: &DesiredPool) -> Option<BTr
     Some(addresses.filter(is_down).map(|address| host(address).to_owned()).collect())
 }
 
-/// Returns the pod names of a pool's members that are down only because their StatefulSet was
-/// deleted or manually scaled down. Every plan restores them.
-pub fn members_to_restore(
-    input: &PlanInput<'_>,
-    cluster: &str,
-    pool: &DesiredPool,
-) -> BTreeSet<String> {
-    let Some(topology) = input.observed.topology(cluster) else { return BTreeSet::new() };
-    let live = input.observed.objects.get(&pool.stateful_set);
-    let replicas = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
-    let scaled_down = pool.addresses.iter().filter(|address| {
-        names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) >= replicas)
-    });
-    let is_down = |address: &&String| {
-        topology.members.get(*address).is_some_and(|member| !member.is_active())
-    };
-    scaled_down.filter(is_down).map(|address| host(address).to_owned()).collect()
-}
-
 /// True if no member is Ready in a pool or in the pools that share its quorum. A restart then
 /// causes no additional downtime, and may fix the members. The same holds if expired certificates
 /// have taken the database down.
 pub fn is_domain_down(input: &PlanInput<'_>, cluster: &DesiredCluster, pool: &DesiredPool) -> bool {
     if is_down_after_expiry(input, &cluster.database.cluster) {
         return true;
-    }
-    if cluster.quorum_peers(pool).any(|peer| orphans::has_any(input, peer)) {
-        return false;
     }
     let peers = cluster.quorum_peers(pool);
     let sets =
@@ -65,25 +43,22 @@ pub fn is_domain_down(input: &PlanInput<'_>, cluster: &DesiredCluster, pool: &De
 
 /// Returns the StatefulSets that share a quorum with `set` and must be fully Ready before `set`
 /// restarts. Omits `set` itself if it has unready members, because the restart is meant to fix
-/// them. Orphaned pods take the place of a StatefulSet that is re-created only afterwards.
+/// them.
 pub fn ready_before_restart(input: &PlanInput<'_>, set: &ObjectKey) -> Vec<ObjectKey> {
-    let Some((name, cluster, pool)) = input.desired.pool_of(set) else { return Vec::new() };
-    if is_domain_down(input, cluster, pool) {
+    let Some((cluster, pool)) = input.model.cluster_and_pool(set) else { return Vec::new() };
+    if ClusterStage::of(input, cluster) == ClusterStage::Restore
+        || is_domain_down(input, cluster, pool)
+    {
         return Vec::new();
     }
-    let is_changed_first = !members_to_restore(input, name, pool).is_empty();
-    let required = |peer: &DesiredPool| {
-        let key = &peer.stateful_set;
-        let orphaned = orphans::for_stateful_set(input, key);
-        match input.observed.objects.get(key) {
-            Some(live) if key == set && !not_ready(input, pool, live).is_empty() => Vec::new(),
-            None if is_changed_first || orphaned.is_empty() => {
-                orphaned.into_iter().map(|(pod, _)| pod.clone()).collect()
-            }
-            _ => vec![key.clone()],
-        }
+    let is_required = |key: &ObjectKey| {
+        input
+            .observed
+            .objects
+            .get(key)
+            .is_some_and(|live| key != set || not_ready(input, pool, live).is_empty())
     };
-    cluster.quorum_peers(pool).flat_map(required).collect()
+    cluster.quorum_peers(pool).map(|peer| peer.stateful_set.clone()).filter(is_required).collect()
 }
 
 /// Returns the names of a pool's pods that are missing or not Ready.

@@ -30,7 +30,8 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
         let (address, mut notes) = (&cluster.address, Vec::new());
         // A task reports only what concerns its own steps. `vacate` moves replicas, as an apply
         // does.
-        let reports_cluster = draft.converges(input) || input.operation.vacated_node().is_some();
+        let reports_cluster =
+            input.operation.converges() || input.operation.vacated_node().is_some();
         if reports_cluster {
             let warnings =
                 engine.warnings(&members::spec(input.stack, cluster.declared)).into_iter();

@@ -8,13 +8,14 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::observed::shutdown::Shutdown;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::plan::selection::{Address, ObjectOwners, Selection};
+use tsinfra_model::plan::selection::{Address, Selection};
 use tsinfra_model::plan::{Change, FieldChange, Plan, PlanPurpose, Refusal};
 use tsinfra_model::stack::addresses::ResourceAddress;
 
 use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::objects::parts;
+use crate::planner::facts::objects::scope::cluster_of;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::restarts::is_template_revision;
 
@@ -121,16 +122,5 @@ fn refusal(address: &ResourceAddress, is_requested: bool) -> Refusal {
         reason: reason.to_owned(),
         help,
         consents: Vec::new(),
-    }
-}
-
-/// The current name of the cluster that a refusal concerns.
-fn cluster_of(refusal: &Refusal, parts: &ObjectOwners) -> Option<String> {
-    match refusal.address.parse().ok()? {
-        Address::ObjectOwner(ResourceAddress::Cluster(name) | ResourceAddress::Pool(name, _)) => {
-            Some(name)
-        }
-        Address::Object(key) => parts.get(&key)?.cluster.clone(),
-        Address::ObjectOwner(ResourceAddress::Tier(_)) | Address::Module(_) => None,
     }
 }

@@ -16,6 +16,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::membership::dead_member::DeadMember;
+use crate::planner::facts::membership::stage::ClusterStage;
 use crate::planner::facts::membership::{members, orphans, quorum};
 use crate::planner::facts::objects::differences;
 use crate::planner::facts::storage::directories;
@@ -88,6 +89,9 @@ pub fn refuse_unsafe_restart(
     {
         return found;
     }
+    if ClusterStage::of(input, desired) == ClusterStage::Restore {
+        return found;
+    }
     let mut down = quorum::not_ready(input, pool, live);
     if let Some(not_running) = quorum::not_running(desired, pool) {
         down.extend(not_running);
@@ -97,11 +101,6 @@ pub fn refuse_unsafe_restart(
              still waits until the previous member is ready.",
             desired.address.name()
         ));
-    }
-    // If the plan itself recovers members of other pools, the first restart waits for them.
-    for peer in desired.quorum_peers(pool).filter(|peer| peer.stateful_set != pool.stateful_set) {
-        let recovering = quorum::members_to_restore(input, cluster, peer);
-        down.retain(|member| !recovering.contains(member));
     }
     let blocked = !down.is_empty()
         && !quorum::all_in_pool(pool, &down)

@@ -12,6 +12,7 @@ use crate::desired::pod::differences;
 use crate::model::upgrade::pod_version;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::objects::differences::{is_in_template, restarts_members};
+use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
@@ -121,6 +122,31 @@ pub fn refuse_rollout(input: &PlanInput<'_>, plan: &Plan) -> Option<Refusal> {
             help: "run `tsinfra apply STACK` first".to_owned(),
             consents: Vec::new(),
         })
+    })
+}
+
+/// Refuses a requested restart that neither this plan nor the next one would carry out.
+pub fn refuse_skipped_member(
+    input: &PlanInput<'_>,
+    plan: &Plan,
+    scope: &PlanScope<'_>,
+) -> Option<Refusal> {
+    let continues = plan.follow_up.is_some() && !plan.steps.is_empty();
+    if !input.operation.is_restart() || continues || !plan.refusals.is_empty() {
+        return None;
+    }
+    let mut members = scope.clusters(input).into_iter().flat_map(|cluster| cluster.members());
+    let skipped = members.find(|member| {
+        member.pod.is_some_and(|pod| input.operation.restarts(pod.uid()) && !pod.is_terminating())
+            && !plan.steps.contains_key(&delete_id(&member.key))
+    })?;
+    Some(Refusal {
+        address: skipped.key.to_string(),
+        rule: Rule::Quorum,
+        reason: "the member cannot restart safely until the database reports it as running"
+            .to_owned(),
+        help: "run `tsinfra status STACK` for the cause".to_owned(),
+        consents: Vec::new(),
     })
 }
 

@@ -115,39 +115,32 @@ pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findi
     found
 }
 
-/// Returns whether this plan creates a missing StatefulSet, without which the database may be
-/// unable to recover.
-fn restores_members(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
-    let has_data = input.observed.claims_of(&pool.stateful_set).next().is_some();
-    pool.live.is_none() && (pool.role == Role::Control || has_data)
+/// Leaves the restart of a pool's running members to the next plan. `once` is what must happen first.
+pub fn defer_restarts(pool: &PoolModel<'_>, members: usize, once: &str) -> Findings {
+    let mut found = Findings::default();
+    let members = count(members, pool.title);
+    let set = &pool.stateful_set;
+    found.defer_for(
+        [set],
+        format!("The next plan restarts {members} of `{}`, once {once}.", set.name),
+    );
+    found
 }
 
-/// Refuses to restart running members while the topology is unknown. If this plan restores missing
-/// members, or the control members are the ones to restart, defers the restart to the next plan
-/// instead.
+/// Refuses to restart running members while the topology is unknown. Control members only wait for
+/// the next plan if the members that serve the topology are still starting.
 pub fn defer_or_refuse(
-    input: &PlanInput<'_>,
-
     cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
     members: usize,
 ) -> Findings {
     let mut found = Findings::default();
-    let may_recover = cluster.pools.iter().any(|pool| restores_members(input, pool));
     let why = match cluster.outage {
-        Some(why) if !may_recover => format!(": {why}"),
-        _ if may_recover || pool.role == Role::Control => {
-            found.defer_for(
-                [&pool.stateful_set],
-                format!(
-                    "The next plan restarts {} of `{}`, once the database responds.",
-                    count(members, pool.title),
-                    pool.stateful_set.name
-                ),
-            );
-            return found;
+        Some(why) => format!(": {why}"),
+        None if pool.role == Role::Control => {
+            return defer_restarts(pool, members, "the database responds");
         }
-        _ => String::new(),
+        None => String::new(),
     };
     let reason =
         format!("cannot determine a safe restart order while the database does not respond{why}");

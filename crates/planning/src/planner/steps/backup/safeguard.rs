@@ -8,6 +8,7 @@ use tsinfra_model::plan::step::StepId;
 
 use super::create;
 use crate::planner::draft::PlanDraft;
+use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{backup_changes, backups};
 
@@ -27,7 +28,11 @@ pub struct SafetyBackup {
 }
 
 /// Adds the backups and the notes.
-pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Vec<SafetyBackup> {
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    scope: &PlanScope<'_>,
+) -> Vec<SafetyBackup> {
     let mut states =
         input.observed.inventory.iter().flat_map(|inventory| inventory.clusters.values());
     if input.stack.backups.is_empty() && states.all(|state| state.backups.is_empty()) {
@@ -38,7 +43,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Vec<SafetyBackup> {
         plan.findings.merge(backup_changes::check_removed(input, name, &steps.at_risk));
     }
     let mut planned: Vec<SafetyBackup> = Vec::new();
-    for backup in input.stack.backups.values() {
+    // Backups run one at a time. None of a selected cluster may wait for that of another cluster.
+    let mut declared = Vec::from_iter(input.stack.backups.values());
+    declared
+        .sort_by_key(|backup| !scope.includes(input.stack.cluster_address(&backup.cluster).name()));
+    for backup in declared {
         let steps = clusters.get(backup.cluster.as_str()).filter(|steps| !steps.at_risk.is_empty());
         let Some((steps, cluster)) = steps.zip(input.model.cluster(&backup.cluster)) else {
             continue;
@@ -73,7 +82,7 @@ fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, 
             let steps = all.entry(cluster.name).or_default();
             steps.acting.push(id.clone());
             // A cluster that an apply restores has only a backup's rows.
-            if step.effect.puts_rows_at_risk() && !plan.covers_stack {
+            if step.effect.puts_rows_at_risk() && input.operation.is_task() {
                 steps.at_risk.extend(cluster.sets().cloned());
                 steps.deletes = true;
             }

@@ -17,6 +17,7 @@ use crate::model::pool::PoolModel;
 use crate::model::replication::unrepaired;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database;
+use crate::planner::facts::databases::versions::planned_upgrade;
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::restart::handover;
@@ -42,6 +43,11 @@ impl Blockage {
             let because = "no member can restart until every region has a leader";
             return Some(Self { problem: "has regions without a leader", because });
         }
+        // The missing members would start with the new release, before the control members have it.
+        if has_control_pool && planned_upgrade(input, cluster).is_some() {
+            let because = "an upgrade restarts the members in a fixed order";
+            return Some(Self { problem: "needs all members for its upgrade", because });
+        }
         // The same plan could be refused until after the repair.
         let needs_repair = *input.operation == Operation::Apply
             && !unrepaired(input.observed, &cluster.database).is_empty();
@@ -52,20 +58,8 @@ impl Blockage {
     }
 }
 
-/// Adds recovery steps for each database that appears stuck, and returns true if it added any. The
-/// caller then plans nothing else, because the effect of other changes on an unresponsive database
-/// is unknown.
-pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> bool {
-    let clusters = input.model.clusters.iter();
-    clusters.filter(|cluster| for_cluster(input, plan, cluster)).count() > 0
-}
-
 /// Adds the recovery steps for one database, and returns true if it added any.
-pub fn for_cluster(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
-) -> bool {
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) -> bool {
     let topology = cluster.topology;
     let is_stopped = input.observed.shutdown(&input.stack.name, cluster.name).is_some();
     let Some(blockage) = Blockage::find(input, cluster).filter(|_| !is_stopped) else {
@@ -103,8 +97,8 @@ fn restore_members(
     let address = &cluster.address;
     plan.findings.defer(format!(
         "The database of {address} {problem}. `{}` was scaled down outside tsinfra, and the \
-         remaining members may be waiting for the missing ones. This plan only starts the missing \
-         members with their existing PVCs. The next plan makes any other changes.",
+         remaining members may be waiting for the missing ones. This plan starts the missing \
+         members with their existing PVCs. The next plan makes any other changes to the cluster.",
         pool.stateful_set.name
     ));
     let expects = vec![expect_same(&object, set)];

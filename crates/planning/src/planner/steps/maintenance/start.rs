@@ -25,7 +25,7 @@ const BECAUSE: &str = "you requested a start";
 pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a ClusterModel<'a>) {
     let (pools, address) = (LivePool::all(input, cluster), &cluster.address);
     let is_marked = input.observed.shutdown(&input.stack.name, cluster.name).is_some();
-    if !is_marked && unblock_database::for_cluster(input, plan, cluster) {
+    if !is_marked && unblock_database::steps(input, plan, cluster) {
         return;
     }
     let mut after = BTreeSet::new();

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::cluster::Role;
 use db_engine::engine::Topology;
+use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::effect::{Effect, WriteEffect};
@@ -29,7 +31,17 @@ pub fn recreate_pod(set: &ObjectKey, key: &ObjectKey, pod: &LiveObject) -> (Acti
     (action, Until::Recreated { object, uid, set })
 }
 
-/// Restarts `pods` at once, after the StatefulSets of all pools are updated.
+/// True if a pool has control members, and every member that they configure keeps crashing. The
+/// database cannot respond until the control members have restarted with a corrected setting.
+pub fn is_last_resort(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) -> bool {
+    let serving = cluster.pools.iter().filter(|pool| pool.role != Role::Control);
+    let mut states = serving.flat_map(|pool| &pool.members).map(|member| member.pod_state());
+    pool.role == Role::Control
+        && cluster.topology.is_none()
+        && states.all(|state| state.is_some_and(PodState::has_crashed))
+}
+
+/// Restarts `pods` at once.
 pub fn restart_all(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -38,7 +50,10 @@ pub fn restart_all(
     pods: &[OldPod<'_>],
     mut after: BTreeSet<StepId>,
 ) {
-    after.extend(cluster.sets().map(|set| update_id(set).if_planned()));
+    let is_whole_cluster = versions::needs_full_restart(input, cluster.name);
+    if is_whole_cluster {
+        after.extend(cluster.sets().map(|set| update_id(set).if_planned()));
+    }
     // A mixed-version cluster never becomes idle. Skip the wait if members are down or the upgrade
     // has begun.
 
@@ -46,7 +61,9 @@ pub fn restart_all(
     if cluster.topology.is_some_and(Topology::all_running) && !has_started {
         after = waits::wait_idle(plan, cluster, ALL_POOLS, 0, after);
     }
-    let because = if is_down_after_expiry(input, cluster.name) {
+    let because = if !is_whole_cluster {
+        "the other members keep crashing, and get some of their settings from this pool"
+    } else if is_down_after_expiry(input, cluster.name) {
         "members with new certificates reject members with expired ones"
     } else {
         "members on the old and new versions cannot communicate"
@@ -56,7 +73,8 @@ pub fn restart_all(
     for (key, pod) in pods {
         let expects =
             vec![expect_same(key, pod), Expect::Present { object: pool.stateful_set.clone() }];
-        let title = format!("restart {} {} together with all other members", pool.title, key.name);
+        let others = if is_whole_cluster { "all other members" } else { "the rest of its pool" };
+        let title = format!("restart {} {} together with {others}", pool.title, key.name);
         let (action, until) = recreate_pod(&pool.stateful_set, key, pod);
         let effect = Effect::restart(WriteEffect::Stopped, release.of_restart(key, pod));
         let step = Step::immediate(

@@ -23,15 +23,17 @@ use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::database::is_queryable;
 use crate::planner::facts::databases::effects;
-use crate::planner::facts::databases::versions;
 use crate::planner::facts::databases::versions::ReleaseChange;
 use crate::planner::facts::membership::durations::ready_seconds;
 use crate::planner::facts::membership::members::{has_old_template, is_restart_requested};
+use crate::planner::facts::membership::stage::ClusterStage;
 use crate::planner::facts::membership::{dead_member, seed};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{quorum, rollout};
 use crate::planner::steps::repairs;
-use crate::planner::steps::restart::full_restart::{OldPod, recreate_pod, restart_all};
+use crate::planner::steps::restart::full_restart::{
+    OldPod, is_last_resort, recreate_pod, restart_all,
+};
 use crate::planner::steps::restart::handover;
 use crate::planner::steps::waits::{self, wait_rolled_out};
 use crate::planner::timeouts::{JOIN_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
@@ -116,7 +118,8 @@ impl<'a> RollingRestart<'a> {
         let why = why.unwrap_or(
             "its pod template is outdated, and Kubernetes does not replace the pod automatically",
         );
-        if versions::needs_full_restart(input, cluster.name) {
+        let stage = ClusterStage::of(input, cluster);
+        if stage == ClusterStage::FullRestart || is_last_resort(cluster, pool) {
             ready.extend(broken);
             return restart_all(input, plan, cluster, pool, &ready, before);
         }
@@ -142,11 +145,15 @@ impl<'a> RollingRestart<'a> {
         if is_observable && !down.is_empty() {
             before = wait_for_rejoin(input, plan, pool, down, before);
         }
+        if stage == ClusterStage::Restore && !ready.is_empty() {
+            let once = "all StatefulSets have their members";
+            return plan.findings.merge(rollout::defer_restarts(pool, ready.len(), once));
+        }
         let Some(topology) = cluster.topology else {
             if ready.is_empty() {
                 wait_rolled_out(plan, pool, pool.replicas(), NEW_TEMPLATE, before);
             } else {
-                plan.findings.merge(rollout::defer_or_refuse(input, cluster, pool, ready.len()));
+                plan.findings.merge(rollout::defer_or_refuse(cluster, pool, ready.len()));
             }
             return;
         };

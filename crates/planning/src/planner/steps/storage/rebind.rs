@@ -9,12 +9,11 @@ use tsinfra_model::k8s::views::ClaimView;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::plan::effect::Effect;
-use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
 use tsinfra_model::plan::{Change, ChangeOperation, DEFAULT_CREATE_REASON, FieldChange};
 
+use crate::model::cluster::ClusterModel;
 use crate::planner::draft::{PlanDraft, after_namespace, create_id};
-use crate::planner::facts::objects::parts;
 use crate::planner::facts::storage::stranded::{self, StrandedVolume};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::stranded::{
@@ -25,26 +24,22 @@ use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 const BECAUSE: &str = "its PVC was deleted, and you confirmed that the volume can be bound again";
 
-/// Rebinds or refuses the selected clusters that have stranded volumes, and returns false if there
-/// are none. Otherwise the plan must contain nothing else, because the other rules assume that a
-/// member without a PVC is new.
-pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) -> bool {
+/// Rebinds or refuses the `selected` clusters that have stranded volumes. The rules for changes
+/// assume that a member without a PVC is new.
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selected: &[&ClusterModel<'_>]) {
     let (mut clusters, _) = stranded::clusters(input);
     let consents = use_consents(input, &clusters);
     clusters.retain(|cluster| choice(input, cluster) != StrandedChoice::StartEmpty);
+    clusters.retain(|cluster| selected.iter().any(|model| model.name == cluster.model.name));
     let namespace = ObjectKey::cluster_scoped(Kind::Namespace, &input.stack.namespace);
     let live_namespace = input.observed.objects.get(&namespace);
     if clusters.is_empty() || live_namespace.is_some_and(LiveObject::is_terminating) {
-        return false;
-    }
-    let parts = parts::parts(input.stack, input.desired, input.observed);
-    clusters.retain(|cluster| cluster.model.sets().any(|set| selection.selects(set, &parts)));
-    if clusters.is_empty() {
-        return false;
+        return;
     }
     plan.findings.merge(consents);
-    let mut inventory = state::refreshed(input);
+    let mut inventory = plan.inventory.take().unwrap_or_else(|| state::refreshed(input));
     for cluster in &clusters {
+        plan.recovering.insert(cluster.model.address.name().to_owned());
         if choice(input, cluster) != StrandedChoice::Rebind {
             plan.findings.merge(refuse(cluster));
             continue;
@@ -66,7 +61,6 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         create(plan, &namespace, manifest, summary, DEFAULT_CREATE_REASON, BTreeSet::new());
     }
     plan.inventory = Some(inventory);
-    true
 }
 
 fn rebind(input: &PlanInput<'_>, plan: &mut PlanDraft, volume: &StrandedVolume<'_>) {

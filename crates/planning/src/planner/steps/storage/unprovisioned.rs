@@ -11,14 +11,14 @@ use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::plan::effect::Effect;
-use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Expect, StepId, Until};
 
+use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::membership::orphans;
-use crate::planner::facts::objects::{ownership, parts};
+use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::objects::immutable;
@@ -28,16 +28,11 @@ use crate::planner::steps::teardown::remove::deletion;
 const BECAUSE: &str =
     "no volume was ever provisioned, and the stack now declares different storage";
 
-/// Deletes the selected pools that need a correction, and returns false if there are none.
-/// Otherwise the plan must contain nothing else, because the other rules protect every PVC as data.
-pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) -> bool {
-    let mut pools =
-        Vec::from_iter(input.model.pools().filter(|pool| is_unprovisioned(input, pool)));
-    if pools.is_empty() {
-        return false;
-    }
-    let parts = parts::parts(input.stack, input.desired, input.observed);
-    pools.retain(|pool| selection.selects(&pool.stateful_set, &parts));
+/// Deletes the pools of `clusters` that need a correction. The rules for changes protect every PVC
+/// as data.
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, clusters: &[&ClusterModel<'_>]) {
+    let all = clusters.iter().flat_map(|cluster| &cluster.pools);
+    let mut pools = Vec::from_iter(all.filter(|pool| is_unprovisioned(input, pool)));
     let classes = outdated_classes(input, &pools);
     pools.retain(|pool| {
         empty_claims(input, &pool.stateful_set).into_iter().any(|(key, claim)| {
@@ -45,7 +40,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         })
     });
     if pools.is_empty() {
-        return false;
+        return;
     }
 
     // The PVCs go last, because they lead the next plan here after an interruption.
@@ -56,6 +51,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         after.insert(plan.add_step(delete_id(key), step));
     }
     for pool in pools {
+        plan.recovering.insert(input.stack.cluster_address(&pool.cluster.name).name().to_owned());
         for (key, live) in empty_claims(input, &pool.stateful_set) {
             let mut step = deletion(plan, key, live, Effect::HARMLESS, BECAUSE, after.clone());
             step.expects.push(Expect::NeverBound { object: key.clone() });
@@ -67,8 +63,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
             pool.address
         ));
     }
-    plan.inventory = Some(state::refreshed(input));
-    true
+    plan.inventory.get_or_insert_with(|| state::refreshed(input));
 }
 
 /// Returns the stack's PVCs of a pool for which nothing indicates that they ever had a volume.

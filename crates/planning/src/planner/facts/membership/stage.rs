@@ -1,0 +1,43 @@
+//! Decides whether a plan may take running members of a cluster down.
+
+use db_engine::cluster::Role;
+
+use super::{members, orphans};
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
+use crate::planner::facts::databases::versions::needs_full_restart;
+use crate::planner::input::PlanInput;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterStage {
+    /// A StatefulSet was deleted or scaled down. The plan writes all StatefulSets and restarts the
+    /// members that are down, so an edit that fixes them still arrives. The running members restart
+    /// in the next plan.
+    Restore,
+    /// Running members restart one at a time.
+    Change,
+    /// All members restart at once, so none has to be restored first.
+    FullRestart,
+}
+
+impl ClusterStage {
+    pub fn of(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Self {
+        if needs_full_restart(input, cluster.name) {
+            Self::FullRestart
+        } else if cluster.pools.iter().any(|pool| needs_restoring(input, pool)) {
+            Self::Restore
+        } else {
+            Self::Change
+        }
+    }
+}
+
+fn needs_restoring(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    if members::has_stopped_members(pool) || orphans::has_any(input, pool) {
+        return true;
+    }
+    // Without a member list, only the PVCs show that a pool is not new.
+    let is_needed =
+        pool.role == Role::Control || input.observed.claims_of(&pool.stateful_set).next().is_some();
+    pool.topology.is_none() && pool.live.is_none() && is_needed
+}

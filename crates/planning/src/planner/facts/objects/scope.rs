@@ -1,0 +1,60 @@
+//! The part of the stack that a plan is about.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::plan::Refusal;
+use tsinfra_model::plan::selection::{Address, ObjectOwners, Selection};
+use tsinfra_model::stack::addresses::ResourceAddress;
+
+use super::parts;
+use crate::model::cluster::ClusterModel;
+use crate::planner::input::PlanInput;
+
+pub struct PlanScope<'a> {
+    pub selection: &'a Selection,
+    /// Empty if the selection is the whole stack.
+    pub owners: ObjectOwners,
+    clusters: BTreeSet<String>,
+}
+
+impl<'a> PlanScope<'a> {
+    pub fn new(input: &PlanInput<'_>, selection: &'a Selection) -> Self {
+        let owners = if selection.is_all() {
+            ObjectOwners::new()
+        } else {
+            parts::parts(input.stack, input.desired, input.observed)
+        };
+        let clusters = selection.clusters(&owners).into_iter().map(str::to_owned).collect();
+        Self { selection, owners, clusters }
+    }
+
+    /// True if a pool or a member of the cluster with this current name is selected.
+    pub fn includes(&self, cluster: &str) -> bool {
+        self.selection.is_all() || self.clusters.contains(cluster)
+    }
+
+    pub fn clusters<'m>(&self, input: &PlanInput<'m>) -> Vec<&'m ClusterModel<'m>> {
+        input
+            .model
+            .clusters
+            .iter()
+            .filter(|cluster| self.includes(cluster.address.name()))
+            .collect()
+    }
+
+    /// False if the refusal is about a cluster that is not selected.
+    pub fn concerns(&self, refusal: &Refusal) -> bool {
+        cluster_of(refusal, &self.owners).is_none_or(|cluster| self.includes(&cluster))
+    }
+}
+
+/// The current name of the cluster that a refusal concerns.
+pub fn cluster_of(refusal: &Refusal, parts: &ObjectOwners) -> Option<String> {
+    match refusal.address.parse().ok()? {
+        Address::ObjectOwner(ResourceAddress::Cluster(name) | ResourceAddress::Pool(name, _)) => {
+            Some(name)
+        }
+        Address::Object(key) => parts.get(&key)?.cluster.clone(),
+        Address::ObjectOwner(ResourceAddress::Tier(_)) | Address::Module(_) => None,
+    }
+}
