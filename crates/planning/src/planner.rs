@@ -228,16 +228,9 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) ->
     let whole = stopped_clusters::hold_back(input, build(input, draft));
     let mut plan = select(input, whole, scope, &note_objects);
     if plan.purpose == PlanPurpose::Apply {
-        plan.expiring_backups = backup_changes::expiring_later(input, &plan);
+        plan.expiring_backups = backup_changes::expiring_later(input, &plan.changes);
         let clusters = scope.clusters(input).into_iter();
         plan.upgrades = clusters.filter_map(|cluster| planned_upgrade(input, cluster)).collect();
-        for step in plan.steps.values_mut() {
-            if !plan.expiring_backups.is_empty()
-                && step.action.object().is_some_and(|key| key.kind == Kind::CronJob)
-            {
-                step.effect.reversibility = Reversibility::BackupExpiry;
-            }
-        }
     }
     plan.refusals.extend(restarts::refuse_rollout(input, &plan));
     plan.refusals.extend(restarts::refuse_skipped_member(input, &plan, scope));

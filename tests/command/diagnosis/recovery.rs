@@ -109,7 +109,8 @@ fn missing_eleventh_member_is_restored_before_a_restart() {
     plant.expect("apply --auto-approve", 0);
     plant.patch(120, &key(Kind::StatefulSet, "db-cold"), &json!({ "spec": { "replicas": 10 } }));
     plant.edit("nodes = 4", "nodes = 4, resources.cpu = \"3\"");
-    plant.expect_text("plan", 0, "restart DataNode db-data-3");
+    plant.expect_text("plan", 0, "The next plan restarts 4 DataNodes of `db-data`");
+    plant.expect_text("apply --auto-approve", 0, "restart DataNode db-data-3");
 }
 
 #[test]

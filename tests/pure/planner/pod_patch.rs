@@ -113,6 +113,8 @@ fn patch_is_not_taken_for_a_template_revision() {
     }
     assert_eq!(restarted_by(&world, &probe(9)), DATA_NODES);
     orphan_data_pods(&world, &probe(9));
+    let adoption = plan(&world, &stack(PLAIN));
+    assert!(super::run(&world, &adoption).is_complete(&adoption));
     assert_eq!(restarted_by(&world, &stack(PLAIN)), DATA_NODES);
 }
 

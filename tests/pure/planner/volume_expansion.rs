@@ -171,30 +171,43 @@ fn lost_orphaned_pod_is_recreated() {
 
 #[test]
 fn recreation_with_new_template_is_rolling_restart() {
-    let (world, sketch, set) = with_orphaned_pods();
     for wish in [StackEdit::Cpu, StackEdit::Setting, StackEdit::Label] {
-        let other = plan(&world, &sketch.with_edits(std::slice::from_ref(&wish)).stack());
-        let mut before = StepId(format!("create/{set}"));
-        assert_eq!(other.steps[&before].risk(), Risk::None, "{wish:?}");
+        let (world, sketch, _) = with_orphaned_pods();
+        let other =
+            plan_after_restoring(&world, &sketch.with_edits(std::slice::from_ref(&wish)).stack());
+        let mut before = None;
         for number in (0..3).rev() {
             let pod = ObjectKey::namespaced(Kind::Pod, "tsdb", format!("alpha-hot-{number}"));
             let restart = StepId(format!("delete/{pod}"));
             let step = &other.steps[&restart];
             assert_eq!(step.risk(), Risk::Restarts, "{wish:?}");
-            assert!(step.after.contains(&before), "{wish:?}: {step:#?}");
+            assert!(before.is_none_or(|id| step.after.contains(&id)), "{wish:?}: {step:#?}");
             assert!(
                 step.expects.iter().any(|it| matches!(it, Expect::OthersRunning { .. })),
                 "{step:#?}"
             );
-            before = restart;
+            before = Some(restart);
         }
     }
+    let (world, sketch, _) = with_orphaned_pods();
     let same = plan(&world, &sketch.stack());
     assert!(same.steps.values().all(|step| step.risk() == Risk::None), "{:#?}", same.steps);
     let other = sketch.with_edits(&[StackEdit::Cpu]).stack();
+    plan_after_restoring(&world, &other);
     apply_all(&world, &other);
     assert_settled(&world, &other);
     assert_safe(&world);
+}
+
+/// Applies a plan that must restart no member, and returns the next plan.
+fn plan_after_restoring(
+    world: &impl tsinfra::world::World,
+    wanted: &tsinfra::stack::Stack,
+) -> tsinfra::plan::Plan {
+    let first = plan(world, wanted);
+    assert_eq!((first.impact().restarts, first.follow_up.is_some()), (0, true), "{first:#?}");
+    assert!(super::run(world, &first).is_complete(&first));
+    plan(world, wanted)
 }
 
 /// The missing member recovers before any other member restarts.
@@ -209,13 +222,8 @@ fn recreation_restores_missing_member_first() {
     let (before, hot) = text.split_once("[cluster.alpha.pool.hot]").unwrap();
     let wanted =
         stack(&format!("{before}[cluster.alpha.pool.hot]{}", hot.replacen("4Gi", "5Gi", 1)));
-    let other = plan(&world, &wanted);
-    assert_eq!(other.refusals, vec![]);
-    let first = &other.steps[&StepId("delete/Pod/tsdb/alpha-hot-2".to_owned())];
-    let awaited = first.after.iter().map(|id| &other.steps[id].until).find(|until| {
-        matches!(until, Until::Joined { addresses, .. } if addresses.iter().all(|it| it.starts_with("alpha-hot-0.")))
-    });
-    assert!(awaited.is_some(), "{first:#?}");
+    assert_eq!(plan_after_restoring(&world, &wanted).impact().restarts, 2);
+    assert!(world.sandbox.snapshot().is_serving(&pod));
     apply_all(&world, &wanted);
     assert_settled(&world, &wanted);
     assert_safe(&world);
@@ -228,11 +236,8 @@ fn restart_waits_for_recreated_stateful_set() {
     let text = two_pools().text();
     let (hot, warm) = text.split_once("[cluster.alpha.pool.warm]").unwrap();
     let other = format!("{hot}[cluster.alpha.pool.warm]{}", warm.replacen("4Gi", "5Gi", 1));
-    let plan = plan(&world, &stack(&other));
-    let update = &plan.steps.iter().find(|(id, _)| id.0.starts_with("update/")).unwrap().1;
-    assert!(update.after.iter().any(|id| id.0 == format!("create/{set}")), "{update:#?}");
-    let ready = Expect::Ready { object: set };
-    assert!(update.expects.contains(&ready), "{update:#?}");
+    assert!(plan_after_restoring(&world, &stack(&other)).impact().restarts > 0);
+    assert!(world.sandbox.snapshot().get(&set).is_some());
 }
 
 #[test]

@@ -63,8 +63,10 @@ pub(super) fn audit(
 }
 
 fn audit_cluster(world: &SimCluster, document: &Value, name: &str) -> Audit {
+    let mut pools = document["cluster"][name]["pool"].as_object().unwrap().values();
+    let serves_clients = pools.any(|pool| pool["role"] == "mixed" || pool["role"] == "compute");
     require(
-        world.get(&key(Kind::Service, name)).is_some(),
+        !serves_clients || world.get(&key(Kind::Service, name)).is_some(),
         format!("a Service is missing: {name}"),
     )?;
     let sets = world.with_prefix(key(Kind::StatefulSet, format!("{name}-")));

@@ -1,6 +1,7 @@
 //! Compares a plan's selection and impact with the record of its run.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::impact::Impact;
@@ -59,7 +60,11 @@ fn audit(impact: &Impact, all: &[Applied]) -> Audit {
             }
             let has_downtime =
                 impact.stopped.contains(name) || impact.downtime_seconds.contains_key(name);
-            if activity.had_outage && !has_downtime {
+            let service = ObjectKey::namespaced(Kind::Service, NAMESPACE, name);
+            let has_lost_service = is_running(before, name)
+                && before.get(&service).is_some()
+                && after.get(&service).is_none();
+            if (activity.had_outage || has_lost_service) && !has_downtime {
                 return Err(format!("omits an outage: {name}"));
             }
             let interrupts =
@@ -80,7 +85,9 @@ fn audit(impact: &Impact, all: &[Applied]) -> Audit {
         return Err(format!("omits deleted volumes: {deleted:?}"));
     }
     let margin = copied / 4 + NEGLIGIBLE_BYTES;
-    let is_too_low = !impact.moves_more && impact.bytes_moved + margin < copied;
+    let is_too_low = !impact.moves_more
+        && impact.bytes_moved + margin < copied
+        && !all.iter().any(copies_by_itself);
     let is_too_high =
         all.iter().all(|applied| applied.halt.is_none()) && impact.bytes_moved > copied + margin;
     if is_too_low || is_too_high {
@@ -93,12 +100,26 @@ fn audit(impact: &Impact, all: &[Applied]) -> Audit {
     Ok(())
 }
 
+/// True if a database would have copied data in the same time without the plan.
+fn copies_by_itself(Applied { before, after, .. }: &Applied) -> bool {
+    let mut control = before.clone();
+    control.advance(Duration::from_millis(after.clock_ms - before.clock_ms));
+    control.take_activity().values().any(|activity| activity.bytes_copied > 0)
+}
+
 pub(super) fn is_ready(world: &SimCluster, pod: &str) -> bool {
     let pod = world.get(&ObjectKey::namespaced(Kind::Pod, NAMESPACE, pod));
     pod.is_some_and(|pod| {
         pod["status"]["containerStatuses"][0]["ready"] == true
             && pod["metadata"]["deletionTimestamp"].is_null()
     })
+}
+
+pub(super) fn is_running(world: &SimCluster, cluster: &str) -> bool {
+    world
+        .databases
+        .get(&format!("{NAMESPACE}/{cluster}"))
+        .is_some_and(|database| database.census().is_available)
 }
 
 /// Returns the CSI volumes that a PVC has used.

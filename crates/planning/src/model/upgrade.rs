@@ -45,7 +45,11 @@ pub fn towards(
     // Without pods, only the state has the release that wrote the retained data.
     if versions.is_empty() && cluster.members().any(|member| !member.claims.is_empty()) {
         versions.extend(
-            cluster.state.map(|state| state.version.as_str()).filter(|version| !version.is_empty()),
+            cluster
+                .state
+                .filter(|state| state.engine.is_none_or(|engine| engine == cluster.declared.engine))
+                .map(|state| state.version.as_str())
+                .filter(|version| !version.is_empty()),
         );
     }
     let oldest = versions.iter().copied().min_by_key(|version| version_numbers(version))?;

@@ -183,6 +183,12 @@ impl Findings {
         is_refused
     }
 
+    pub fn attribute_refusals(&mut self, address: &impl ToString) {
+        let all = std::mem::take(&mut self.refusals).into_iter();
+        self.refusals =
+            all.map(|refusal| Refusal { address: address.to_string(), ..refusal }).collect();
+    }
+
     pub fn is_refused(&self) -> bool {
         !self.refusals.is_empty()
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use tsinfra_model::k8s::fields;
-use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::plan::effect::{Effect, Protection, RestartEffect};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::plan::effect::{Effect, Protection, RestartEffect, Reversibility};
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{Change, ChangeOperation};
 
@@ -21,6 +21,7 @@ use crate::planner::facts::membership::{durations, members, orphans, quorum};
 use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::backup_changes;
 use crate::planner::rules::membership::rollout;
 use crate::planner::steps::provision::partial_join;
 use crate::planner::steps::restart::recreate_set;
@@ -221,6 +222,10 @@ fn add_change_step(
         .map_or(Effect::HARMLESS, |pool| effects::of_stateful_set(input, pool));
     if restarts && !restarts_follow {
         effect.restarts = RestartEffect::Later;
+    }
+    if key.kind == Kind::CronJob && !backup_changes::expiring_later(input, &plan.changes).is_empty()
+    {
+        effect.reversibility = Reversibility::BackupExpiry;
     }
     if object.exposes {
         effect.weakens = Some(Protection::Isolation);

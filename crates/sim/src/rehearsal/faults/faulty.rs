@@ -41,7 +41,7 @@ const MAX_POLLS: usize = 20_000;
 const POLLS_PER_STEP: usize = 500;
 
 /// A write request that is about to be sent.
-struct Effect {
+struct NumberedRequest {
     number: usize,
     fault: Option<Fault>,
 }
@@ -220,15 +220,17 @@ impl<'a> FaultyWorld<'a> {
     }
 
     /// Registers the next request, and ends the replay if that request has a fault.
-    fn next_effect(&self, name: String) -> Effect {
+    fn next_effect(&self, name: String) -> NumberedRequest {
         let mut requests = self.requests.borrow_mut();
         let number = requests.len();
         requests.push(name);
-        let Some(due) = self.faults.due(&requests) else { return Effect { number, fault: None } };
+        let Some(due) = self.faults.due(&requests) else {
+            return NumberedRequest { number, fault: None };
+        };
         self.end_replay(number);
         let fault = Some(due.fault);
         self.injected.borrow_mut().push(due);
-        Effect { number, fault }
+        NumberedRequest { number, fault }
     }
 
     fn log_request(&self, number: usize, fault: Option<Fault>, request: &dyn Display) {
@@ -256,7 +258,7 @@ impl<'a> FaultyWorld<'a> {
 
     /// Numbers a request, and executes it with the fault for that number, if any.
     async fn effect(&self, request: WriteRequest) -> WriteResponse {
-        let Effect { number, fault } = self.next_effect(request.name());
+        let NumberedRequest { number, fault } = self.next_effect(request.name());
         if let Some(response) = self.replay_next() {
             return response.unwrap_or_else(|| Err(no_response()));
         }
@@ -327,7 +329,7 @@ impl<'a> FaultyWorld<'a> {
         let Some(description) = describe_data_request(request) else {
             return sandbox.serve(request);
         };
-        let Effect { number, fault } = self.next_effect(description.clone());
+        let NumberedRequest { number, fault } = self.next_effect(description.clone());
         // A replay has no frame for the request, which gives the same response in the same cluster.
         if self.replay_position.get().is_none() {
             self.record_checkpoint();

@@ -16,6 +16,7 @@ use tsinfra_model::plan::effect::{
 use super::sizes::ReplicaGrowth;
 use super::versions::ReleaseChange;
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::quorum::is_indispensable;
 use crate::planner::input::PlanInput;
@@ -110,9 +111,16 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
     if pool.members.iter().any(|member| member.pod.is_none()) {
         effect.reversibility = ReleaseChange::new(input, cluster, pool).of_new_pods();
     }
-    let adds_members =
-        cluster.topology.is_some() && pool.members.iter().any(|member| member.pod.is_none());
-    if adds_members && cluster.engine.info().rebalances_automatically {
+    // The database may have moved the replicas off a member that was down, and then moves them back.
+    let is_filled = |member: &MemberModel<'_>| {
+        member.pod.is_none() && (cluster.topology.is_some() || member.claims.is_empty())
+    };
+    let has_data = cluster.topology.is_some()
+        || cluster.members().any(|member| member.claim_with_member_id().is_some());
+    if cluster.engine.info().rebalances_automatically
+        && has_data
+        && pool.members.iter().any(is_filled)
+    {
         effect.moves = MovedData::UnknownAmount;
     }
     let engine = cluster.declared.engine;

@@ -54,8 +54,11 @@ pub fn report(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
 
 /// Returns the backups that a scheduled backup will delete because the plan stores a new policy in
 /// the CronJob, by the `NAME` of `[backup.NAME]`.
-pub fn expiring_later(input: &PlanInput<'_>, plan: &Plan) -> BTreeMap<String, BTreeSet<String>> {
-    let Some(change) = plan.changes.get(&cron_job_key(&plan.namespace, &plan.stack)) else {
+pub fn expiring_later(
+    input: &PlanInput<'_>,
+    changes: &Changes,
+) -> BTreeMap<String, BTreeSet<String>> {
+    let Some(change) = changes.get(&cron_job_key(&input.stack.namespace, &input.stack.name)) else {
         return BTreeMap::new();
     };
     let is_changed = |backup: &&BackupSpec| {

@@ -53,8 +53,12 @@ pub fn steps(
             continue;
         };
 
-        let checked =
+        let mut checked =
             backups::check_safety_backup(input, backup, cluster, &steps.at_risk, steps.deletes);
+        // The selection drops a refusal only if its address names the cluster.
+        if !scope.includes(cluster.address.name()) {
+            checked.findings.attribute_refusals(&cluster.address);
+        }
         if let Some(members) = plan.findings.merge_checked(checked) {
             let after =
                 planned.last().map(|earlier| earlier.last_step.clone()).into_iter().collect();

@@ -11,6 +11,7 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::effect::{Effect, Reversibility, WriteEffect};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
+use tsinfra_model::world::Preview;
 
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
@@ -44,7 +45,10 @@ impl Blockage {
             return Some(Self { problem: "has regions without a leader", because });
         }
         // The missing members would start with the new release, before the control members have it.
-        if has_control_pool && planned_upgrade(input, cluster).is_some() {
+        if has_control_pool
+            && planned_upgrade(input, cluster).is_some()
+            && !has_conflict(input, cluster)
+        {
             let because = "an upgrade restarts the members in a fixed order";
             return Some(Self { problem: "needs all members for its upgrade", because });
         }
@@ -56,6 +60,12 @@ impl Blockage {
             because: "a repair requires all members to be running",
         })
     }
+}
+
+/// True if a controller has set a field of a StatefulSet, so that the rules must judge the change.
+fn has_conflict(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+    let mut previews = cluster.sets().filter_map(|set| input.previews.get(set));
+    previews.any(|previewed| matches!(previewed.result, Preview::Conflict(_)))
 }
 
 /// Adds the recovery steps for one database, and returns true if it added any.

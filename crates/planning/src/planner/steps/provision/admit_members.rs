@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use db_engine::database_change::DatabaseCondition;
 use db_engine::statement::Statement;
 use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::plan::effect::Effect;
+use tsinfra_model::plan::effect::{Effect, MovedData};
 use tsinfra_model::plan::step::{Action, Expect, Step, StepName, Until};
 
 use crate::model::cluster::ClusterModel;
@@ -89,13 +89,13 @@ fn admit(
     };
     let database = cluster.database.clone();
     let action = Action::Execute { member: pod.clone(), database, statement };
-    let base = Step::immediate(
-        action,
-        Effect::HARMLESS,
-        title,
-        because,
-        BTreeSet::new(),
-        JOIN_TIMEOUT_SECONDS,
-    );
+    let moves = if cluster.engine.info().rebalances_automatically {
+        MovedData::UnknownAmount
+    } else {
+        MovedData::None
+    };
+    let effect = Effect { moves, ..Effect::HARMLESS };
+    let base =
+        Step::immediate(action, effect, title, because, BTreeSet::new(), JOIN_TIMEOUT_SECONDS);
     plan.add_step(StepName::AddMember(pod), Step { expects, until, ..base });
 }

@@ -110,7 +110,10 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             Kind::StatefulSet => {}
             Kind::Service if retired_pools::is_retired_pool_service(input, key) => {}
             _ => {
-                let step = deletion(plan, key, live, Effect::HARMLESS, because, BTreeSet::new());
+                let serves_clients =
+                    key.kind == Kind::Service && input.model.cluster(&key.name).is_some();
+                let effect = if serves_clients { Effect::SHUTDOWN } else { Effect::HARMLESS };
+                let step = deletion(plan, key, live, effect, because, BTreeSet::new());
                 plan.add_step(
                     delete_id(key),
                     Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step },
