@@ -122,7 +122,10 @@ pub async fn import(
             help,
         )
     };
-    let mut cluster = candidates.pop().ok_or_else(unknown)?.into_cluster(&observed)?;
+    let mut cluster = candidates
+        .pop()
+        .ok_or_else(unknown)?
+        .into_cluster(&crate::survey::connection_to(&request.target), &observed)?;
     cluster.effective = read_effective_settings(world, &cluster.database).await?;
     let describe::DescribedStack { text, stack, omissions } = describe::stack(request, &cluster)?;
     let objects =

@@ -62,5 +62,5 @@ pub fn still_reachable(member: &TopologyMember) -> Unsupported {
 
 /// Replaces an error's help text with the advice to add a storage member first.
 pub fn with_add_member_fix(unsupported: Unsupported) -> Unsupported {
-    Unsupported { help: ADD_MEMBER_FIX.to_owned(), ..unsupported }
+    Unsupported { help: ADD_MEMBER_FIX.to_owned(), needs_member: true, ..unsupported }
 }

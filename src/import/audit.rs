@@ -9,7 +9,9 @@ use crate::k8s::object::Kind;
 use crate::names;
 use crate::observed::foreign::{self, owners};
 use crate::plan::actions::expansion::bytes;
+use crate::plan::fix::KubectlCall;
 use crate::stack::{Cluster, Stack};
+use crate::survey::connection;
 use crate::wording::summarize_names;
 
 /// The grace period below which a member can be killed before it has flushed its data.
@@ -46,10 +48,13 @@ impl Audit<'_> {
     }
 
     fn objects(&mut self) {
+        let stack = self.stack;
+        let kubectl =
+            |arguments| KubectlCall::Other(arguments).render(&connection(stack), &stack.namespace);
         let name = &self.cluster.name;
         for (key, live) in foreign::objects(self.stack, self.found.observed, self.cluster) {
-            if let Some(tool) =
-                owners::continuous_delivery(key, live).filter(|_| key.kind == Kind::StatefulSet)
+            if let Some(tool) = owners::continuous_delivery(key, live, kubectl)
+                .filter(|_| key.kind == Kind::StatefulSet)
             {
                 self.add(
                     format!("{key}: {}.", tool.reason),

@@ -10,6 +10,8 @@ use crate::names;
 use crate::observed::foreign::owners::{self, PreviousOwner};
 use crate::observed::foreign::{self, ForeignSet};
 use crate::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
+use crate::plan::Connection;
+use crate::plan::fix::KubectlCall;
 use crate::world::{ReadError, World};
 
 /// The StatefulSets of one database. The first one was queried.
@@ -124,6 +126,7 @@ impl<'a> Candidate<'a> {
 
     pub(super) fn into_cluster(
         self,
+        connection: &Connection,
         observed: &'a Observed,
     ) -> Result<FoundCluster<'a>, Unsupported> {
         let (title, oldest) =
@@ -159,7 +162,9 @@ impl<'a> Candidate<'a> {
                     .sets
                     .iter()
                     .find_map(|set| too_old(set.image_tag()))
-                    .unwrap_or_else(|| unreachable(&self.database, &self.sets, &other)));
+                    .unwrap_or_else(|| {
+                        unreachable(connection, &self.database, &self.sets, &other)
+                    }));
             }
         };
         foreign::release(self.database.engine, &topology).and_then(too_old).map_or(Ok(()), Err)?;
@@ -207,6 +212,7 @@ fn cannot_take_over(set: &ForeignSet<'_>, why: Unsupported) -> Unsupported {
 }
 
 fn unreachable(
+    connection: &Connection,
     database: &DatabaseScope,
     sets: &[ForeignSet<'_>],
     view: &DatabaseView,
@@ -227,8 +233,11 @@ fn unreachable(
     {
         help = format!(
             "tsinfra needs port {}. If that service is off, switch it on, which restarts the \
-             pods: `kubectl set env -n {} statefulset/{} {name}={value}`. Otherwise, {login}",
-            database.port, database.namespace, set.key.name
+             pods: `{kubectl}`. Otherwise, {login}",
+            database.port,
+            kubectl =
+                KubectlCall::Other(format!("set env statefulset/{} {name}={value}", set.key.name))
+                    .render(connection, &database.namespace)
         );
     }
     Unsupported::new(format!("cannot query {title}: {why}"), help)

@@ -131,7 +131,8 @@ fn hostile_plan(text: &str) -> Plan {
     plan.basis.connection =
         Connection::Kubernetes { kubeconfig: Some(owned()), context: Some(owned()) };
     let (address, reason, help, consents) = (owned(), owned(), owned(), vec![owned()]);
-    plan.refusals = vec![Refusal { address, rule: Rule::Refused, reason, help, consents }];
+    plan.refusals =
+        vec![Refusal { address, rule: Rule::Refused, reason, help, consents, fixes: Vec::new() }];
     let (object, field, manager) = (key(text), owned(), owned());
     plan.conflicts = vec![FieldConflict { object, field, manager, is_forced: false }];
     plan.notes = vec![owned()];
@@ -228,7 +229,7 @@ fn apply_outputs(plan: &Plan, text: &str) -> Vec<(&'static str, String)> {
         StepEventKind::Done { took: Duration::ZERO },
         StepEventKind::Failed { label: "refused", why: owned() },
     ];
-    let advice = Advice { why: owned(), command: owned() };
+    let advice = Advice { why: owned(), command: owned(), ..Advice::default() };
     pages.push(("a next command", status::next(&advice)));
     pages.push(("a next command for programs", json(&status::next_json(Some(&advice)))));
     let known = plan.steps.keys().next().cloned().unwrap_or_default();

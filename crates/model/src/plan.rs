@@ -10,6 +10,7 @@ pub mod drift;
 pub mod effect;
 pub mod graph;
 pub mod identity;
+pub mod fix;
 pub mod follow_up;
 pub mod impact;
 pub mod operation;
@@ -32,6 +33,7 @@ pub use basis::{Connection, MembershipSnapshot, PlanBasis};
 use db_engine::database_change::DatabaseCondition;
 use drift::{Drift, StateUpdate};
 use effect::{DeletedData, Effect, MovedData};
+use fix::Fix;
 use follow_up::FollowUp;
 use graph::{DependencyCycle, StepGraph};
 use invocation::Invocation;
@@ -239,6 +241,10 @@ pub struct Refusal {
     /// The addresses to pass to `--consent`, if the user can override the refusal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consents: Vec<String>,
+    /// The steps of the fix that `help` recommends, in order. Empty if the user must revert a change
+    /// or make a decision. Plan files keep only the text.
+    #[serde(skip)]
+    pub fixes: Vec<Fix>,
 }
 
 /// A field that both the stack and another field manager set.

@@ -3,6 +3,7 @@
 pub mod alerts;
 pub mod backups;
 mod certificates;
+pub mod checked;
 pub mod disks;
 mod nodes;
 mod upgrade;
@@ -19,26 +20,31 @@ use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::drift::DriftKind;
-use tsinfra_model::plan::invocation::{Invocation, kubectl};
+use tsinfra_model::plan::fix::{Fix, KubectlCall, Subcommand};
+use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::redact::log_tail;
-use tsinfra_model::plan::remedy::MemberFix;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step};
-use tsinfra_model::plan::{Connection, Plan, Refusal};
+use tsinfra_model::plan::{Connection, Plan};
 use tsinfra_model::stack::Stack;
 
 use crate::health::cluster::{outage, partly_stopped, rejected_login};
 use crate::health::problems::{self, HealthProblem};
 use crate::model::concerns::memory_fix;
+use crate::model::retained::RetainedVolume;
 use crate::planner::facts::objects::ownership;
 use crate::planner::rules::databases::login;
 use crate::survey::{StackSurvey, connection};
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Advice {
     /// A description of the problem, in full sentences.
     pub why: String,
+    /// The steps to take, in order. `why` describes all but the command.
+    pub fixes: Vec<Fix>,
+    /// The last of `fixes` with its consents, as the user types it.
     pub command: String,
+    /// The description without the sentence that leads to the command, if `why` has one.
+    pub problem: Option<String>,
 }
 
 pub struct StatusAlert {
@@ -59,55 +65,23 @@ impl StatusAlert {
 const IF_NO_RECOVERY: &str = " If the member will not recover, run:";
 
 impl Advice {
-    /// Returns the member that the suggested command replaces, if any.
-    pub fn replaced_member(&self, plan: &Plan, invocation: &Invocation) -> Option<String> {
-        let mut members = plan.remedies.keys();
-        let is_replaced = |name: &&String| {
-            MemberFix::Replace
-                .command(name)
-                .is_some_and(|template| invocation.command(&template) == self.command)
-        };
-        members.find(is_replaced).cloned()
+    fn new(stack: &Stack, invocation: &Invocation, why: String, fix: impl Into<Fix>) -> Self {
+        Self::in_steps(stack, invocation, why, vec![fix.into()])
     }
 
-    /// Rewrites advice to replace a member, so that it explains why the replacement is refused and
-    /// what to do first. `plan` is the plan for an apply.
-    pub fn explain_refused_replacement(
-        &mut self,
-        member: &str,
-        refusal: &Refusal,
-        plan: &Plan,
-        invocation: &Invocation,
-    ) {
-        let description = self.why.trim_end_matches(IF_NO_RECOVERY);
-        if refusal.rule == Rule::Volumes {
-            // Without a tier, the refusal is about volumes on nodes that cannot run the pod.
-            let place = match refusal.address.to_string() {
-                tier if tier.starts_with("storage.") => format!("to {tier}"),
-                _ => "on a node that can run it".to_owned(),
-            };
-            self.why = format!(
-                "{description} If the member will not recover, first add volumes {place}, and then \
-                 run:"
-            );
-            return;
-        }
-        let reason = refusal.reason.strip_prefix(&format!("{member}: ")).unwrap_or(&refusal.reason);
-        let first =
-            format!("{member} cannot be replaced now: {reason}. How to fix: {}.", refusal.help);
-        self.why = invocation.expand_commands(&format!("{description} {first}"));
-        let adds_members =
-            plan.refusals.is_empty() && plan.steps.values().any(|step| !step.is_passive());
-        let template = match refusal.rule {
-            Rule::Placement if adds_members => "apply STACK".to_owned(),
-            Rule::Placement if !refusal.consents.is_empty() => {
-                self.why += " Warning: data loss of the member's unreplicated rows.";
-                self.why += IF_NO_RECOVERY;
-                format!("replace STACK {member} --consent {}", refusal.consents.join(" --consent "))
-            }
-            _ => "plan STACK".to_owned(),
-        };
-        self.command = invocation.command(&template);
+    fn in_steps(stack: &Stack, invocation: &Invocation, why: String, fixes: Vec<Fix>) -> Self {
+        let consents = fixes.iter().filter(|fix| matches!(fix, Fix::Consent(_)));
+        let words = fixes
+            .last()
+            .into_iter()
+            .chain(consents)
+            .map(|fix| fix.render(&connection(stack), &stack.namespace));
+        let command = invocation.complete(&Vec::from_iter(words).join(" "));
+        Self { why: invocation.expand_commands(&why), fixes, command, problem: None }
+    }
+
+    pub fn subcommand(&self) -> Option<&Subcommand> {
+        if let Fix::Command(command) = self.fixes.last()? { Some(command) } else { None }
     }
 }
 
@@ -127,14 +101,14 @@ pub fn next(
         return if is_holder_alive(&lock, now) {
             outage_during(&lock, survey, invocation)
         } else {
-            Some(after_dead_holder(&lock, invocation))
+            Some(after_dead_holder(stack, &lock, invocation))
         };
     }
     let for_problem = next_for_problem(survey, plan, invocation, now);
     if for_problem.is_none() && is_ejected(survey) {
         let why = "The stack has no state and manages none of these members, as after `tsinfra \
                    eject`. It takes no backups. To manage the members again, run:";
-        return Some(Advice { why: why.to_owned(), command: invocation.command("adopt STACK") });
+        return Some(Advice::new(&survey.stack, invocation, why.to_owned(), Subcommand::Adopt));
     }
     let for_problem = upgrade::next(survey, plan, invocation, for_problem);
     let alert = || Some(alerts::all(survey, invocation).into_iter().next()?.advice);
@@ -163,17 +137,18 @@ fn next_for_problem(
     invocation: &Invocation,
     now: &str,
 ) -> Option<Advice> {
-    let advice =
-        |why: String, template: &str| Some(Advice { why, command: invocation.command(template) });
+    let advice = |why: String, command: Subcommand| {
+        Some(Advice::new(&survey.stack, invocation, why, command))
+    };
     if let Some(address) = partly_stopped(survey) {
         let why = invocation.expand_commands(&format!(
             "{address} is partly stopped. To finish the stop, run `tsinfra stop STACK {address}`. \
              To start the cluster, run:"
         ));
-        return advice(why, &format!("start STACK {address}"));
+        return advice(why, Subcommand::Start(address.to_string()));
     }
     if let Some(why) = rejected_login(survey) {
-        return advice(format!("{why}. Then run:"), "apply STACK");
+        return advice(format!("{why}. Then run:"), Subcommand::Apply);
     }
     let problem = problems::first(survey, now);
     // An expired certificate explains an outage, and an expiring one matters more than a member
@@ -189,7 +164,7 @@ fn next_for_problem(
         let mut deleted = plan.drift.iter().filter(|drift| drift.kind == DriftKind::Deleted);
         if let Some(deleted) = deleted.find(|drift| plan.changes.contains_key(&drift.object)) {
             let why = format!("{} was deleted outside tsinfra.", deleted.object);
-            return Some(apply_or_review(why, plan, invocation));
+            return Some(apply_or_review(&survey.stack, why, plan, invocation));
         }
     }
     let Some(problem) = problem else {
@@ -198,7 +173,7 @@ fn next_for_problem(
         return replication::next(survey, invocation)
             .or_else(|| advice(why.to_owned(), command_for_plan(moves?)));
     };
-    let HealthProblem { member, why, is_transient, is_explained_by_plan } = &problem;
+    let HealthProblem { member, why, is_transient, is_explained_by_plan, .. } = &problem;
     let model = survey.model();
     if let Some(advice) =
         member.as_ref().and_then(|pod| nodes::next(survey, &model, pod, why, invocation))
@@ -206,31 +181,43 @@ fn next_for_problem(
         return Some(advice);
     }
     let Some(plan) = plan.filter(|_| !is_explained_by_plan) else {
-        return advice(format!("{why}."), "plan STACK");
+        return advice(format!("{why}."), Subcommand::Plan);
     };
     let remedy = member.as_ref().and_then(|pod| Some((pod, plan.remedies.get(&pod.name)?)));
-    let command = remedy.and_then(|(member, remedy)| remedy.fix.command(&member.name));
+    let command = remedy.and_then(|(member, remedy)| remedy.fix.steps(&member.name));
     // The member appears to be starting, but will never recover without intervention.
     let refused = remedy.and_then(|(_, remedy)| remedy.refused.as_ref()).filter(|_| *is_transient);
-    if let Some((refused, template)) = refused.zip(command.as_ref()) {
-        return advice(format!("{refused}."), template);
+    if let Some((refused, fixes)) = refused.zip(command.clone()) {
+        return Some(Advice::in_steps(&survey.stack, invocation, format!("{refused}."), fixes));
     }
     // No step waits for a missing member, so it will not recover, whatever its pod's status.
     let is_missing = member.as_ref().is_some_and(|pod| plan.missing.contains(&pod.name));
     let is_transient = *is_transient && !is_missing;
     let spare =
         member.as_ref().and_then(|pod| nodes::spare_zone(survey, &model, pod)).unwrap_or_default();
-    if let Some(template) = command.filter(|_| !is_transient) {
-        return advice(format!("{why}.{spare}{IF_NO_RECOVERY}"), &template);
+    if let Some(fixes) = command
+        && !is_transient
+    {
+        let problem = format!("{why}.{spare}");
+        let advice = Advice::in_steps(
+            &survey.stack,
+            invocation,
+            format!("{problem}{IF_NO_RECOVERY}"),
+            fixes,
+        );
+        return Some(Advice { problem: Some(problem), ..advice });
     }
     if is_missing && let Some(note) = remedy.and_then(|(_, remedy)| remedy.fix.note()) {
-        return advice(format!("{why}. {}{spare}", invocation.expand_commands(note)), "plan STACK");
+        return advice(
+            format!("{why}. {}{spare}", invocation.expand_commands(note)),
+            Subcommand::Plan,
+        );
     }
     if let Some(refusal) = plan.refusals.first() {
         let refused = format!("{}: {}", refusal.address, refusal.reason);
         let why =
             invocation.expand_commands(&format!("{why}. An apply would be refused for {refused}."));
-        return advice(why, "plan STACK");
+        return advice(why, Subcommand::Plan);
     }
     if is_transient {
         return None;
@@ -239,21 +226,20 @@ fn next_for_problem(
     if plan.steps.values().all(Step::is_passive) {
         return Some(diagnosis);
     }
-    let mut advice = apply_or_review(format!("{why}."), plan, invocation);
-    if diagnosis.command != advice.command && plan.changes.is_empty() {
+    let mut advice = apply_or_review(&survey.stack, format!("{why}."), plan, invocation);
+    if diagnosis.fixes != advice.fixes && plan.changes.is_empty() {
         let _ = write!(advice.why, " If an apply does not help, run `{}`.", diagnosis.command);
     }
     Some(advice)
 }
 
 /// Suggests an apply, or a plan if [`command_for_plan`] requires a review first.
-fn apply_or_review(mut why: String, plan: &Plan, invocation: &Invocation) -> Advice {
-    let (command, apply) =
-        (invocation.command(command_for_plan(plan)), invocation.command("apply STACK"));
-    if command != apply && plan.refusals.is_empty() {
-        let _ = write!(why, " Review the plan, and then run `{apply}`.");
+fn apply_or_review(stack: &Stack, mut why: String, plan: &Plan, invocation: &Invocation) -> Advice {
+    let command = command_for_plan(plan);
+    if command == Subcommand::Plan && plan.refusals.is_empty() {
+        let _ = write!(why, " Review the plan, and then run `{}`.", Subcommand::Apply);
     }
-    Advice { why, command }
+    Advice::new(stack, invocation, why, command)
 }
 
 /// Reports a database outage while an apply holds the lock. An apply can wait a long time, but
@@ -277,17 +263,17 @@ fn outage_during(
          status again.",
         lock.holder
     );
-    Some(Advice { why, command: invocation.command("status STACK") })
+    Some(Advice::new(&survey.stack, invocation, why, Subcommand::Status))
 }
 
 /// Returns the command to suggest for a plan: normally `apply`. Suggests `plan` if the plan is
 /// refused, or if it creates a StatefulSet, whose members may have been destroyed on purpose.
-fn command_for_plan(plan: &Plan) -> &'static str {
+fn command_for_plan(plan: &Plan) -> Subcommand {
     let creates = |action: &Action| matches!(action, Action::Create { object, .. } if object.kind == Kind::StatefulSet);
     if plan.refusals.is_empty() && !plan.steps.values().any(|step| creates(&step.action)) {
-        "apply STACK"
+        Subcommand::Apply
     } else {
-        "plan STACK"
+        Subcommand::Plan
     }
 }
 
@@ -307,16 +293,16 @@ fn is_holder_alive(lock: &StackLock, now: &str) -> bool {
 /// Suggests the next command after the process that held the stack lock died. Only `apply` is
 /// suggested again. For any other command the advice is `plan`, because the lock does not record
 /// which part of the stack was targeted.
-fn after_dead_holder(lock: &StackLock, invocation: &Invocation) -> Advice {
+fn after_dead_holder(stack: &Stack, lock: &StackLock, invocation: &Invocation) -> Advice {
     // The Lease's content is untrusted and must not be printed verbatim.
     let (command, next) = match lock.purpose.as_str() {
-        "apply" => ("an apply", "apply STACK"),
-        "destroy" => ("a destroy", "plan STACK --destroy"),
-        _ => ("another command", "plan STACK"),
+        "apply" => ("an apply", Subcommand::Apply),
+        "destroy" => ("a destroy", Subcommand::PlanDestroy),
+        _ => ("another command", Subcommand::Plan),
     };
     let StackLock { holder, renewed, .. } = lock;
     let why = format!("{holder} started {command}, but has not renewed its lock since {renewed}.");
-    Advice { why, command: invocation.command(next) }
+    Advice::new(stack, invocation, why, next)
 }
 
 /// Returns the advice for a problem that no apply fixes. An apply would only time out.
@@ -324,50 +310,58 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
     let (model, target) = (survey.model(), connection(&survey.stack));
     let HealthProblem { member, why, .. } = problem;
     let Some((pool, member)) = member.as_ref().and_then(|pod| model.member(pod)) else {
-        return Advice { why: format!("{why}."), command: invocation.command("apply STACK") };
+        return Advice::new(&survey.stack, invocation, format!("{why}."), Subcommand::Apply);
     };
-    let (name, namespace) = (&member.key.name, &survey.stack.namespace);
+    let name = &member.key.name;
     // The sandbox has no logs, and its members fail because of injected failures.
-    let inspect = |arguments: String, fault: &str| match target {
-        Connection::Sandbox => format!("tsinfra sandbox recover {fault}"),
-        _ => kubectl(&target, namespace, &arguments),
+    let inspect = |call: KubectlCall, fault: &str| match target {
+        Connection::Sandbox => Fix::Command(Subcommand::SandboxRecover(fault.to_owned())),
+        _ => Fix::Kubectl(call),
     };
     match member.pod {
         Some(pod)
             if pod.pod_state() == PodState::Unschedulable
                 && unbound_claim(&member.key, pod, &survey.observed).is_none() =>
         {
-            Advice {
-                why: format!(
+            Advice::new(
+                &survey.stack,
+                invocation,
+                format!(
                     "{why}. Add a node that can run the pod, or uncordon one. Then check again:"
                 ),
-                command: invocation.command("status STACK"),
-            }
+                Subcommand::Status,
+            )
         }
-        Some(pod) if is_out_of_memory(pod.as_pod()) => Advice {
-            why: format!("{why}. The member ran out of memory. {}", memory_fix(pool)),
-            command: invocation.command("apply STACK"),
-        },
+        Some(pod) if is_out_of_memory(pod.as_pod()) => Advice::new(
+            &survey.stack,
+            invocation,
+            format!("{why}. The member ran out of memory. {}", memory_fix(pool)),
+            Subcommand::Apply,
+        ),
         Some(pod) if pod.pod_state().has_crashed() => {
             let failed_node = member.failed_node();
-            Advice {
-                why: format!(
+            Advice::new(
+                &survey.stack,
+                invocation,
+                format!(
                     "{why}{}. Fix the cause that the log shows, and the member restarts automatically.",
                     log_tail(pod)
                 ),
-                command: inspect(format!("logs {name} --previous"), failed_node.unwrap_or(name)),
-            }
+                inspect(KubectlCall::PreviousLog(name.clone()), failed_node.unwrap_or(name)),
+            )
         }
         _ if target == Connection::Sandbox && (member.has_topology || !member.has_ready_pod()) => {
-            Advice { why: format!("{why}."), command: invocation.command("apply STACK") }
+            Advice::new(&survey.stack, invocation, format!("{why}."), Subcommand::Apply)
         }
-        _ => Advice {
-            why: format!("{why}."),
-            command: inspect(
-                format!("describe pod {name}"),
+        _ => Advice::new(
+            &survey.stack,
+            invocation,
+            format!("{why}."),
+            inspect(
+                KubectlCall::Describe(member.key.clone()),
                 &format!("cluster.{}", pool.cluster.name),
             ),
-        },
+        ),
     }
 }
 
@@ -377,4 +371,14 @@ pub fn warnings(stack: &Stack, observed: &Observed) -> Vec<String> {
     let mut exposed = stack.clone();
     exposed.clusters.retain(|name, _| observed.objects.contains_key(&service(name)));
     login::exposed_default_passwords(&exposed).collect()
+}
+
+/// Returns the old volumes on which failed members can start again.
+pub fn retained_volumes(survey: &StackSurvey) -> Vec<RetainedVolume> {
+    survey
+        .model()
+        .clusters
+        .iter()
+        .flat_map(|cluster| RetainedVolume::find(&survey.observed, cluster))
+        .collect()
 }

@@ -6,6 +6,7 @@ pub mod pool;
 pub mod cluster;
 pub mod upgrade;
 pub mod replication;
+pub mod retained;
 pub mod tolerance;
 pub mod concerns;
 

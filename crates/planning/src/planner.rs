@@ -16,7 +16,6 @@ use facts::databases::versions::planned_upgrade;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
-use tsinfra_model::plan::effect::Reversibility;
 use tsinfra_model::plan::selection::{Address, Selection};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;

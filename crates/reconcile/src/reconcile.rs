@@ -5,6 +5,7 @@
 //! drive the same loop.
 
 mod after_restart;
+pub mod checkup;
 pub mod drill;
 pub mod journal;
 mod limits;

@@ -111,7 +111,7 @@ pub(super) fn endless_transaction(topology: &Topology) -> Option<Unsupported> {
 }
 
 pub(super) fn endless_transaction_warning(topology: &Topology) -> Option<String> {
-    let Unsupported { reason, help } = endless_transaction(topology)?;
+    let Unsupported { reason, help, .. } = endless_transaction(topology)?;
     Some(format!("{reason}. To fix this, {help}."))
 }
 

@@ -15,7 +15,7 @@ use crate::lock::StackLock;
 use crate::model::tolerance::deployment::Deployment;
 use crate::model::tolerance::outage::AssumedOutage;
 use crate::plan::operation::Operation;
-use crate::plan::rule::Rule;
+use crate::reconcile::checkup::Checkup;
 use crate::render::status::tolerance;
 use crate::survey::{self, PlanRequest, StackSurvey};
 use crate::world::{ReadError, World as _};
@@ -66,37 +66,14 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
     let source = options.stack.source(env)?;
     let stack = &source.stack;
     let world = env.open(stack, AccessMode::ReadOnly)?;
-    let mut extra = vec![StackLock::key(&stack.namespace, &stack.name)];
-    extra.extend(advice::unattended::keys(stack));
     let request =
         PlanRequest { stack, digest: &source.digest, operation: Operation::Apply, consents: &[] };
-    let observe = async {
-        let survey = survey::observe_health(&world, stack, &extra).await?;
-        // A status without advice is better than none.
-        let plan = survey::plan_for_advice(&world, &request, &survey).await.ok();
-        Ok::<_, ReadError>((survey, plan))
-    };
-    let runtime = planning::runtime()?;
-    let (survey, plan) = runtime.block_on(report_delays(&world, observe, Screen::stderr_line))?;
-    let mut next = advice::next(&survey, plan.as_ref(), &source.invocation, &world.timestamp());
-    let plan_replacement = async |member: &str| {
-        let operation = survey::requested::replace(&world, stack, member).await?;
-        survey::plan_for_advice(&world, &PlanRequest { operation, ..request.clone() }, &survey)
-            .await
-    };
-    let mut other_fixes = Vec::new();
-    // Do not suggest a command that would be refused.
-    if let (Some(advice), Some(plan)) = (next.as_mut(), &plan)
-        && let Some(member) = advice.replaced_member(plan, &source.invocation)
-        && let Ok(replacement) = runtime.block_on(plan_replacement(&member))
-        // A missing volume is the smallest obstacle: it can be added while the member is down.
-        && let Some(refusal) = replacement.refusals.iter().min_by_key(|refusal| refusal.rule == Rule::Volumes)
-    {
-        advice.explain_refused_replacement(&member, refusal, plan, &source.invocation);
-        // The user is about to prepare a replacement, so show what the other members need too.
-        let others = plan.remedies.iter().filter(|(name, _)| **name != member);
-        other_fixes.extend(others.filter_map(|(_, remedy)| remedy.fix.note().map(str::to_owned)));
-    }
+    let checkup = report_delays(
+        &world,
+        Checkup::run(&world, &request, &source.invocation),
+        Screen::stderr_line,
+    );
+    let Checkup { survey, next, other_fixes, .. } = planning::runtime()?.block_on(checkup)?;
     let StackSurvey { stack, desired, observed, .. } = &survey;
     let runs = UnattendedStatus::find(&survey, world.now());
     let runs_error = runs.as_ref().and_then(|found| {

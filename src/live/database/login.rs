@@ -154,9 +154,9 @@ pub(crate) async fn validate_credentials(
 ) -> Option<Unsupported> {
     let key = secret::key(scope, scope.credentials.as_ref()?);
     let check = |secret: &Value| Ok(check_secret(secret, scope.engine));
-    let Unsupported { reason, help } =
+    let Unsupported { reason, help, .. } =
         secret::read(api, key.clone(), "credentials", check).await.ok()??;
-    Some(Unsupported { reason: format!("{key} {reason}"), help })
+    Some(Unsupported::new(format!("{key} {reason}"), help))
 }
 
 /// Returns the problem with a credentials Secret, if any. The reason is worded to follow the
@@ -169,8 +169,8 @@ fn check_secret(secret: &Value, engine: EngineKind) -> Option<Unsupported> {
             return Some(Unsupported::new(defect.to_string(), help));
         }
     };
-    let Unsupported { reason, help } = driver(engine).check_password(&password).err()?;
-    Some(Unsupported { reason: format!("has a `password` that {reason}"), help })
+    let Unsupported { reason, help, .. } = driver(engine).check_password(&password).err()?;
+    Some(Unsupported::new(format!("has a `password` that {reason}"), help))
 }
 
 /// Parses a credentials Secret. If tsinfra can set the user's password, the previous and the

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde_json::json;
 use tsinfra::plan::ChangeOperation;
 use tsinfra::plan::effect::Risk;
-use tsinfra::plan::step::{Action, Expect, StepId, Until};
+use tsinfra::plan::step::{Action, Expect, StepId};
 
 use super::injected_faults::{edit, orphan, within};
 use super::interrupted::{converge, interrupt, pass};

@@ -77,3 +77,16 @@ fn every_crate_declares_its_rust_items_internal() {
         assert!(is_declared, "{directory}/lib.rs must state that its Rust items are internal");
     }
 }
+
+/// A literal command would run against the user's current context. A message may still name a subcommand, such as `kubectl drain`.
+#[test]
+fn kubectl_commands_with_arguments_come_from_kubectl_call() {
+    let has_command = |text: &str| {
+        let mut commands =
+            text.split("`kubectl ").skip(1).filter_map(|rest| rest.split('`').next());
+        commands.any(|command| command.contains('{'))
+    };
+    assert!(has_command("run `kubectl uncordon {node}`"));
+    let places = Vec::from_iter(PRODUCT.iter().flat_map(|source| source.find_strings(has_command)));
+    assert_none("use `KubectlCall`", &places);
+}

@@ -1,7 +1,8 @@
 //! Tests the commands that messages suggest.
 
 use tsinfra::plan::Connection;
-use tsinfra::plan::invocation::{Invocation, kubectl};
+use tsinfra::plan::fix::KubectlCall;
+use tsinfra::plan::invocation::Invocation;
 
 fn invocation(file: &str, place: &[&str]) -> Invocation {
     let place = place.iter().map(|word| (*word).to_owned()).collect();
@@ -25,7 +26,7 @@ fn commands_repeat_the_file_and_connection_options_as_typed() {
 fn kubectl_uses_the_context_of_the_stack() {
     let (kubeconfig, context) = (None, Some("prod eu".to_owned()));
     let place = Connection::Kubernetes { kubeconfig, context };
-    let command = kubectl(&place, "tsdb", "describe pod a-0");
+    let command = KubectlCall::Other("describe pod a-0".to_owned()).render(&place, "tsdb");
     assert_eq!(command, "kubectl --context 'prod eu' -n tsdb describe pod a-0");
 }
 

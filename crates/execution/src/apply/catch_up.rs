@@ -12,6 +12,7 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::replication::{holders, unclean_stop};
 use tsinfra_model::observed::{DatabaseScope, Observed, ReadScope};
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::step::{GroupSelection, GroupSelector, Step};
 use tsinfra_model::wording::seconds;
 
@@ -83,10 +84,11 @@ pub(super) async fn check_lag(
         Verdict::Blocked { link, sender } => Err(StepOutcome::TimedOut(format!(
             "{link} and has acknowledged nothing for {} minutes. If a node lost power, {sender} \
              may wait on a dead connection for 15 minutes or longer. To reset the connection now, \
-             run `kubectl delete pod -n {} {sender}`. Queries can miss rows until the pod has \
+             run `{kubectl}`. Queries can miss rows until the pod has \
              restarted",
             BLOCKED.as_secs() / 60,
-            database.namespace
+            kubectl = KubectlCall::Other(format!("delete pod {sender}"))
+                .render(&context.plan.basis.connection, &database.namespace)
         ))),
     }
 }

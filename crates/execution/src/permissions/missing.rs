@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step};
 use tsinfra_model::plan::{ChangeOperation, Plan, PlanPurpose, Refusal};
@@ -60,6 +61,7 @@ pub async fn refuse<'a>(world: &dyn World, plan: &'a Plan) -> Cow<'a, Plan> {
         ),
         help: help(plan, &missing),
         consents: Vec::new(),
+        fixes: Vec::new(),
     });
     Cow::Owned(refused)
 }
@@ -88,17 +90,21 @@ fn creates_namespace(plan: &Plan) -> bool {
 }
 
 fn help(plan: &Plan, missing: &[Permission]) -> String {
+    let kubectl = |arguments: String| {
+        KubectlCall::Other(arguments).render(&plan.basis.connection, &plan.namespace)
+    };
     // A Role needs an existing namespace.
     let namespace = if creates_namespace(plan) {
-        format!("`kubectl create namespace {}` and ", plan.namespace)
+        format!("`{}` and ", kubectl(format!("create namespace {}", plan.namespace)))
     } else {
         String::new()
     };
     let file = plan.effective_invocation().stack();
     let mut help = format!(
         "ask an administrator to run {namespace}`tsinfra rbac {file} -n {} --apply --user YOU | \
-         kubectl apply -f -`",
-        plan.namespace
+         {}`",
+        plan.namespace,
+        kubectl("apply -f -".to_owned())
     );
     // Deleting a removed tier or pool needs permissions that the current stack no longer generates.
     let is_for_cluster_scoped_deletion = |permission: &Permission| {

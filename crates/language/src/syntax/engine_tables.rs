@@ -98,7 +98,7 @@ fn read_databases(table: &TomlTable<'_>, cluster: &mut Cluster, engine: EngineKi
     let keys = driver(engine).info().database_keys;
     for (name, value) in table.read("database", Value::named_entries) {
         let as_path = keys.check_path.and_then(|check| check(&name));
-        if let Err(Unsupported { reason, help }) =
+        if let Err(Unsupported { reason, help, .. }) =
             as_path.unwrap_or_else(|| validate_database_name(&name, engine, keys))
         {
             let message = format!("invalid database name {}: {reason}", value.name());

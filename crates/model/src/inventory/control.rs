@@ -100,6 +100,9 @@ pub struct Heartbeat {
 pub struct Attention {
     /// The problem and its fix in sentences, with `STACK` for the stack file.
     pub message: String,
+    /// The arguments of the tsinfra command that the message suggests first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
     pub since: i64,
     pub last_seen: i64,
     /// True if the last check found the cause.

@@ -59,6 +59,14 @@ impl Invocation {
         self.command(&(words.to_owned() + &extra_args.collect::<String>()))
     }
 
+    /// Inserts the stack file and the connection options into a rendered fix, if it takes them.
+    pub fn complete(&self, line: &str) -> String {
+        match line.strip_prefix("tsinfra ") {
+            Some(words) if has_placeholder(words) => self.command(words),
+            _ => line.to_owned(),
+        }
+    }
+
     /// Explains the placeholder, if it is left in an expanded command.
     pub fn placeholder_note(&self, command: &str) -> Option<String> {
         let is_left = self.file.is_empty() && has_placeholder(command);
@@ -99,7 +107,7 @@ fn has_placeholder(command: &str) -> bool {
 }
 
 /// Builds a kubectl command for the stack's Kubernetes cluster and namespace.
-pub fn kubectl(connection: &Connection, namespace: &str, args: &str) -> String {
+pub(super) fn kubectl(connection: &Connection, namespace: &str, args: &str) -> String {
     let (kubeconfig, context) = match connection {
         Connection::Sandbox => (None, None),
         Connection::Kubernetes { kubeconfig, context } => (kubeconfig.as_ref(), context.as_ref()),

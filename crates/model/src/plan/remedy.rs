@@ -1,5 +1,8 @@
 //! The fixes that an operator can apply to a member that will not recover automatically.
 
+use super::fix::{Fix, Subcommand};
+use crate::k8s::object::ObjectKey;
+
 /// The fix that a plan recommends for one failed database member, as data instead of message text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remedy {
@@ -16,6 +19,8 @@ pub enum MemberFix {
     Consent(Vec<String>),
     /// The operator must first resolve a different problem, which the string describes.
     ResolveNote(String),
+    /// If the database has abandoned the removal of the member, mark this PVC as failed again.
+    ResendRemoval(ObjectKey),
 }
 
 impl MemberFix {
@@ -23,21 +28,18 @@ impl MemberFix {
     pub fn note(&self) -> Option<&str> {
         match self {
             Self::ResolveNote(note) => Some(note),
-            Self::Replace | Self::Consent(_) => None,
+            Self::Replace | Self::Consent(_) | Self::ResendRemoval(_) => None,
         }
     }
 
-    /// Returns the command template (with `STACK`) for the member with this pod name, or `None` if
-    /// no single command is enough.
-    pub fn command(&self, member: &str) -> Option<String> {
+    /// Returns the steps for the member with this pod name, or `None` if no single command is enough.
+    pub fn steps(&self, member: &str) -> Option<Vec<Fix>> {
         match self {
-            Self::Replace => Some(format!("replace STACK {member}")),
+            Self::Replace => Some(vec![Subcommand::Replace(member.to_owned()).into()]),
             Self::Consent(consents) => {
-                let flags: String =
-                    consents.iter().map(|consent| format!(" --consent {consent}")).collect();
-                Some(format!("apply STACK{flags}"))
+                Some(vec![Fix::Consent(consents.clone()), Subcommand::Apply.into()])
             }
-            Self::ResolveNote(_) => None,
+            Self::ResolveNote(_) | Self::ResendRemoval(_) => None,
         }
     }
 }

@@ -1,11 +1,11 @@
 //! The problems that `status` and unattended runs report even if another problem is more urgent.
 
 use tsinfra_model::k8s::object::Kind;
-use tsinfra_model::plan::invocation::{Invocation, kubectl};
+use tsinfra_model::plan::invocation::Invocation;
 
 use super::{Advice, StatusAlert, disks};
-use crate::model::concerns::{self, ConcernCommand};
-use crate::survey::{StackSurvey, connection};
+use crate::model::concerns::{self};
+use crate::survey::StackSurvey;
 
 /// Returns the alerts about volumes and running members. A failed expansion explains a full volume,
 /// and a full volume explains a read-only member, so they are in that order.
@@ -14,17 +14,16 @@ pub fn all(survey: &StackSurvey, invocation: &Invocation) -> Vec<StatusAlert> {
     let mut of_volumes = Vec::new();
     let mut of_members = Vec::new();
     for concern in concerns::all(stack, &survey.model(), observed) {
-        let command = match &concern.command {
-            ConcernCommand::Tsinfra(arguments) => invocation.command(arguments),
-            ConcernCommand::Kubectl(arguments) => {
-                kubectl(&connection(stack), &stack.namespace, arguments)
-            }
-        };
         let alerts =
             if concern.object.kind == Kind::Pod { &mut of_members } else { &mut of_volumes };
         alerts.push(StatusAlert {
             key: format!("concern {}", concern.object),
-            advice: Advice { why: format!("{}. {}", concern.problem, concern.fix), command },
+            advice: Advice::new(
+                stack,
+                invocation,
+                format!("{}. {}", concern.problem, concern.fix),
+                concern.command,
+            ),
             is_lasting: concern.is_lasting,
         });
     }

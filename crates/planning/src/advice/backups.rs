@@ -6,6 +6,7 @@ use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::backup::{format_time, scratch, unix_seconds};
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::fix::{Fix, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::stack::{BackupSpec, Stack};
 use tsinfra_model::wording::{approximate_duration, seconds};
@@ -28,7 +29,7 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
             "The restore of {} is not complete, so the cluster admits no clients.",
             stack.cluster_address(name)
         );
-        return Some(Advice { why, command: invocation.command("apply STACK") });
+        return Some(Advice::new(&survey.stack, invocation, why, Subcommand::Apply));
     }
     problems(survey, invocation).into_iter().next()
 }
@@ -38,21 +39,21 @@ pub fn problems(survey: &StackSurvey, invocation: &Invocation) -> Vec<Advice> {
     let of_backup = |backup: &BackupSpec| {
         let known = KnownBackups::read(&survey.stack, &survey.observed, backup);
         [
-            unreliable(backup, &known),
-            suspended(backup, &known),
-            outdated(survey, backup, &known),
-            abandoned_drill(survey, backup),
+            unreliable(survey, invocation, backup, &known),
+            suspended(survey, invocation, backup, &known),
+            outdated(survey, invocation, backup, &known),
+            abandoned_drill(survey, invocation, backup),
         ]
     };
-    let all = survey.stack.backups.values().flat_map(of_backup).flatten();
-    all.map(|Advice { why, command }| Advice {
-        why: invocation.expand_commands(&why),
-        command: invocation.command(&command),
-    })
-    .collect()
+    survey.stack.backups.values().flat_map(of_backup).flatten().collect()
 }
 
-fn unreliable(backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
+fn unreliable(
+    survey: &StackSurvey,
+    invocation: &Invocation,
+    backup: &BackupSpec,
+    known: &KnownBackups,
+) -> Option<Advice> {
     let (problem, name) = (known.problem.as_ref()?, &backup.name);
     let why = format!(
         "The backups in {} may not restore, which risks data loss. Cause: {problem}. First fix \
@@ -60,31 +61,46 @@ fn unreliable(backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
         backup.address()
     );
     Some(match known.past().next_back() {
-        Some(newest) if !newest.has(BackupFlag::Damaged) => Advice {
-            why: format!("{why} Then verify the newest backup:"),
-            command: format!("drill STACK {name}"),
-        },
-        _ => Advice {
-            why: format!("{why} Then take a new backup, and verify it with a drill:"),
-            command: format!("backup STACK {name}"),
-        },
+        Some(newest) if !newest.has(BackupFlag::Damaged) => Advice::new(
+            &survey.stack,
+            invocation,
+            format!("{why} Then verify the newest backup:"),
+            Subcommand::Drill(name.clone()),
+        ),
+        _ => Advice::new(
+            &survey.stack,
+            invocation,
+            format!("{why} Then take a new backup, and verify it with a drill:"),
+            Subcommand::Backup(name.clone()),
+        ),
     })
 }
 
-fn suspended(backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
+fn suspended(
+    survey: &StackSurvey,
+    invocation: &Invocation,
+    backup: &BackupSpec,
+    known: &KnownBackups,
+) -> Option<Advice> {
     let suspect = known.suspects().into_iter().next().filter(|_| !backup.keep.is_unlimited())?;
     let why = format!(
         "{} deletes no backups, because {suspect}. Check the data and the clocks. To apply `keep` \
          again, run:",
         backup.address()
     );
-    Some(Advice {
-        why,
-        command: format!("backup STACK {} --consent {}", backup.name, backup.expiry_consent()),
-    })
+    let fixes = vec![
+        Fix::Consent(vec![backup.expiry_consent()]),
+        Subcommand::Backup(backup.name.clone()).into(),
+    ];
+    Some(Advice::in_steps(&survey.stack, invocation, why, fixes))
 }
 
-fn outdated(survey: &StackSurvey, backup: &BackupSpec, known: &KnownBackups) -> Option<Advice> {
+fn outdated(
+    survey: &StackSurvey,
+    invocation: &Invocation,
+    backup: &BackupSpec,
+    known: &KnownBackups,
+) -> Option<Advice> {
     let (limit, address) = (backup.max_age_seconds?, backup.address());
     survey.observed.topology(&backup.cluster)?;
     let why = match known.newest() {
@@ -103,14 +119,18 @@ fn outdated(survey: &StackSurvey, backup: &BackupSpec, known: &KnownBackups) -> 
         Some(_) => return None,
     };
     Some(match release_limits::check_running(survey.model().cluster(&backup.cluster)?) {
-        Ok(()) => Advice { why, command: format!("backup STACK {}", backup.name) },
-        Err(unsupported) => Advice {
-            why: format!(
+        Ok(()) => {
+            Advice::new(&survey.stack, invocation, why, Subcommand::Backup(backup.name.clone()))
+        }
+        Err(unsupported) => Advice::new(
+            &survey.stack,
+            invocation,
+            format!(
                 "{why} No backup can be taken: {}. Instead, {}. Remove `max_age`, and run:",
                 unsupported.reason, unsupported.help
             ),
-            command: "apply STACK".to_owned(),
-        },
+            Subcommand::Apply,
+        ),
     })
 }
 
@@ -134,15 +154,23 @@ pub fn has_abandoned_drill(
         .is_some_and(|since| observed.time.saturating_sub(since) > DRILL_START_SECONDS)
 }
 
-fn abandoned_drill(survey: &StackSurvey, backup: &BackupSpec) -> Option<Advice> {
-    has_abandoned_drill(survey, backup).then(|| Advice {
-        why: format!(
-            "A drill of {} has left its copy, stack `{}`, which uses as many resources as the \
+fn abandoned_drill(
+    survey: &StackSurvey,
+    invocation: &Invocation,
+    backup: &BackupSpec,
+) -> Option<Advice> {
+    has_abandoned_drill(survey, backup).then(|| {
+        Advice::new(
+            &survey.stack,
+            invocation,
+            format!(
+                "A drill of {} has left its copy, stack `{}`, which uses as many resources as the \
              cluster. Unless that drill is still running, remove the copy:",
-            backup.address(),
-            scratch::name(&survey.stack, &backup.name)
-        ),
-        command: format!("drill STACK {} --clean-up", backup.name),
+                backup.address(),
+                scratch::name(&survey.stack, &backup.name)
+            ),
+            Subcommand::CleanUpDrill(backup.name.clone()),
+        )
     })
 }
 

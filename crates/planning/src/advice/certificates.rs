@@ -3,6 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::observed::certificates::served;
+use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::wording::{capitalized, count};
@@ -24,14 +25,14 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation, now: &str) -> 
     let now = now.parse().ok()?;
     let (why, command) =
         survey.stack.clusters.values().find_map(|cluster| problem(survey, cluster, now))?;
-    Some(Advice { why, command: invocation.command(command) })
+    Some(Advice::new(&survey.stack, invocation, why, command))
 }
 
 fn problem(
     survey: &StackSurvey,
     cluster: &Cluster,
     now: Timestamp,
-) -> Option<(String, &'static str)> {
+) -> Option<(String, Subcommand)> {
     let StackSurvey { stack, observed, .. } = survey;
     let secret = mount::mounted_key(stack, cluster)?;
     let generated = certificates::key(stack, cluster).and_then(|key| observed.objects.get(&key));
@@ -39,7 +40,7 @@ fn problem(
     let generated = generated.map(|live| &*live.value);
     let expiry = pods.filter_map(|(_, pod)| served::expiry(&pod.value, generated)).min()?;
     let supplied = match observed.supplied_certificates.get(&secret) {
-        Some(Err(reason)) => return Some((format!("{}.", capitalized(reason)), "plan STACK")),
+        Some(Err(reason)) => return Some((format!("{}.", capitalized(reason)), Subcommand::Plan)),
         supplied => supplied.and_then(|read| read.as_ref().ok()),
     };
     let lifetime = supplied.map(|certificate| {
@@ -66,5 +67,5 @@ fn problem(
         Some(_) => format!("Renew the certificate in {secret}, then apply."),
     };
     let address = stack.cluster_address(&cluster.name);
-    Some((format!("The TLS certificates of {address} {when}. {fix}"), "apply STACK"))
+    Some((format!("The TLS certificates of {address} {when}. {fix}"), Subcommand::Apply))
 }

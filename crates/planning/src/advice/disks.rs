@@ -3,13 +3,15 @@
 pub mod forecast;
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use db_engine::cluster::{ScaleOut, VolumeContent};
 use db_engine::engine::ReserveSize;
 use forecast::{ClusterDisks, Disk, StackSamples};
 use tsinfra_model::observed::usage::STOP_PERCENT;
+use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::invocation::Invocation;
-use tsinfra_model::stack::{Stack, Storage, TierKind};
+use tsinfra_model::stack::{Spread, Stack, Storage, TierKind};
 use tsinfra_model::wording::count;
 
 use super::{Advice, StatusAlert};
@@ -48,10 +50,12 @@ pub fn shortages(survey: &StackSurvey, invocation: &Invocation) -> Vec<StatusAle
                 found.extend(volumes.problem().map(|problem| StatusAlert {
                     key: format!("volume {} {}", pool.stateful_set.name, content.as_str()),
                     is_lasting: false,
-                    advice: Advice {
-                        why: format!("{problem} {} Then run:", volumes.fix()),
-                        command: invocation.command("apply STACK"),
-                    },
+                    advice: Advice::new(
+                        stack,
+                        invocation,
+                        format!("{problem} {} Then run:", volumes.fix()),
+                        Subcommand::Apply,
+                    ),
                 }));
             }
         }
@@ -197,9 +201,15 @@ impl PoolVolumes<'_> {
             let average = needed.iter().sum::<f64>() / needed.len() as f64;
             (average * current as f64 / smallest as f64).ceil() as u64
         });
+        // Each zone holds a full copy, so a zone without a new member stays as full as it is.
+        let zones = BTreeSet::from_iter(pool.members.iter().filter_map(|member| member.zone()));
+        let step =
+            if pool.cluster.spread == Some(Spread::Zone) { zones.len().max(1) as u64 } else { 1 };
         let nodes = match needed {
             Some(needed) if needed <= current && !migrates => None,
-            Some(needed) => Some(format!("`nodes = {}`", needed.max(current + 1))),
+            Some(needed) => {
+                Some(format!("`nodes = {}`", needed.max(current + 1).next_multiple_of(step)))
+            }
             None => Some("a higher `nodes`".to_owned()),
         };
         Some(Vec::from_iter(nodes.into_iter().chain(mode)).join(" and "))

@@ -7,7 +7,8 @@ use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Connection;
-use tsinfra_model::plan::invocation::{Invocation, kubectl, quoted};
+use tsinfra_model::plan::fix::{Fix, Subcommand};
+use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::stack::Spread;
 
 use super::Advice;
@@ -46,13 +47,12 @@ pub(super) fn next(
             "{problem}.{zone_note} If {node} is powered off and will not recover, {add}delete the \
              Node. The member then restarts on another node with its data:"
         );
+        let key = ObjectKey::cluster_scoped(Kind::Node, node);
         let command = match target {
-            Connection::Sandbox => format!("tsinfra sandbox delete Node/{node}"),
-            _ => {
-                kubectl(&target, &survey.stack.namespace, &format!("delete node {}", quoted(node)))
-            }
+            Connection::Sandbox => Fix::Command(Subcommand::SandboxDelete(key)),
+            _ => Fix::delete(&key),
         };
-        return Some(Advice { why, command });
+        return Some(Advice::new(&survey.stack, invocation, why, command));
     }
     if member.pod_state() != Some(PodState::Unschedulable) {
         return None;
@@ -69,7 +69,7 @@ pub(super) fn next(
          check again:",
         pod.name
     );
-    Some(Advice { why, command: invocation.command("status STACK") })
+    Some(Advice::new(&survey.stack, invocation, why, Subcommand::Status))
 }
 
 /// Returns a sentence that names the zone in which a member's replacement needs its nodes. `None`

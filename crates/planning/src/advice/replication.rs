@@ -2,6 +2,7 @@
 
 use tsinfra_model::diagnosis::replica::{DiagnosedReplicas, ReplicaDiagnosis};
 use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::invocation::Invocation;
 
 use crate::desired::{Desired, DesiredCluster};
@@ -50,12 +51,16 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
             health(&survey.desired, cluster, &survey.observed);
         if let Some(link) = lag.as_ref().and_then(|lag| lag.stalled.first()) {
             let why = format!("Replication is stalled: {link}.");
-            return Some(Advice { why, command: invocation.command("apply STACK") });
+            return Some(Advice::new(&survey.stack, invocation, why, Subcommand::Apply));
         }
         let names: Vec<&str> = unclean_stops.iter().map(String::as_str).collect();
-        (!names.is_empty()).then(|| Advice {
-            why: describe_unrepaired(&survey.observed, &cluster.database, &names) + ".",
-            command: invocation.command("repair STACK"),
+        (!names.is_empty()).then(|| {
+            Advice::new(
+                &survey.stack,
+                invocation,
+                describe_unrepaired(&survey.observed, &cluster.database, &names) + ".",
+                Subcommand::Repair,
+            )
         })
     })
 }

@@ -8,7 +8,8 @@ use tsinfra_model::inventory::history::History;
 use tsinfra_model::inventory::record::{ClusterRecord as _, UnreadableRecord};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::Connection;
-use tsinfra_model::plan::invocation::{Invocation, kubectl};
+use tsinfra_model::plan::fix::{KubectlCall, Subcommand};
+use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::stack::{Repair, Stack};
 use tsinfra_model::wording::approximate_duration;
 
@@ -111,8 +112,8 @@ impl UnattendedStatus {
     }
 
     pub fn next(&self, stack: &Stack, invocation: &Invocation) -> Option<Advice> {
-        let advice = |why: &str, template: &str| {
-            Some(Advice { why: why.to_owned(), command: invocation.command(template) })
+        let advice = |why: &str, command: Subcommand| {
+            Some(Advice::new(stack, invocation, why.to_owned(), command))
         };
         let target = connection(stack);
         // The sandbox runs no CronJobs.
@@ -124,17 +125,18 @@ impl UnattendedStatus {
                 approximate_duration(silent)
             );
             let describe = format!("describe pods -l {LABEL_UNATTENDED}={}", stack.name);
-            return Some(Advice { why, command: kubectl(&target, &stack.namespace, &describe) });
+            return Some(Advice::new(stack, invocation, why, KubectlCall::Other(describe)));
         }
         if self.control.pause.is_some() {
             return advice(
                 "Unattended runs are paused, so no backups are taken and no repairs are made.",
-                "resume STACK",
+                Subcommand::Resume,
             );
         }
-        let message = &self.attention().next()?.message;
-        let named =
-            message.split('`').skip(1).step_by(2).find_map(|code| code.strip_prefix("tsinfra "));
-        advice("The last unattended run needs attention.", named.unwrap_or("history STACK"))
+        let command = self.attention().next()?.command.clone();
+        advice(
+            "The last unattended run needs attention.",
+            command.map_or(Subcommand::History, Subcommand::Stored),
+        )
     }
 }

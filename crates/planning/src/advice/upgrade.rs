@@ -3,7 +3,8 @@
 use db_engine::cluster::version_numbers;
 use tsinfra_model::diagnosis::pod::why_pod_not_ready;
 use tsinfra_model::plan::Plan;
-use tsinfra_model::plan::invocation::{Invocation, kubectl};
+use tsinfra_model::plan::fix::{KubectlCall, Subcommand};
+use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::upgrade::UpgradeProgress;
 
 use super::{Advice, command_for_plan};
@@ -26,7 +27,7 @@ pub(super) fn next(
         return other;
     };
     let (summary, way_back) = (upgrade.summary(), invocation.expand_commands(&upgrade.way_back()));
-    let command = invocation.command(plan.map_or("plan STACK", command_for_plan));
+    let command = plan.map_or(Subcommand::Plan, command_for_plan);
     let declared = cluster.pools.first().and_then(|pool| upgrade::pod_version(pool.template()));
     let reverted =
         declared.filter(|version| version_numbers(version) < version_numbers(&upgrade.to));
@@ -35,14 +36,19 @@ pub(super) fn next(
             format!("{summary} {failure} {way_back} To finish the upgrade, fix the cause and run:")
         }
         (_, None, Some(other)) => {
-            return Some(Advice { why: format!("{summary} {way_back} {}", other.why), ..other });
+            let extend = |text: String| format!("{summary} {way_back} {text}");
+            return Some(Advice {
+                why: extend(other.why),
+                problem: other.problem.map(extend),
+                ..other
+            });
         }
         (Some(version), ..) => {
             format!("{summary} The stack sets version {version}. To continue the rollback, run:")
         }
         (None, None, None) => format!("{summary} {way_back} To finish the upgrade, run:"),
     };
-    Some(Advice { why, command })
+    Some(Advice::new(&survey.stack, invocation, why, command))
 }
 
 /// Describes the first member that has the new image and is not ready although its node is, and
@@ -59,12 +65,14 @@ fn failing_member(
             return None;
         }
         let why = why_pod_not_ready(&member.key, pod, observed)?.why;
-        let (what, arguments) = match upgrade::started_version(pod) {
-            None => ("events", format!("describe pod {name}")),
-            Some(_) if pod.pod_state().has_crashed() => ("log", format!("logs {name} --previous")),
-            Some(_) => ("log", format!("logs {name}")),
+        let (what, call) = match upgrade::started_version(pod) {
+            None => ("events", KubectlCall::Describe(member.key.clone())),
+            Some(_) if pod.pod_state().has_crashed() => {
+                ("log", KubectlCall::PreviousLog(name.clone()))
+            }
+            Some(_) => ("log", KubectlCall::Other(format!("logs {name}"))),
         };
-        let command = kubectl(&connection(stack), &stack.namespace, &arguments);
+        let command = call.render(&connection(stack), &stack.namespace);
         Some(format!("{why}. Read its {what} with `{command}`."))
     })
 }

@@ -24,11 +24,13 @@ pub struct HealthProblem {
     /// True if no command fixes the problem. The user is then directed to the notes that `plan`
     /// prints.
     pub is_explained_by_plan: bool,
+    /// True for a lost node or volume, which can keep other members from starting.
+    is_root_cause: bool,
 }
 
 impl HealthProblem {
     fn lasting(member: Option<ObjectKey>, why: String) -> Self {
-        Self { member, why, is_transient: false, is_explained_by_plan: false }
+        Self { member, why, is_transient: false, is_explained_by_plan: false, is_root_cause: false }
     }
 
     fn without_fix(member: Option<ObjectKey>, why: String) -> Self {
@@ -36,13 +38,14 @@ impl HealthProblem {
     }
 }
 
-/// Returns the most serious problem. Lasting problems come before transient ones.
+/// Returns the most serious problem. Lasting problems come before transient ones, and causes before
+/// their symptoms.
 pub fn first(survey: &StackSurvey, now: &str) -> Option<HealthProblem> {
     let model = survey.model();
     let running = model.clusters.iter().filter(|cluster| !is_stopped(survey, cluster.name));
-    running
-        .flat_map(|cluster| cluster_problems(survey, cluster, now))
-        .min_by_key(|problem| (problem.is_transient, problem.is_explained_by_plan))
+    running.flat_map(|cluster| cluster_problems(survey, cluster, now)).min_by_key(|problem| {
+        (problem.is_transient, problem.is_explained_by_plan, !problem.is_root_cause)
+    })
 }
 
 fn cluster_problems(
@@ -128,6 +131,7 @@ fn deletion_problem(member: &MemberModel<'_>, survey: &StackSurvey) -> Option<He
 fn member_problem(member: &MemberModel<'_>) -> Option<HealthProblem> {
     let name = &member.key.name;
     let lasting = |why: String| HealthProblem::lasting(Some(member.key.clone()), why);
+    let root_cause = |why: String| HealthProblem { is_root_cause: true, ..lasting(why) };
     match member.condition() {
         MemberCondition::Serving
         | MemberCondition::Joining
@@ -140,16 +144,15 @@ fn member_problem(member: &MemberModel<'_>) -> Option<HealthProblem> {
         | MemberCondition::Unknown => None,
         // `degraded` reports a voter that is still out of sync after its time to catch up.
         MemberCondition::NotVoting { .. } => None,
-        MemberCondition::VolumeLost => Some(lasting(format!(
+        MemberCondition::VolumeLost => Some(root_cause(format!(
             "{name} has a new, empty volume, but the database still expects the member that used \
              the old volume"
         ))),
         MemberCondition::Starting { why } => {
             Some(HealthProblem { is_transient: true, ..lasting(why) })
         }
-        MemberCondition::Failing { why } | MemberCondition::NodeLost { why, .. } => {
-            Some(lasting(why))
-        }
+        MemberCondition::Failing { why } => Some(lasting(why)),
+        MemberCondition::NodeLost { why, .. } => Some(root_cause(why)),
         MemberCondition::Stopped | MemberCondition::ScaledAway => {
             Some(lasting(format!("{name} does not exist")))
         }

@@ -11,7 +11,7 @@ use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::Connection;
-use tsinfra_model::plan::invocation::kubectl;
+use tsinfra_model::plan::fix::{Fix, KubectlCall, Subcommand};
 use tsinfra_model::stack::Stack;
 use tsinfra_model::wording::{count, replica_count};
 
@@ -27,31 +27,15 @@ pub struct Concern {
     pub problem: String,
     /// What to do. The text ends with a colon, which `command` follows.
     pub fix: String,
-    pub command: ConcernCommand,
+    pub command: Fix,
     /// False if the problem may resolve automatically.
     pub is_lasting: bool,
-}
-
-/// The arguments of a command.
-pub enum ConcernCommand {
-    /// Has `STACK` in place of the stack file.
-    Tsinfra(String),
-    Kubectl(String),
-}
-
-impl ConcernCommand {
-    fn apply() -> Self {
-        Self::Tsinfra("apply STACK".to_owned())
-    }
 }
 
 impl Concern {
     /// Formats the fix with its command, without a full stop.
     pub fn help(&self, connection: &Connection, namespace: &str) -> String {
-        let command = match &self.command {
-            ConcernCommand::Tsinfra(arguments) => format!("tsinfra {arguments}"),
-            ConcernCommand::Kubectl(arguments) => kubectl(connection, namespace, arguments),
-        };
+        let command = self.command.render(connection, namespace);
         format!("{} `{command}`", self.fix.trim_end_matches(':'))
     }
 }
@@ -68,7 +52,7 @@ pub fn all(stack: &Stack, model: &Model<'_>, observed: &Observed) -> Vec<Concern
                 object: key.clone(),
                 problem: format!("{key} still holds its data: {deletion}"),
                 fix: "Deleting the PersistentVolume does not delete the data. To find the cause, run:".to_owned(),
-                command: ConcernCommand::Kubectl(format!("describe pv {}", key.name)),
+                command: KubectlCall::Describe(key.clone()).into(),
                 is_lasting: deletion.error.is_some(),
             });
         }
@@ -98,27 +82,28 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
         more => format!(", like {}", count(more, "other replica")),
     };
     let name = host(&first.address);
+    let pod = ObjectKey::namespaced(Kind::Pod, &cluster.database.namespace, name);
     let check = "The member may be waiting for a snapshot, so check its log, disk and network.";
     let are_peers_current = others.iter().all(|other| other.address == first.address)
         && cluster.topology?.follower_error(Some(&first.address)).is_none();
     let (fix, command) = if cluster.engine.info().can_move_groups {
         let fix = "If the member's log has `snapshot writer opened` and no later `closed`, wait \
                    for that transfer. Otherwise rebuild the stuck replicas with:";
-        (fix.to_owned(), ConcernCommand::Tsinfra("repair STACK".to_owned()))
+        (fix.to_owned(), Subcommand::Repair.into())
     } else if are_peers_current {
         (
             format!("{check} If the replicas stay stuck, run:"),
-            ConcernCommand::Tsinfra(format!("restart STACK {name}")),
+            Subcommand::Restart(name.to_owned()).into(),
         )
     } else {
         let fix = format!(
             "{check} Warning: a restart can cause downtime, because another member's replicas \
              are stuck or unreadable. To restart the member anyway, run:"
         );
-        (fix, ConcernCommand::Kubectl(format!("delete pod {name}")))
+        (fix, Fix::delete(&pod))
     };
     Some(Concern {
-        object: ObjectKey::namespaced(Kind::Pod, &cluster.database.namespace, name),
+        object: pod,
         problem: format!("{replica}{more}. Writes stop if another member fails or restarts"),
         fix,
         command,
@@ -136,11 +121,11 @@ fn unknown_progress(cluster: &ClusterModel<'_>) -> Option<Concern> {
     let (fix, command) = match Vec::from_iter(topology.unreadable_members.keys())[..] {
         [address] => (
             "Check the member's log. If the member hangs, run:",
-            format!("restart STACK {}", host(address)),
+            Subcommand::Restart(host(address).to_owned()),
         ),
         _ => (
             "Check the members' logs, and delete the pod of a member that hangs. Then run:",
-            "status STACK".to_owned(),
+            Subcommand::Status,
         ),
     };
     Some(Concern {
@@ -150,7 +135,7 @@ fn unknown_progress(cluster: &ClusterModel<'_>) -> Option<Concern> {
             cluster.address
         ),
         fix: fix.to_owned(),
-        command: ConcernCommand::Tsinfra(command),
+        command: command.into(),
         is_lasting: false,
     })
 }
@@ -193,14 +178,14 @@ fn after_crash(pool: &PoolModel<'_>, pod: &ObjectKey, crash: RecentCrash<'_>) ->
             object: pod.clone(),
             problem: format!("{name} was OOM-killed at {at}, and has restarted {times}"),
             fix: memory_fix(pool),
-            command: ConcernCommand::apply(),
+            command: Fix::Command(Subcommand::Apply),
             is_lasting: true,
         },
         CrashCause::ExitCode(code) => Concern {
             object: pod.clone(),
             problem: format!("{name} exited with code {code} at {at}, and has restarted {times}"),
             fix: "To find the cause, run:".to_owned(),
-            command: ConcernCommand::Kubectl(format!("logs {name} --previous")),
+            command: KubectlCall::PreviousLog(name.clone()).into(),
             is_lasting: true,
         },
     }
@@ -209,11 +194,11 @@ fn after_crash(pool: &PoolModel<'_>, pod: &ObjectKey, crash: RecentCrash<'_>) ->
 fn read_only(pool: &PoolModel<'_>, pod: &ObjectKey, status: &str, replicas: u64) -> Concern {
     let name = &pod.name;
     let (fix, command) = if pool.role == Role::Compute && replicas > 0 {
-        ("To move the replicas to storage members, run:", ConcernCommand::apply())
+        ("To move the replicas to storage members, run:", Fix::Command(Subcommand::Apply))
     } else {
         let fix =
             "Check its disk usage and its log, and fix the cause. If the status remains, run:";
-        (fix, ConcernCommand::Tsinfra(format!("restart STACK {name}")))
+        (fix, Subcommand::Restart(name.to_owned()).into())
     };
     let held = replica_count(replicas, pool.engine().info().terms);
     Concern {
@@ -235,7 +220,7 @@ fn of_claim(
     let name = &storage.key.name;
     let address = &pool.address;
     let capacity = capacity?;
-    let describe = ConcernCommand::Kubectl(format!("describe pvc {name}"));
+    let describe = Fix::Kubectl(KubectlCall::Describe(storage.key.clone()));
     let state = match condition {
         ClaimCondition::Expanding(state) => state,
         // The rules for missing and deleted volumes cover these.
@@ -255,11 +240,11 @@ fn of_claim(
             format!(
                 "Set `size` in {address} to a value that the driver supports, above {capacity}. Then run:"
             ),
-            ConcernCommand::apply(),
+            Fix::Command(Subcommand::Apply),
         ),
         ExpansionState::AwaitingNode => (
             "If that lasts more than 5 minutes, the CSI driver requires a restart. Run:".to_owned(),
-            ConcernCommand::Tsinfra(format!("restart STACK {address}")),
+            Subcommand::Restart(address.to_string()).into(),
         ),
     };
     Some(Concern {

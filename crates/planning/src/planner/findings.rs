@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::engine::Unsupported;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::drift::Drift;
+use tsinfra_model::plan::fix::Fix;
+pub use tsinfra_model::plan::fix::consent_flags;
 use tsinfra_model::plan::remedy::{MemberFix, Remedy};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, FieldConflict, Refusal};
@@ -87,15 +89,26 @@ impl Findings {
         self.refuse(address, rule, RefusalDraft::new(reason, help));
     }
 
+    pub fn block_with_fixes(
+        &mut self,
+        address: impl ToString,
+        rule: Rule,
+        reason: impl Into<String>,
+        help: impl Into<String>,
+        fixes: impl IntoIterator<Item = impl Into<Fix>>,
+    ) {
+        self.refuse(address, rule, RefusalDraft::new(reason, help).with_fixes(fixes));
+    }
+
     /// Adds a refusal that may offer consents or a fix for a member.
     pub fn refuse(&mut self, address: impl ToString, rule: Rule, refusal: RefusalDraft) {
-        let RefusalDraft { reason, help, consents, remedy } = refusal;
+        let RefusalDraft { reason, help, consents, fixes, remedy } = refusal;
         if let Some((member, fix)) = remedy.map(|remedy| *remedy) {
             let refused = (rule == Rule::Replace).then(|| reason.clone());
             self.refused_remedies.insert(member, Remedy { fix, refused });
         }
         let address = address.to_string();
-        self.refusals.insert(Refusal { address, rule, reason, help, consents });
+        self.refusals.insert(Refusal { address, rule, reason, help, consents, fixes });
     }
 
     /// Returns true if the user has given `consent`, and then records that the plan uses it.
@@ -217,13 +230,21 @@ pub struct RefusalDraft {
     pub help: String,
     /// The `--consent` addresses that the help text offers to override the refusal.
     pub consents: Vec<String>,
+    /// See [`Refusal::fixes`].
+    pub fixes: Vec<Fix>,
     /// The affected member's pod name and its fix, if `help` describes one.
     pub remedy: Option<Box<(String, MemberFix)>>,
 }
 
 impl RefusalDraft {
     pub fn new(reason: impl Into<String>, help: impl Into<String>) -> Self {
-        Self { reason: reason.into(), help: help.into(), consents: Vec::new(), remedy: None }
+        Self {
+            reason: reason.into(),
+            help: help.into(),
+            consents: Vec::new(),
+            fixes: Vec::new(),
+            remedy: None,
+        }
     }
 
     #[must_use]
@@ -237,6 +258,11 @@ impl RefusalDraft {
     }
 
     #[must_use]
+    pub fn with_fixes(self, fixes: impl IntoIterator<Item = impl Into<Fix>>) -> Self {
+        Self { fixes: fixes.into_iter().map(Into::into).collect(), ..self }
+    }
+
+    #[must_use]
     pub fn with_prefix(self, name: &str) -> Self {
         Self { reason: format!("{name}: {}", self.reason), ..self }
     }
@@ -246,10 +272,4 @@ impl From<Unsupported> for RefusalDraft {
     fn from(unsupported: Unsupported) -> Self {
         Self::new(unsupported.reason, unsupported.help)
     }
-}
-
-pub fn consent_flags(consents: &[String]) -> String {
-    let consent_flags: Vec<String> =
-        consents.iter().map(|consent| format!("--consent {consent}")).collect();
-    consent_flags.join(" ")
 }

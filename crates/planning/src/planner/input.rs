@@ -6,6 +6,7 @@ use tsinfra_model::backup::contents::BackupLookup;
 use tsinfra_model::inventory::{ClusterState, InventoryItem};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::MovedGroups;
 use tsinfra_model::plan::{PlanBasis, PlanPurpose};
@@ -63,6 +64,10 @@ impl<'a> PlanInput<'a> {
     /// An object's entry in the state.
     pub fn state_item(&self, key: &ObjectKey) -> Option<&'a InventoryItem> {
         self.observed.inventory.as_ref()?.items.get(key)
+    }
+
+    pub fn kubectl(&self, call: KubectlCall) -> String {
+        call.render(&self.basis.connection, &self.stack.namespace)
     }
 
     /// True if the user passed `--consent` with this address.

@@ -73,6 +73,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(database_identity::check),
     Check::Stack(failed_members::check),
     Check::Pool(failed_members::report),
+    Check::Cluster(storage::lost_claims::note_retained_volumes),
     Check::Pool(missing_volumes::check),
     Check::AfterFindings(kept_data::check),
     Check::Stack(kept_data::warn_dropped_clusters),

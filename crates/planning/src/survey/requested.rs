@@ -111,7 +111,7 @@ pub enum NodeNameError {
     )]
     Unlisted,
     #[error("node `{name}` does not exist; {}", .near.as_ref().map_or_else(
-        || "use a name from `kubectl get nodes`".to_owned(),
+        || "use a name from the NODE column of `tsinfra status STACK`".to_owned(),
         |near| format!("did you mean `{near}`?"),
     ))]
     NotFound { name: String, near: Option<String> },

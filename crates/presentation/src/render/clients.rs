@@ -11,11 +11,13 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::views::ServiceView;
 use tsinfra_model::names;
 use tsinfra_model::observed::{Observed, ReadScope};
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::step::{Step, Until};
 use tsinfra_model::plan::{ChangeOperation, Plan};
 use tsinfra_model::stack::{Cluster, ExposeKind, Stack};
 use tsinfra_planning::desired::{certificates, members, services};
+use tsinfra_planning::survey::connection;
 
 use super::text::{escape_untrusted, paragraph};
 
@@ -104,10 +106,14 @@ impl ClusterAccess<'_> {
         rows
     }
 
+    fn kubectl(&self, arguments: String) -> String {
+        KubectlCall::Other(arguments).render(&connection(self.stack), &self.stack.namespace)
+    }
+
     fn outside(&self, service: Option<ServiceView<'_>>) -> Vec<Row> {
         const LABEL: &str = "outside Kubernetes";
-        let (namespace, name) = (&self.stack.namespace, &self.cluster.name);
-        let look_up = || vec![(LABEL, format!("kubectl -n {namespace} get service {name}"))];
+        let name = &self.cluster.name;
+        let look_up = || vec![(LABEL, self.kubectl(format!("get service {name}")))];
         let on_nodes = |ports: &Ports, label| {
             address_rows(label, ports, |port| format!("port {port} on any node"))
         };
@@ -115,10 +121,8 @@ impl ClusterAccess<'_> {
             (ExposeKind::ClusterIp, _) => {
                 let numbers: Vec<String> =
                     self.ports.iter().map(|(_, port)| port.to_string()).collect();
-                let forward = format!(
-                    "kubectl -n {namespace} port-forward service/{name} {}",
-                    numbers.join(" ")
-                );
+                let forward =
+                    self.kubectl(format!("port-forward service/{name} {}", numbers.join(" ")));
                 let command = self.command("127.0.0.1", self.ports, false);
                 std::iter::once(("via port forwarding", forward)).chain(command).collect()
             }
@@ -175,13 +179,11 @@ impl ClusterAccess<'_> {
     /// Returns the commands that fetch the credentials and certificates that the connection
     /// commands use.
     fn login(&self, invocation: &Invocation) -> Vec<Row> {
-        let namespace = &self.stack.namespace;
         let mut rows = Vec::new();
         if let Some(secret) = &self.cluster.credentials {
             for (key, variable) in [("user", "DB_USER"), ("password", "DB_PASSWORD")] {
-                let read = format!(
-                    "kubectl -n {namespace} get secret {secret} -o jsonpath='{{.data.{key}}}'"
-                );
+                let read =
+                    self.kubectl(format!("get secret {secret} -o jsonpath='{{.data.{key}}}'"));
                 rows.push((key, format!("{variable}=$({read} | base64 -d)")));
             }
         }

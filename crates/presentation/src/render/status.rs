@@ -274,7 +274,7 @@ fn colocated(counts: colocation::ColocatedGroups, terms: &EngineTerms) -> String
 /// Formats the next command that `status` recommends, with the reason. The command has its own line
 /// for easy copying.
 pub fn next(advice: &Advice) -> String {
-    let Advice { why, command } = advice;
+    let Advice { why, command, .. } = advice;
     let command = escape_untrusted(&truncate(command, MAX_DISPLAYED_CHARS));
     format!("\n{}\n  {command}\n", wrap(why, "Next: ", "      "))
 }

@@ -19,7 +19,7 @@ use super::actor::{
 use super::faults::fault::Fault;
 use super::faults::faulty::FaultyWorld;
 use super::faults::schedule::FaultSchedule;
-use super::fix::Fix;
+use super::fix::UserAction;
 use super::trial_context::TrialContext;
 
 /// The most reruns that a trial may need to converge.
@@ -54,6 +54,10 @@ pub(super) async fn converge(
         }
         last = describe_end(end.as_ref());
         let fix = end.and_then(Result::ok).and_then(|run| find_fix(scene, trial, &run));
+        if matches!(fix, Some(UserAction::NeedsPreviousStack)) {
+            scene.is_unfinished.set(true);
+            return reruns;
+        }
         reruns += usize::from(fix.is_none() || scene.fixes.get() >= MAX_FIXES);
         let user = SimulatedUser { scene, trial, executor };
         stack = follow_fixes(&user, fix, &mut consents).await.map_or(stack, Cow::Owned);
@@ -79,7 +83,7 @@ fn describe_end(end: Option<&ActorResult>) -> String {
 /// follows the next fix. Returns the stack if a fix edited it.
 async fn follow_fixes(
     user: &SimulatedUser<'_, impl Executor>,
-    mut fix: Option<Fix>,
+    mut fix: Option<UserAction>,
     consents: &mut Vec<String>,
 ) -> Option<Stack> {
     let SimulatedUser { scene, trial, .. } = *user;
@@ -87,19 +91,20 @@ async fn follow_fixes(
     while let Some(next) = fix.take().filter(|_| scene.fixes.get() < MAX_FIXES) {
         scene.fixes.set(scene.fixes.get() + 1);
         match next {
-            Fix::Consent(more) => {
+            UserAction::Consent(more) => {
                 consents.extend(more);
                 scene.monitor.borrow_mut().allow_colocation(consents);
             }
-            Fix::Edit(stack) => edited = Some(stack),
-            Fix::Delete(object) => scene.delete_as_owner(&object),
-            Fix::ResetMember { claim, pod } => {
+            UserAction::NeedsPreviousStack => {}
+            UserAction::Edit(stack) => edited = Some(stack),
+            UserAction::Delete(object) => scene.delete_as_owner(&object),
+            UserAction::ResetMember { claim, pod } => {
                 scene.delete_as_owner(&claim);
                 scene.delete_as_owner(&pod);
             }
-            Fix::Relabel(claim) => scene.relabel(&claim),
-            Fix::RestoreVolumes => scene.restore_volumes(trial.stack).await,
-            Fix::ApplyFirst(first) => {
+            UserAction::Relabel(claim) => scene.relabel(&claim),
+            UserAction::RestoreVolumes => scene.restore_volumes(trial.stack).await,
+            UserAction::ApplyFirst(first) => {
                 // The consent for a pod would make this apply a replacement.
                 let mut kept = consents.clone();
                 kept.retain(|consent| {
@@ -107,14 +112,14 @@ async fn follow_fixes(
                 });
                 fix = apply(user, &apply_request(&first, &kept), all).await
             }
-            Fix::ReplaceFirst(first) => {
+            UserAction::ReplaceFirst(first) => {
                 fix = apply(user, &apply_request(&first, consents), all).await
             }
-            Fix::Target(address) => {
+            UserAction::Target(address) => {
                 let selection = &Selection { targets: vec![address], ..Selection::default() };
                 fix = apply(user, &apply_request(trial.stack, &[]), selection).await;
             }
-            Fix::Repair => {
+            UserAction::Repair => {
                 if let Ok(operation) =
                     survey::requested::repair(&scene.sandbox, trial.stack, None).await
                 {
@@ -128,7 +133,7 @@ async fn follow_fixes(
 }
 
 /// Returns the fix that a run suggests.
-fn find_fix(scene: &TrialContext, trial: &Trial<'_>, run: &ActorRun) -> Option<Fix> {
+fn find_fix(scene: &TrialContext, trial: &Trial<'_>, run: &ActorRun) -> Option<UserAction> {
     let ActorRun { plan, outcome } = run;
     match outcome {
         None if plan.refusals.is_empty() => None,
@@ -136,26 +141,30 @@ fn find_fix(scene: &TrialContext, trial: &Trial<'_>, run: &ActorRun) -> Option<F
         Some(end)
             if end.failed.values().any(|outcome| matches!(outcome, StepOutcome::TimedOut(_))) =>
         {
-            Fix::after_timeout(plan)
+            UserAction::after_timeout(plan)
         }
-        Some(end) if !end.is_complete(plan) && was_scaled_in(trial) => Fix::for_empty_member(plan),
+        Some(end) if !end.is_complete(plan) && was_scaled_in(trial) => {
+            UserAction::for_empty_member(plan, &scene.sandbox.cluster())
+        }
         Some(_) => None,
     }
 }
 
 /// Returns the first usable fix that a plan's refusals suggest.
-fn fix_for_refusals(scene: &TrialContext, trial: &Trial<'_>, plan: &Plan) -> Option<Fix> {
+fn fix_for_refusals(scene: &TrialContext, trial: &Trial<'_>, plan: &Plan) -> Option<UserAction> {
     scene.log(&describe_refusals(plan));
     let world = scene.sandbox.snapshot();
-    let usual = |refusal| Fix::from_refusal(refusal, &world, trial.stack, trial.previous);
+    let usual = |refusal| UserAction::from_refusal(refusal, &world, trial.stack, trial.previous);
     let for_leftovers = || {
         let unused =
-            plan.refusals.iter().find_map(|refusal| Fix::for_unused_claim(refusal, &world));
-        unused.or_else(|| Fix::for_empty_member(plan)).filter(|_| was_scaled_in(trial))
+            plan.refusals.iter().find_map(|refusal| UserAction::for_unused_claim(refusal, &world));
+        unused
+            .or_else(|| UserAction::for_empty_member(plan, &world))
+            .filter(|_| was_scaled_in(trial))
     };
     let was_scaled_out = trial.faults.kinds().contains(&Fault::Autoscaled);
     let for_dropped =
-        || plan.refusals.iter().find_map(Fix::for_dropped_member).filter(|_| was_scaled_out);
+        || plan.refusals.iter().find_map(UserAction::for_dropped_member).filter(|_| was_scaled_out);
     plan.refusals.iter().find_map(usual).or_else(for_leftovers).or_else(for_dropped)
 }
 
@@ -175,7 +184,7 @@ async fn apply(
     user: &SimulatedUser<'_, impl Executor>,
     request: &PlanRequest<'_>,
     selection: &Selection,
-) -> Option<Fix> {
+) -> Option<UserAction> {
     let SimulatedUser { scene, trial, executor } = *user;
     let name = format!("fix-{}", scene.fixes.get());
     let world = FaultyWorld::new(scene, &name, false, FaultSchedule::default());

@@ -1,14 +1,16 @@
 //! Follows the fix that a refusal prints, as an on-call engineer would.
 //!
-//! The fixes are recognised by their text. If a refusal loses its fix, or the fix does not work,
-//! the trial fails.
+//! If a refusal loses its fix, or the fix does not work, the trial fails.
 
 use std::collections::BTreeSet;
 
+use db_engine::engine::host;
+use db_engine::simulated::Simulated;
 use serde_json::json;
 use tsinfra_model::k8s::object::{
     ANNOTATION_MEMBER, Kind, LABEL_FORCE_REMOVED, ObjectKey, annotation,
 };
+use tsinfra_model::plan::fix::{Fix, KubectlCall, StackChange, Subcommand};
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::Address;
@@ -22,7 +24,7 @@ use crate::sandbox::SimCluster;
 
 /// The action that a simulated user takes to resolve a refused plan.
 #[derive(Clone, Debug)]
-pub(super) enum Fix {
+pub(super) enum UserAction {
     Consent(Vec<String>),
     /// Runs `tsinfra repair`.
     Repair,
@@ -44,118 +46,104 @@ pub(super) enum Fix {
     Relabel(ObjectKey),
     /// Restores the volumes of a database from a backup.
     RestoreVolumes,
+    /// The fix needs the declaration of a removed pool, which only the user has.
+    NeedsPreviousStack,
 }
 
-impl Fix {
-    /// Parses the suggested fix from a refusal's help text. `previous` is the previously applied
-    /// stack.
+impl UserAction {
+    /// Returns the action for a refusal's fix. `previous` is the previously applied stack.
     pub(super) fn from_refusal(
         refusal: &Refusal,
         world: &SimCluster,
         stack: &Stack,
         previous: Option<&Stack>,
     ) -> Option<Self> {
-        let Refusal { address, rule, help, .. } = refusal;
-        let after = |start: &str| help.split_once(start).map(|(_, rest)| rest);
-        let word = |start: &str| after(start)?.split([' ', '`', ',', ';', ']']).next();
-        if let Some(target) = word("run `tsinfra apply STACK --target ") {
-            return target.parse().ok().map(Self::Target);
-        }
-        if *rule == Rule::ScaleIn && help.contains("set nodes = ") {
-            let (nodes, mut stack) = (word("set nodes = ")?.parse().ok()?, stack.clone());
-            let ResourceAddress::Pool(cluster, pool) = address.parse().ok()? else { return None };
-            stack.clusters.get_mut(&cluster)?.pools.get_mut(&pool)?.nodes = nodes;
-            let is_replacement = help.contains("replace the member");
-            return Some(if is_replacement {
-                Self::ReplaceFirst(stack)
-            } else {
-                Self::ApplyFirst(stack)
-            });
-        }
-        if help.contains("] back into the stack") {
-            let previous = previous?;
-            let ResourceAddress::Pool(cluster, pool) = word("put [")?.parse().ok()? else {
-                return None;
-            };
-            let (declared, mut stack) =
-                (previous.clusters.get(&cluster)?.pools.get(&pool)?, stack.clone());
-            stack.clusters.get_mut(&cluster)?.pools.insert(pool, declared.clone());
-            return Some(Self::ApplyFirst(stack));
-        }
-        match rule {
-            Rule::Conflict => Some(Self::Consent(vec![address.clone()])),
-            Rule::UncleanStop if help.contains("tsinfra repair") => Some(Self::Repair),
-            Rule::Foreign if help.contains("delete that object") => {
-                address.parse().ok().map(Self::Delete)
+        let Refusal { address, rule, fixes, consents, .. } = refusal;
+        match (fixes.as_slice(), rule) {
+            ([Fix::Command(Subcommand::ApplyTarget(target)), ..], _) => {
+                target.parse().ok().map(Self::Target)
             }
-            Rule::Identity | Rule::StaleClaim if help.contains("restore that volume") => {
-                Some(Self::RestoreVolumes)
+            ([Fix::Edit(StackChange::SetNodes { pool, nodes }), later @ ..], Rule::ScaleIn) => {
+                let ResourceAddress::Pool(cluster, pool) = pool else { return None };
+                let mut stack = stack.clone();
+                stack.clusters.get_mut(cluster)?.pools.get_mut(pool)?.nodes = *nodes;
+                Some(match later {
+                    [Fix::Command(Subcommand::Replace(_))] => Self::ReplaceFirst(stack),
+                    _ => Self::ApplyFirst(stack),
+                })
             }
-            Rule::Identity if help.contains("restore their volumes") => Some(Self::RestoreVolumes),
-            Rule::Volumes if help.contains("add volumes to the tier") => {
-                with_volumes(world, stack, address).map(Self::Edit)
+            ([Fix::Edit(StackChange::RestorePool(ResourceAddress::Pool(cluster, pool)))], _) => {
+                let Some(previous) = previous else { return Some(Self::NeedsPreviousStack) };
+                let declared = previous.clusters.get(cluster)?.pools.get(pool)?;
+                let mut stack = stack.clone();
+                stack.clusters.get_mut(cluster)?.pools.insert(pool.clone(), declared.clone());
+                Some(Self::ApplyFirst(stack))
             }
-            Rule::KeptClaims => {
-                let claim = word("if the missing volume is lost, delete ")?;
-                Some(Self::Delete(ObjectKey::namespaced(
-                    Kind::PersistentVolumeClaim,
-                    &stack.namespace,
-                    claim,
-                )))
+            ([Fix::Edit(StackChange::AddVolumes(tier))], _) => {
+                with_volumes(world, stack, tier.name()).map(Self::Edit)
             }
-            Rule::Placement | Rule::Stopped | Rule::Backup => Some(refusal.consents.clone())
-                .filter(|consents| !consents.is_empty())
-                .map(Self::Consent),
+            ([Fix::Command(Subcommand::Repair)], Rule::UncleanStop) => Some(Self::Repair),
+            ([Fix::Kubectl(KubectlCall::Delete(object)), ..], Rule::Foreign | Rule::KeptClaims) => {
+                Some(Self::Delete(object.clone()))
+            }
+            ([Fix::RestoreVolumes], _) => Some(Self::RestoreVolumes),
+            (_, Rule::Conflict) => Some(Self::Consent(vec![address.clone()])),
+            (_, Rule::Placement | Rule::Stopped | Rule::Backup) if !consents.is_empty() => {
+                Some(Self::Consent(consents.clone()))
+            }
             _ => None,
         }
     }
 
-    /// Parses the suggested fix for the PVC of a pod that was scaled away before it became a
-    /// member.
+    /// Returns the action for the PVC of a pod that was scaled away before it became a member.
     pub(super) fn for_unused_claim(refusal: &Refusal, world: &SimCluster) -> Option<Self> {
-        let claim: ObjectKey = refusal.address.parse().ok()?;
-        let is_unused = refusal.reason.contains("is not in the database")
-            && annotation(world.get(&claim)?, ANNOTATION_MEMBER).is_none();
-        (is_unused && refusal.help.starts_with("delete the PVC")).then_some(Self::Delete(claim))
+        let [Fix::Kubectl(KubectlCall::Delete(claim))] = refusal.fixes.as_slice() else {
+            return None;
+        };
+        let is_unused = annotation(world.get(claim)?, ANNOTATION_MEMBER).is_none();
+        (is_unused && refusal.rule == Rule::StaleClaim).then(|| Self::Delete(claim.clone()))
     }
 
-    /// Parses the suggested fix for a dropped member that still runs, because a member with a
-    /// higher ordinal keeps the pool large.
+    /// Returns the action for a dropped member that still runs, because a member with a higher
+    /// ordinal keeps the pool large.
     pub(super) fn for_dropped_member(refusal: &Refusal) -> Option<Self> {
-        let objects = refusal.help.strip_prefix("if you do not need that data, delete ")?;
-        let (claim, _) = objects.split_once(" and then ")?;
-        Some(Self::ResetMember { claim: claim.parse().ok()?, pod: refusal.address.parse().ok()? })
+        let [Fix::Kubectl(KubectlCall::Delete(claim)), Fix::Kubectl(KubectlCall::Delete(pod))] =
+            refusal.fixes.as_slice()
+        else {
+            return None;
+        };
+        (pod.kind == Kind::Pod)
+            .then(|| Self::ResetMember { claim: claim.clone(), pod: pod.clone() })
     }
 
-    /// Parses the suggested fix for a member that was scaled away after it joined, and before it
-    /// received any data.
-    pub(super) fn for_empty_member(plan: &Plan) -> Option<Self> {
+    /// Returns the action for a dnode that was scaled away after it joined, and before it received
+    /// any data.
+    pub(super) fn for_empty_member(plan: &Plan, world: &SimCluster) -> Option<Self> {
         plan.remedies.iter().find_map(|(member, remedy)| {
             let MemberFix::Consent(consents) = &remedy.fix else { return None };
-            let start = format!("The database lists {member} as ");
-            let is_empty = |note: &String| note.starts_with(&start) && note.contains("(no vnodes)");
-            plan.notes.iter().any(is_empty).then(|| Self::Consent(consents.clone()))
+            let database = world
+                .databases
+                .values()
+                .find(|database| database.lists_host(member, world.clock_ms))?;
+            let is_empty = database.stored_bytes().keys().all(|address| host(address) != member);
+            (is_empty && matches!(database, Simulated::Tdengine(_)))
+                .then(|| Self::Consent(consents.clone()))
         })
     }
 
-    /// Parses the suggested fix from the notes of a plan whose apply has timed out.
+    /// Returns the action that a plan suggests if its apply times out.
     pub(super) fn after_timeout(plan: &Plan) -> Option<Self> {
-        let command = format!("`kubectl label --overwrite -n {} pvc ", plan.namespace);
-        let claim =
-            plan.notes.iter().find_map(|note| note.split_once(&command)?.1.split(' ').next())?;
-        Some(Self::Relabel(ObjectKey::namespaced(
-            Kind::PersistentVolumeClaim,
-            &plan.namespace,
-            claim,
-        )))
+        plan.remedies.values().find_map(|remedy| match &remedy.fix {
+            MemberFix::ResendRemoval(claim) => Some(Self::Relabel(claim.clone())),
+            MemberFix::Replace | MemberFix::Consent(_) | MemberFix::ResolveNote(_) => None,
+        })
     }
 }
 
 /// The stack with one more volume on each node of a local tier.
 fn with_volumes(world: &SimCluster, stack: &Stack, tier: &str) -> Option<Stack> {
     let mut stack = stack.clone();
-    let TierKind::Local(volumes) = &mut stack.storage.get_mut(tier.strip_prefix("storage.")?)?.kind
-    else {
+    let TierKind::Local(volumes) = &mut stack.storage.get_mut(tier)?.kind else {
         return None;
     };
     let (number, mut nodes) = (volumes.len(), BTreeSet::new());

@@ -217,7 +217,10 @@ impl TrialOperation {
             ..Trial::new(&self.stack, &self.operation, &self.consents)
         };
         let mut report = trial::run(&self.base, &trial, executor).await;
-        if !interfered && report.final_objects != self.baseline.final_objects {
+        if !interfered
+            && !report.is_unfinished
+            && report.final_objects != self.baseline.final_objects
+        {
             let (actual, expected) = (&report.final_objects, &self.baseline.final_objects);
             let differing: Vec<&str> =
                 actual.symmetric_difference(expected).map(String::as_str).collect();

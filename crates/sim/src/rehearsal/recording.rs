@@ -85,6 +85,8 @@ pub struct TrialReport {
     pub reruns: usize,
     /// The number of refusals whose suggested fix was applied.
     pub fixes: usize,
+    /// True if the trial ended at a refusal whose fix needs the previous stack file.
+    pub is_unfinished: bool,
     /// One log line per write.
     pub journal: Vec<String>,
     pub final_objects: BTreeSet<String>,

@@ -171,7 +171,7 @@ impl RehearsalText<'_> {
                 count(result.crashes.len(), "step")
             ));
         }
-        let SoakSummary { trials, reruns_max, fixed, .. } = result.tally;
+        let SoakSummary { trials, reruns_max, fixed, unfinished, .. } = result.tally;
         if trials == 0 {
             return;
         }
@@ -188,6 +188,12 @@ impl RehearsalText<'_> {
             ),
             failed => format!("{failed} of {trials} violated a safety rule."),
         });
+        if unfinished > 0 {
+            self.paragraph(&format!(
+                "{unfinished} of these trials were not checked to their end. Their fix is to declare \
+                 the removed pool again, which requires your previous stack file."
+            ));
+        }
         if fixed > 0 {
             self.paragraph(&format!(
                 "In {fixed} of these trials, a plan was refused and the suggested fix had to be \
@@ -305,6 +311,7 @@ pub fn json(plan: &Plan, result: &RehearsalResult) -> Value {
         "sample": result.is_sample,
         "trials": result.tally.trials,
         "trials_with_fixes": result.tally.fixed,
+        "trials_unfinished": result.tally.unfinished,
         "plain_runs_max": result.tally.reruns_max,
         "rules_broken": result.violations,
         "failures": result.failures.iter().map(|failure| json!({

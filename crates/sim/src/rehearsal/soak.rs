@@ -36,6 +36,8 @@ pub struct SoakSummary {
     pub reruns_max: usize,
     /// The number of trials in which a plan was refused and the suggested fix was applied.
     pub fixed: usize,
+    /// The number of trials that ended at a refusal whose fix needs the previous stack file.
+    pub unfinished: usize,
 }
 
 /// Runs the trials in parallel. Failures are returned in input order.
@@ -64,6 +66,7 @@ pub(super) fn run_all_with_progress(
         match result {
             Ok(report) => {
                 summary.reruns += report.reruns;
+                summary.unfinished += usize::from(report.is_unfinished);
                 summary.fixed += usize::from(report.fixes > 0);
                 summary.reruns_max = summary.reruns_max.max(report.reruns);
             }

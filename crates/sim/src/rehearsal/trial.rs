@@ -87,6 +87,7 @@ async fn run_in(
         injected,
         reruns,
         fixes: context.fixes.get(),
+        is_unfinished: context.is_unfinished.get(),
         journal,
         final_objects,
         duration,

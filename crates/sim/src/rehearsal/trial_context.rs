@@ -28,6 +28,8 @@ pub struct TrialContext {
     pub(super) backups: RefCell<Vec<SimCluster>>,
     /// The number of refusals whose fix was applied.
     pub(super) fixes: Cell<usize>,
+    /// See [`TrialReport::is_unfinished`](super::trial::TrialReport::is_unfinished).
+    pub(super) is_unfinished: Cell<bool>,
     /// A snapshot of the cluster from the moment a simulated tsinfra process was killed.
     pub crash_snapshot: RefCell<Option<SimCluster>>,
     /// The request number and description of each action in the run with injected faults.

@@ -111,20 +111,22 @@ pub fn relabel(live: &LiveObject, labels: &Labels) -> Value {
 }
 
 /// Returns the tool that would revert the takeover of an object, and how to switch the tool off.
-pub fn continuous_delivery(key: &ObjectKey, live: &LiveObject) -> Option<Unsupported> {
-    let object = format!(
-        "-n {} {} {}",
-        key.namespace.as_deref().unwrap_or_default(),
-        key.kind.as_str().to_lowercase(),
-        key.name
-    );
+/// `kubectl` completes the arguments of a command.
+pub fn continuous_delivery(
+    key: &ObjectKey,
+    live: &LiveObject,
+    kubectl: impl Fn(String) -> String,
+) -> Option<Unsupported> {
+    let object = format!("{} {}", key.kind.as_str().to_lowercase(), key.name);
     let unmark = |mark: &str| {
         let verb =
             live.annotation(mark).map(|_| "annotate").or(live.label(mark).map(|_| "label"))?;
-        Some(format!("`kubectl {verb} {object} {mark}-`"))
+        Some(format!("`{}`", kubectl(format!("{verb} {object} {mark}-"))))
     };
     let by_manager = live.managers.keys().any(|manager| manager.starts_with("argocd"));
-    let by_manager = by_manager.then(|| format!(r#"`kubectl patch {object} --type=merge -p '{{"metadata":{{"managedFields":[{{}}]}}}}'`"#));
+    let patch =
+        format!(r#"patch {object} --type=merge -p '{{"metadata":{{"managedFields":[{{}}]}}}}'"#);
+    let by_manager = by_manager.then(|| format!("`{}`", kubectl(patch)));
     if let Some(command) = ARGO_MARKS.iter().find_map(|mark| unmark(mark)).or(by_manager) {
         let help = format!(
             "delete the Application without its objects: `argocd app delete NAME \

@@ -8,3 +8,4 @@ pub mod versions;
 pub mod regions;
 pub mod sizes;
 pub mod effects;
+pub mod copies;

@@ -8,6 +8,7 @@ use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::inventory::control::{Attention, Control};
 use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::fix::{Fix, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::step::StepId;
 use tsinfra_model::stack::Repair;
@@ -34,6 +35,7 @@ const STEPS_SHOWN: usize = 3;
 pub(super) struct Cause {
     key: String,
     message: String,
+    command: Option<Subcommand>,
     is_lasting: bool,
 }
 
@@ -41,20 +43,29 @@ impl Cause {
     /// A cause that may resolve automatically. It is announced only if the next run finds it too.
     pub(super) fn transient(key: &str, message: String) -> Self {
         let message = escape_untrusted(&truncate(&message, MESSAGE_CHARS_MAX));
-        Self { key: truncate(key, 200).into_owned(), message, is_lasting: false }
+        Self { key: truncate(key, 200).into_owned(), message, command: None, is_lasting: false }
     }
 
     pub(super) fn lasting(key: &str, message: String) -> Self {
         Self { is_lasting: true, ..Self::transient(key, message) }
     }
 
-    fn from_advice(Advice { why, command }: &Advice) -> Self {
+    /// Records the command that `status` suggests for this cause.
+    pub(super) fn suggesting(self, command: Subcommand) -> Self {
+        Self { command: Some(command), ..self }
+    }
+
+    fn from_advice(advice: &Advice) -> Self {
+        let Advice { why, command, .. } = advice;
         // A duration in the text changes with every run.
         let text =
             why.split(' ').filter(|word| !word.starts_with(|first: char| first.is_ascii_digit()));
         let key = format!("status {}", digest(text.chain([command.as_str()])));
         let run = if why.ends_with(':') { "" } else { " Run" };
-        Self::transient(&key, format!("{why}{run} `{command}`."))
+        Self {
+            command: advice.subcommand().cloned(),
+            ..Self::transient(&key, format!("{why}{run} `{command}`."))
+        }
     }
 
     pub(super) fn store(&self, control: &mut Control, now: i64, is_confirmed: bool) {
@@ -64,6 +75,7 @@ impl Cause {
             .or_insert(Attention { since: now, ..Attention::default() });
         *known = Attention {
             message: self.message.clone(),
+            command: self.command.as_ref().map(Subcommand::arguments),
             last_seen: now,
             is_active: true,
             is_confirmed,
@@ -144,8 +156,9 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     let advice = advice.filter(|advice| {
         !backups.contains(advice) && alerts.iter().all(|alert| alert.advice != *advice)
     });
-    let is_covered =
-        |command: &str| ["tsinfra apply STACK", "tsinfra plan STACK"].contains(&command);
+    let is_covered = |advice: &Advice| {
+        matches!(advice.fixes[..], [Fix::Command(Subcommand::Apply | Subcommand::Plan)])
+    };
     let model = survey.model();
     let is_healthy = model
         .clusters
@@ -153,9 +166,7 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
         .all(|cluster| members::is_in_sync(&survey.observed, cluster).is_some());
     // The plan's steps are already reported, or are waiting for the window.
     let has_steps = plan.steps.values().any(|step| !step.is_passive());
-    if let Some(advice) =
-        advice.filter(|advice| !(is_healthy && has_steps && is_covered(&advice.command)))
-    {
+    if let Some(advice) = advice.filter(|advice| !(is_healthy && has_steps && is_covered(advice))) {
         causes.push(Cause::from_advice(&advice));
     }
     // A problem with a member must not hide one with the backups.
@@ -172,6 +183,7 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     causes.extend(incomplete_backups(situation));
     causes.extend(alerts.iter().map(|alert| Cause {
         is_lasting: alert.is_lasting,
+        command: alert.advice.subcommand().cloned(),
         ..Cause::transient(&alert.key, alert.message())
     }));
     causes.extend(unmeasured_volumes(situation));
@@ -195,7 +207,7 @@ fn outage(cluster: &ClusterModel<'_>, known: &str) -> Option<Cause> {
         down.join(", ")
     );
     (down.len() > 1 || down.first().is_some_and(|pod| !known.contains(pod)))
-        .then(|| Cause::transient(&key, message))
+        .then(|| Cause::transient(&key, message).suggesting(Subcommand::Status))
 }
 
 /// Reports a refused plan, or the steps that no allowed kind of work covers.
@@ -210,7 +222,7 @@ fn waiting(situation: &Situation) -> Option<Cause> {
             "The plan is refused for {}: {}. Run `tsinfra plan STACK`.",
             refusal.address, refusal.reason
         );
-        return Some(Cause::transient(&key, message));
+        return Some(Cause::transient(&key, message).suggesting(Subcommand::Plan));
     }
     let steps = situation.policy(&Repair::ALL).unapproved(plan);
     let titles: Vec<&str> =
@@ -228,7 +240,9 @@ fn waiting(situation: &Situation) -> Option<Cause> {
         count(steps.len(), "step"),
         titles.join("; ")
     );
-    (!steps.is_empty()).then(|| Cause::transient(&steps_key("waiting", plan, steps), message))
+    (!steps.is_empty()).then(|| {
+        Cause::transient(&steps_key("waiting", plan, steps), message).suggesting(Subcommand::Apply)
+    })
 }
 
 /// Reports each backup and drill whose attempts have all failed, until one succeeds.
@@ -245,14 +259,19 @@ fn failed_schedules(
         let mut failed = history.failed_runs(repair, name).filter(|run| run.repair.is_some());
         let last =
             failed.find(|run| control.last_done.get(&key).is_some_and(|at| *at >= run.started))?;
+        let command = if repair == Repair::Drill {
+            Subcommand::Drill(name.clone())
+        } else {
+            Subcommand::Backup(name.clone())
+        };
         let message = format!(
             "The scheduled {repair} of backup.{name} failed twice, and waits for its next \
-             scheduled time. Run {} {}: {}. To try again now, run `tsinfra {repair} STACK {name}`.",
+             scheduled time. Run {} {}: {}. To try again now, run `{command}`.",
             last.id,
             last.result.title(),
             last.detail
         );
-        Some(Cause::lasting(&format!("{key} failed"), message))
+        Some(Cause::lasting(&format!("{key} failed"), message).suggesting(command))
     })
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use tsinfra_model::inventory::control::Control;
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::fix::{Fix, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
@@ -53,10 +54,11 @@ impl UnattendedRun<'_> {
                 let has_started = Box::pin(self.remove_drill(installation, name, notes)).await?;
                 return Ok(Performed { has_started, ..Performed::default() });
             }
-            Work::Blocked(why) => {
-                notes
-                    .findings
-                    .add(Cause::lasting(&format!("{repair} blocked: {why}"), why.clone()));
+            Work::Blocked { why, command } => {
+                notes.findings.add(
+                    Cause::lasting(&format!("{repair} blocked: {why}"), why.clone())
+                        .suggesting(command.clone()),
+                );
                 return Ok(Performed::default());
             }
         };
@@ -199,19 +201,19 @@ fn is_ready(
     now: i64,
     notes: &mut RunNotes,
 ) -> bool {
-    let fix = format!(
-        "Run `{}`.",
-        plan.requested_by.as_ref().map_or("tsinfra status STACK".to_owned(), |_| plan.command())
-    );
     let blocked = |why: &str| {
         Cause::transient(&format!("{repair} blocked"), format!("`{repair}` cannot run: {why}"))
     };
     let title =
         |ids: &[StepId]| ids.first().map(|id| plan.steps[id].title.clone()).unwrap_or_default();
     match (plan.refusals.first(), limits.check(plan, now)) {
-        (Some(refusal), _) => notes
-            .findings
-            .add(blocked(&format!("{}. How to fix: {}.", refusal.reason, refusal.help))),
+        (Some(refusal), _) => {
+            let mut cause = blocked(&format!("{}. How to fix: {}.", refusal.reason, refusal.help));
+            if let Some(Fix::Command(command)) = refusal.fixes.first() {
+                cause = cause.suggesting(command.clone());
+            }
+            notes.findings.add(cause);
+        }
         (None, Some(ReconcileEnd::Postponed(postponement))) if postponement.fits_later => {
             notes.sentences.push(format!("`{repair}` is waiting. {}", postponement.why))
         }
@@ -219,7 +221,9 @@ fn is_ready(
             notes.findings.add(blocked(&postponement.why))
         }
         (None, Some(ReconcileEnd::NotAllowed(steps))) => {
-            notes.findings.add(blocked(&format!("its plan also needs to {}. {fix}", title(&steps))))
+            let command = plan.requested_by.clone().map_or(Subcommand::Status, Subcommand::Stored);
+            let why = format!("its plan also needs to {}. Run `{command}`.", title(&steps));
+            notes.findings.add(blocked(&why).suggesting(command));
         }
         (None, _) => return plan.steps.values().any(|step| !step.is_passive()),
     }

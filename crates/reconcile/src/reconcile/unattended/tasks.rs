@@ -9,6 +9,7 @@ use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::inventory::control::Control;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::actions::expansion::bytes;
+use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::graph::StepGraph;
 use tsinfra_model::plan::selection::{Address, Selection};
 use tsinfra_model::plan::step::StepId;
@@ -50,7 +51,10 @@ pub(super) enum Work {
     /// The removal of what a killed drill of this `[backup.NAME]` has left.
     RemoveDrill(String),
     /// The work is needed, but a condition rules it out. Holds the explanation.
-    Blocked(String),
+    Blocked {
+        why: String,
+        command: Subcommand,
+    },
 }
 
 pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
@@ -170,10 +174,12 @@ fn replacement(situation: &Situation, member: &members::FailedMember<'_>) -> Wor
     } else {
         return Work::Replace(name.clone());
     };
-    Work::Blocked(format!(
+    let command = Subcommand::Replace(name.clone());
+    let why = format!(
         "The Node of {name} was deleted, but {name} is not replaced automatically, because {why}. \
-         To replace it now, run `tsinfra replace STACK {name}`."
-    ))
+         To replace it now, run `{command}`."
+    );
+    Work::Blocked { why, command }
 }
 
 /// Returns the size for a volume that is filling up: 50% more in whole GiB, up to `max_size`. An

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::k8s::object::{ANNOTATION_SCHEDULES, ObjectKey};
+use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::policy::STORED_KEY;
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::plan::{ChangeOperation, Plan};
 use tsinfra_model::stack::BackupSpec;
 use tsinfra_model::wording::count;
 

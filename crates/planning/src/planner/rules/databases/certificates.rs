@@ -8,6 +8,7 @@ use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::observed::certificates;
 use tsinfra_model::plan::ChangeOperation;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::certificates as desired;
@@ -48,12 +49,8 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
             "the Secret does not exist, and the running members trust only certificates signed by \
              the CA key that it contained",
             format!(
-                "restore the Secret from a backup. If you have no backup, run `kubectl -n {} \
-                 delete statefulset {}` and apply again. Deleting the StatefulSets causes \
-                 downtime until all members have restarted on their volumes with new certificates",
-                input.stack.namespace,
-                sets.join(" ")
-            ),
+                "restore the Secret from a backup. If you have no backup, run `{kubectl}` and apply again. Deleting the StatefulSets causes \
+                 downtime until all members have restarted on their volumes with new certificates", kubectl = input.kubectl(KubectlCall::Other(format!("delete statefulset {}", sets.join(" "))))),
         ),
         _ => {}
     }

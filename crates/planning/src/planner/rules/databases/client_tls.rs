@@ -4,6 +4,7 @@
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::certificates::served::ServedCertificate;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 
@@ -56,11 +57,10 @@ fn check_secret(
         };
         let sets: Vec<&str> = cluster.sets().filter(mounts).map(|set| set.name.as_str()).collect();
         let help = format!(
-            "restore the Secret from a backup. If you have no backup, run `kubectl -n {} delete \
-             statefulset {}` and apply again. Deleting the StatefulSets causes downtime, and \
+            "restore the Secret from a backup. If you have no backup, run `{kubectl}` and apply again. Deleting the StatefulSets causes downtime, and \
              clients then need the new `ca.crt`",
-            input.stack.namespace,
-            sets.join(" ")
+            kubectl =
+                input.kubectl(KubectlCall::Other(format!("delete statefulset {}", sets.join(" "))))
         );
         let reason = "the Secret does not exist, and tsinfra cannot verify the running members \
                       without its CA certificate";

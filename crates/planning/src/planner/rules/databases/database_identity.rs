@@ -2,6 +2,7 @@
 
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::fix::Fix;
 use tsinfra_model::plan::identity;
 use tsinfra_model::plan::rule::Rule;
 
@@ -12,7 +13,7 @@ use crate::planner::input::PlanInput;
 
 const FOREIGN_CLAIM_HELP: &str = "if the PVC's tsinfra.dev/database-id annotation is wrong, \
                                   correct it. Otherwise, rename the pool, or delete the PVC if \
-                                  you do not need its data";
+                                  you do not need its data (no other copy is known)";
 
 /// Without an ID in the state, only the PVCs show that the seed node has bootstrapped a second
 /// cluster.
@@ -32,10 +33,9 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
             continue;
         }
         let is_database_suspect = database::stored_id(input, name).is_some_and(|id| id != known);
-        let help = if is_database_suspect { SUSPECT_DATABASE_HELP } else { FOREIGN_CLAIM_HELP };
         for pool in &cluster.pools {
             for (claim, live) in claims::for_pool(input, &pool.stateful_set) {
-                refuse_foreign_claim(&mut found, claim, live, known, help);
+                refuse_foreign_claim(&mut found, claim, live, known, is_database_suspect);
             }
         }
     }
@@ -47,18 +47,19 @@ fn refuse_foreign_claim(
     claim: &ObjectKey,
     live: &LiveObject,
     known: &str,
-    help: &str,
+    is_database_suspect: bool,
 ) {
     if let Some(other) = identity::other_cluster_id(&live.value, known) {
         let member = live.annotation(ANNOTATION_MEMBER).unwrap_or("?");
-        found.block(
+        found.block_with_fixes(
             claim,
             Rule::StaleClaim,
             format!(
                 "the PVC is annotated as member {member} of database {other}, but this cluster's \
                  database ID is {known}"
             ),
-            help,
+            if is_database_suspect { SUSPECT_DATABASE_HELP } else { FOREIGN_CLAIM_HELP },
+            is_database_suspect.then_some(Fix::RestoreVolumes),
         );
     }
 }

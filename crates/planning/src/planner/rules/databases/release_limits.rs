@@ -36,7 +36,7 @@ pub fn check_lookup(cluster: &ClusterModel<'_>) -> Checked<()> {
 /// such a release.
 pub fn warn_no_backups(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let Err(Unsupported { reason, help }) =
+    let Err(Unsupported { reason, help, .. }) =
         check_backups(cluster, versions::release(input, cluster.declared))
     else {
         return found;
@@ -64,7 +64,7 @@ pub fn warn_unchecked_upgrade(input: &PlanInput<'_>, cluster: &ClusterModel<'_>)
     let mut found = Findings::default();
     if cluster.topology.is_none()
         && let Some((from, to)) = versions::incompatible_versions(input, cluster.name)
-        && let Err(UpgradeError::NeedsPreparation(Unsupported { reason, help })) =
+        && let Err(UpgradeError::NeedsPreparation(Unsupported { reason, help, .. })) =
             cluster.engine.check_upgrade(from, to, None)
     {
         found.note(format!("Warning: {}: {reason}. To be safe, {help}.", cluster.address));

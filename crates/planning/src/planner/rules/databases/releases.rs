@@ -5,6 +5,7 @@
 use db_engine::cluster::version_numbers;
 use db_engine::engine::Unsupported;
 use tsinfra_model::observed::replication::variable;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::model::cluster::ClusterModel;
@@ -50,11 +51,11 @@ fn refuse_unusable(input: &PlanInput<'_>, found: &mut Findings, model: &ClusterM
         let mut sets: Vec<&str> = model.sets().map(|set| set.name.as_str()).collect();
         sets.sort_unstable();
         let help = format!(
-            "{}. If the pods already exist, also run `kubectl -n {} delete statefulset {}`, which \
+            "{}. If the pods already exist, also run `{kubectl}`, which \
              causes downtime and keeps the PVCs",
             unsupported.help,
-            input.stack.namespace,
-            sets.join(" ")
+            kubectl =
+                input.kubectl(KubectlCall::Other(format!("delete statefulset {}", sets.join(" "))))
         );
         let refusal = rules::databases::versions::with_tag_help(
             input,

@@ -7,6 +7,7 @@ use db_engine::database_change::DatabaseChange;
 use db_engine::engine::{LagSource, Topology, host};
 use db_engine::replication::{UNDETECTED_STALLS, UNMETERED_WAIT};
 use tsinfra_model::observed::replication::{durability, lag_source};
+use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Step, StepId};
 use tsinfra_model::wording::summarize_names;
@@ -19,7 +20,7 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::members::{has_stopped_members, pool_bytes};
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::rules::membership::replacements::restore_pool_help;
+use crate::planner::rules::membership::replacements::{restore_pool, restore_pool_help};
 
 /// Warns about or refuses steps that could lose rows, in every cluster that replicates
 /// asynchronously.
@@ -139,14 +140,16 @@ fn check_unclean_stops(
         describe(&used)
     );
 
-    let repair = match cluster.pools.iter().find(|pool| has_stopped_members(pool)) {
+    let stopped = cluster.pools.iter().find(|pool| has_stopped_members(pool));
+    let repair = match stopped {
         // Only an apply starts these members, and a repair needs them.
         Some(pool) => format!("{}, then run `tsinfra repair STACK`", restore_pool_help(pool)),
         None if topology.all_running() => "run `tsinfra repair STACK` first".to_owned(),
         None => "recover all members and run `tsinfra repair STACK`".to_owned(),
     };
     let help = format!("{repair}, or accept the data loss with --consent {consent}");
-    let refusal = RefusalDraft::new(format!("possible data loss: {problem}"), help);
+    let refusal = RefusalDraft::new(format!("possible data loss: {problem}"), help)
+        .with_fixes(stopped.map(restore_pool).into_iter().chain([Subcommand::Repair]));
     let is_accepted = found.require_consent(input, &consent, address, Rule::UncleanStop, refusal);
     is_accepted.then(|| format!("Warning: possible data loss. {problem}."))
 }

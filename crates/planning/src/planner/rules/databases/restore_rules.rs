@@ -84,8 +84,7 @@ pub fn check_key(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings 
                     cluster.sets(),
                     format!(
                         "Warning: `restore` has no effect on {address}, because the cluster has a \
-                         StatefulSet or a PVC. To replace its data with the backup, delete those \
-                         objects first. To keep its data, remove the key."
+                         StatefulSet or a PVC. Remove the key. To return to a backup, declare a second cluster with that key, and keep this one until the restore is verified."
                     ),
                 );
             }

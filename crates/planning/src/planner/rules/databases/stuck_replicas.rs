@@ -6,6 +6,7 @@ use db_engine::engine::host;
 use db_engine::replication::followers::FollowerCondition;
 use db_engine::topology::FollowerProgress;
 use tsinfra_model::diagnosis::replica::stuck_followers;
+use tsinfra_model::plan::fix::{Fix, StackChange, Subcommand};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 
@@ -38,11 +39,12 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
             let reason = format!(
                 "{replica}, so writes would stop while this plan takes another of its replicas away"
             );
-            found.block(
+            found.block_with_fixes(
                 &cluster.address,
                 Rule::Quorum,
                 reason,
                 format!("fix the replica first. {help}"),
+                [concern.command],
             );
         } else {
             found.note_for(cluster.sets(), format!("Warning: {}. {help}.", concern.problem));
@@ -98,6 +100,6 @@ fn spare_member<'a>(
         RefusalDraft::new(
             format!("a replica on {} is stuck, and no other member can hold a copy while it is rebuilt", host(&follower.address)),
             "increase `nodes` of a storage pool by 1, and run `tsinfra apply STACK`. Then repeat the repair. You can remove the new member afterwards",
-        )
+        ).with_fixes(cluster.storage_pools().take(1).flat_map(|pool| [Fix::Edit(StackChange::SetNodes { pool: pool.address.clone(), nodes: pool.replicas() + 1 }), Subcommand::Apply.into()]))
     })
 }

@@ -6,6 +6,7 @@ use db_engine::engine::host;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_STOPPED, ObjectKey};
 use tsinfra_model::names;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::summarize_names;
 
@@ -136,11 +137,8 @@ pub fn check_start(input: &PlanInput<'_>, pool: &LivePool<'_>) -> Findings {
             lost_claims::join_names(&missing)
         ),
         format!(
-            "{restore}. If the data is lost, run `kubectl -n {} label statefulset -l \
-             {LABEL_CLUSTER}={} {LABEL_STOPPED}-`, then run `tsinfra plan STACK` for the recovery \
-             options",
-            input.stack.namespace, pool.cluster.name
-        ),
+            "{restore}. If the data is lost, run `{kubectl}`, then run `tsinfra plan STACK` for the recovery \
+             options", kubectl = input.kubectl(KubectlCall::Other(format!("label statefulset -l {LABEL_CLUSTER}={} {LABEL_STOPPED}-", pool.cluster.name)))),
     );
     found
 }

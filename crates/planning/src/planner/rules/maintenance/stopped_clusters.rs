@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use tsinfra_model::k8s::object::{LABEL_STOPPED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::observed::shutdown::Shutdown;
+use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::{Address, Selection};
@@ -122,5 +123,6 @@ fn refusal(address: &ResourceAddress, is_requested: bool) -> Refusal {
         reason: reason.to_owned(),
         help,
         consents: Vec::new(),
+        fixes: vec![Subcommand::Start(address.to_string()).into()],
     }
 }

@@ -10,7 +10,7 @@ use tsinfra_model::k8s::object::{
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Connection;
-use tsinfra_model::plan::invocation::kubectl;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::planner::facts::databases::database;
@@ -27,7 +27,9 @@ use crate::planner::rules::storage::terminating_claims;
 pub fn cordon_command(input: &PlanInput<'_>, verb: &str, node: &str) -> String {
     match &input.basis.connection {
         Connection::Sandbox => format!("`tsinfra sandbox {verb} {node}`"),
-        real => format!("`{}`", kubectl(real, &input.stack.namespace, &format!("{verb} {node}"))),
+        Connection::Kubernetes { .. } => {
+            format!("`{}`", input.kubectl(KubectlCall::Other(format!("{verb} {node}"))))
+        }
     }
 }
 
@@ -295,7 +297,9 @@ fn require_consent(
     let (mut found, name, title) =
         (Findings::default(), &resident.member.key.name, resident.pool.title);
     let (place, fix) = match domain {
-        FailureDomain::Host => ("node", format!("add a node that has no {title}")),
+        FailureDomain::Host => {
+            ("node", "add a Kubernetes node that runs no member of this cluster".to_owned())
+        }
         FailureDomain::Zone => (
             "zone",
             format!(

@@ -1,5 +1,6 @@
 //! Explains why members cannot be removed from a pool.
 
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::remedy::MemberFix;
 
 use crate::desired::spread::layout::PoolLayout;
@@ -21,25 +22,30 @@ pub fn refusal(
 ) -> RefusalDraft {
     let (cluster, pool) = (shrinking.cluster.name, shrinking.desired);
     let address = input.stack.pool_address(cluster, &pool.name);
-    let cancel_help = if retired_pools::is_retired(pool) {
-        format!(
-            "put [{address}] back into the stack (if you renamed the pool, add a [[moved]] block \
-             instead)"
-        )
+    let keep_members =
+        StackChange::SetNodes { pool: address.clone(), nodes: shrinking.current_replicas };
+    let cancel = if retired_pools::is_retired(pool) {
+        StackChange::RestorePool(address.clone())
     } else {
-        format!("set nodes = {}", shrinking.current_replicas)
+        keep_members.clone()
     };
+    let mut cancel_help = cancel.to_string();
+    if retired_pools::is_retired(pool) {
+        cancel_help += " (if you renamed the pool, add a [[moved]] block instead)";
+    }
     match error {
         DepartureError::PermanentVoters => RefusalDraft::new(
             format!("{}s are voting members, and removing them is not supported yet", pool.title),
             cancel_help,
-        ),
+        )
+        .with_fixes([cancel]),
         DepartureError::Unreachable => {
             let why = describe_outage(input, cluster);
             RefusalDraft::new(
                 format!("cannot drain members while the database does not respond: {why}"),
                 format!("restore access to the database, or {cancel_help}"),
             )
+            .with_fixes([cancel])
         }
         DepartureError::StoppedEarly(pod) => RefusalDraft::new(
             format!("{} was stopped before it was decommissioned", pod.name),
@@ -47,7 +53,8 @@ pub fn refusal(
                 "scale its StatefulSet back up, or {cancel_help}, or wait until the database \
                  reports the member as down"
             ),
-        ),
+        )
+        .with_fixes([cancel]),
         DepartureError::RetiredAndStopped(error) => {
             let refusal = refusal(input, shrinking, *error);
             let lost = if refusal.consents.is_empty() {
@@ -60,13 +67,13 @@ pub fn refusal(
                 )
             };
             let help = format!(
-                "put [{address}] back into the stack and apply to start its members, then remove \
+                "{cancel} and apply to start its members, then remove \
                  the pool again{lost}"
             );
-            RefusalDraft { help, ..refusal }
+            RefusalDraft { help, ..refusal }.with_fixes([cancel])
         }
         DepartureError::Engine(unsupported) => match stranded_help(input, shrinking) {
-            Some(help) => RefusalDraft::new(unsupported.reason, help),
+            Some(help) => RefusalDraft::new(unsupported.reason, help).with_fixes([keep_members]),
             None => unsupported.into(),
         },
         DepartureError::NeedsForce(pod, refused, forced) => {

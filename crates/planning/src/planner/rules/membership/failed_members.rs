@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 use db_engine::engine::host;
-use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::fix::{Fix, KubectlCall, StackChange, Subcommand};
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step};
@@ -189,11 +190,12 @@ pub fn refuse_concurrent_changes(
         } else {
             format!("{}, then replace the member", replacements::restore_pool_help(pool))
         };
-        found.block(
+        found.block_with_fixes(
             &lost.pool.address,
             Rule::Replace,
             format!("cannot change {set} while {} is down", lost.pod.name),
             help,
+            pool.live.is_none().then(|| replacements::restore_pool(pool)),
         );
     }
     // Running control members cannot be removed either while a member is down.
@@ -205,7 +207,7 @@ pub fn refuse_concurrent_changes(
     for pool in lost.cluster.pools.iter().filter(is_affected) {
         let (current, wanted) = (pool.live_replicas(), i64::from(pool.replicas()));
         if current > wanted {
-            found.block(
+            found.block_with_fixes(
                 &pool.address,
                 Rule::ScaleIn,
                 format!(
@@ -213,6 +215,13 @@ pub fn refuse_concurrent_changes(
                     lost.pod.name
                 ),
                 format!("set nodes = {current}, replace the member, then lower `nodes`"),
+                [
+                    Fix::Edit(StackChange::SetNodes {
+                        pool: pool.address.clone(),
+                        nodes: u32::try_from(current).unwrap_or(u32::MAX),
+                    }),
+                    Subcommand::Replace(lost.pod.name.clone()).into(),
+                ],
             );
         }
     }
@@ -234,12 +243,14 @@ pub fn note_stuck_pods(input: &PlanInput<'_>, cluster: &str) -> Findings {
     for (node, pods) in by_node {
         found.note(format!(
             "Node {node} is NotReady, so Kubernetes cannot confirm that {} stopped. If the node \
-             will not recover, run `kubectl delete node {node}` so that Kubernetes removes its \
+             will not recover, run `{kubectl}` so that Kubernetes removes its \
              pods.",
             match pods.as_slice() {
                 [pod] => format!("{pod} has"),
                 pods => format!("{} have", pods.join(", ")),
-            }
+            },
+            kubectl =
+                input.kubectl(KubectlCall::Delete(ObjectKey::cluster_scoped(Kind::Node, node)))
         ));
     }
     found
@@ -305,6 +316,7 @@ pub fn refuse_running_member(input: &PlanInput<'_>, plan: Plan) -> Plan {
              run `tsinfra status STACK`"
         ),
         consents: Vec::new(),
+        fixes: Vec::new(),
     };
     // The pool's other changes were not requested, so the refusal stands alone.
     let (changes, steps, notes) = Default::default();

@@ -3,6 +3,7 @@
 
 use tsinfra_model::k8s::scheduling::{NodeMismatch, zone_of_volume};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Spread;
 
@@ -30,7 +31,7 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
         // A member without volumes has not run yet, or is being replaced.
         let has_data = member.storage.iter().any(|volume| !is_without_volume(input, &volume.key));
         if restarts && has_data && !layout.restart(index) {
-            let (why, help) = explain(&layout, &layout.members[index]);
+            let (why, help) = explain(input, &layout, &layout.members[index]);
             let reason =
                 format!("{} could not start again after a restart. {why}", member.key.name);
             found.block(set, Rule::Quorum, reason, help);
@@ -41,7 +42,11 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
 }
 
 /// Returns why no node fits a member, and the fix. Describes the node that comes closest.
-fn explain(layout: &PoolLayout<'_>, member: &PlacedMember<'_>) -> (String, String) {
+fn explain(
+    input: &PlanInput<'_>,
+    layout: &PoolLayout<'_>,
+    member: &PlacedMember<'_>,
+) -> (String, String) {
     let zone = member.volumes.iter().find_map(|volume| zone_of_volume(volume));
     let nodes: Vec<&LiveObject> = layout.nodes().filter(|node| member.reaches(node)).collect();
     let (volume, there) = match (member.volume_node(), zone) {
@@ -77,7 +82,10 @@ fn explain(layout: &PoolLayout<'_>, member: &PlacedMember<'_>) -> (String, Strin
         ),
         Some(NodeMismatch::Cordoned) => (
             format!("accepts the pod: {name} is cordoned"),
-            format!("run `kubectl uncordon {name}`, or add a node{there}"),
+            format!(
+                "run `{kubectl}`, or add a node{there}",
+                kubectl = input.kubectl(KubectlCall::Uncordon(name.to_string()))
+            ),
         ),
         Some(NodeMismatch::Unhealthy) => (
             format!("accepts the pod: {name} is down or unhealthy"),

@@ -7,6 +7,7 @@ use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::FieldChange;
+use tsinfra_model::plan::fix::{Fix, KubectlCall, StackChange};
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::count;
@@ -60,7 +61,8 @@ pub fn check_orphans(input: &PlanInput<'_>) -> Findings {
                  {replicas}. A new StatefulSet would stop the extra members before they are \
                  drained"
             );
-            found.block(address, Rule::ScaleIn, reason, format!("set nodes = {needed}"));
+            let fix = StackChange::SetNodes { pool: address.clone(), nodes: needed };
+            found.block_with_fixes(address, Rule::ScaleIn, reason, fix.to_string(), [fix]);
         }
     }
     found
@@ -144,7 +146,7 @@ fn refuse_during_drain(found: &mut Findings, pool: &PoolModel<'_>) -> bool {
     let mut members = topology.members.iter();
     let draining = members.find(|(_, member)| member.is_draining());
     if let Some((address, member)) = draining {
-        found.block(
+        found.block_with_fixes(
             &pool.stateful_set,
             Rule::Quorum,
             format!(
@@ -155,6 +157,7 @@ fn refuse_during_drain(found: &mut Findings, pool: &PoolModel<'_>) -> bool {
             ),
             "wait until the member is removed from the database (see `tsinfra status STACK`), \
              then plan again",
+            [Fix::Wait],
         );
     }
     draining.is_some()
@@ -201,8 +204,12 @@ fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
             None => (
                 "is unschedulable".to_owned(),
                 format!(
-                    "check `kubectl describe node {node_name}`, then uncordon the node or remove \
-                     its taint"
+                    "check `{kubectl}`, then uncordon the node or remove \
+                     its taint",
+                    kubectl = input.kubectl(KubectlCall::Describe(ObjectKey::cluster_scoped(
+                        Kind::Node,
+                        &**node_name
+                    )))
                 ),
             ),
         }

@@ -5,6 +5,7 @@ use db_engine::drivers::{driver, terms_for_member};
 use db_engine::placement::evacuate::EvacuationError;
 use serde_json::Value;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
@@ -243,7 +244,7 @@ pub fn refuse_other_changes(
     if restart || change.operation != ChangeOperation::Update {
         let other_change =
             if restart { "restart the remaining members" } else { "re-create the StatefulSet" };
-        found.block(
+        found.block_with_fixes(
             input.stack.pool_address(name, &pool.name),
             Rule::ScaleIn,
             format!("cannot scale in and {other_change} in the same plan"),
@@ -251,6 +252,10 @@ pub fn refuse_other_changes(
                 "set nodes = {} and apply the other changes first, then scale in",
                 shrinking.current_replicas
             ),
+            [StackChange::SetNodes {
+                pool: input.stack.pool_address(name, &pool.name),
+                nodes: shrinking.current_replicas,
+            }],
         );
     }
     found

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use db_engine::cluster::Role;
 use db_engine::engine::host;
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
+use tsinfra_model::plan::fix::{StackChange, Subcommand};
 use tsinfra_model::plan::rule::Rule;
 
 use crate::model::pool::PoolModel;
+use crate::planner::facts::databases::copies;
 use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementError};
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::storage::free_volumes::node_capacity;
@@ -23,6 +25,7 @@ pub fn refusal(
     let about_set = |what: &str| {
         let help = format!("{}, then replace the member", restore_pool_help(lost.pool));
         RefusalDraft::new(format!("its StatefulSet {what}"), help)
+            .with_fixes([restore_pool(lost.pool)])
     };
     match error {
         ReplacementError::Unreachable => unreachable_refusal(input, lost),
@@ -47,14 +50,22 @@ pub fn refusal(
             format!(
                 "if its node is Ready, run `tsinfra status STACK` to see what the pod is waiting \
                  for. Otherwise, {FIX_RESCHEDULE}. Warning: deleting a PVC causes data loss of the \
-                 rows that no other member has. Only if the volume is permanently lost, check that \
+                 rows that no other member has. {copy}. Only if the volume is permanently lost, check that \
                  `tsinfra status STACK` reports no lost quorum, and run `tsinfra backup STACK`. \
-                 Then delete the member's PVCs and its pod, and replace the member"
+                 Then delete the member's PVCs and its pod, and replace the member",
+                copy = copies::describe(input, lost.cluster, &lost.address)
             ),
         ),
         ReplacementError::SetTerminating => about_set("is being deleted"),
         ReplacementError::SetTooSmall => about_set("has too few replicas to include this member"),
         ReplacementError::SetMissing => about_set("does not exist"),
+        ReplacementError::Engine(unsupported) if unsupported.needs_member => {
+            let larger = StackChange::SetNodes {
+                pool: lost.pool.address.clone(),
+                nodes: lost.pool.replicas() + 1,
+            };
+            RefusalDraft::from(unsupported).with_fixes([larger])
+        }
         ReplacementError::Engine(unsupported) => unsupported.into(),
         ReplacementError::DataLoss(removal) => data_loss_refusal(&removal, None),
     }
@@ -69,7 +80,8 @@ pub fn removal_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Option<R
 /// full apply may be refused too.
 fn unreachable_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> RefusalDraft {
     let gone = lost.cluster.pools.iter().filter(|pool| pool.live.is_none());
-    let help = match gone.min_by_key(|pool| pool.role != Role::Control) {
+    let deleted = gone.min_by_key(|pool| pool.role != Role::Control);
+    let help = match deleted {
         Some(pool) => {
             format!("{} does not exist, so {}", pool.stateful_set, restore_pool_help(pool))
         }
@@ -80,6 +92,7 @@ fn unreachable_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> RefusalD
         format!("cannot check for data loss while the database does not respond: {why}"),
         help,
     )
+    .with_fixes(deleted.map(restore_pool))
 }
 
 pub fn describe_outage<'a>(input: &PlanInput<'a>, cluster: &str) -> &'a str {
@@ -93,7 +106,11 @@ pub fn describe_outage<'a>(input: &PlanInput<'a>, cluster: &str) -> &'a str {
 /// Returns help text that advises `apply --target` to restore a pool whose StatefulSet was deleted
 /// or scaled down.
 pub fn restore_pool_help(pool: &PoolModel<'_>) -> String {
-    format!("first run `tsinfra apply STACK --target {}`", pool.address)
+    format!("first run `{}`", restore_pool(pool))
+}
+
+pub fn restore_pool(pool: &PoolModel<'_>) -> Subcommand {
+    Subcommand::ApplyTarget(pool.address.to_string())
 }
 
 /// Refuses to replace a member while the seed node is down, because the new member must join

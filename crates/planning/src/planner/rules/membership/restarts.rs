@@ -4,6 +4,7 @@ use tsinfra_model::k8s::object::{
     ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, LABEL_INHERITED, ObjectKey,
 };
 use tsinfra_model::plan::effect::StepEffect;
+use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange, Plan, Refusal};
 use tsinfra_model::wording::summarize_names;
@@ -81,11 +82,12 @@ pub fn refuse_other_changes(input: &PlanInput<'_>, draft: &PlanDraft) -> Finding
     let addresses: Vec<String> = changed.map(|(key, _)| key.to_string()).chain(databases).collect();
     for address in addresses {
         let reason = "this resource differs from the stack, and `restart` does not apply changes";
-        found.block(
+        found.block_with_fixes(
             address,
             Rule::Unapplied,
             reason,
             "run `tsinfra apply STACK` first, or revert the change",
+            [Subcommand::Apply],
         );
     }
     found
@@ -121,6 +123,7 @@ pub fn refuse_rollout(input: &PlanInput<'_>, plan: &Plan) -> Option<Refusal> {
             reason,
             help: "run `tsinfra apply STACK` first".to_owned(),
             consents: Vec::new(),
+            fixes: vec![Subcommand::Apply.into()],
         })
     })
 }
@@ -147,6 +150,7 @@ pub fn refuse_skipped_member(
             .to_owned(),
         help: "run `tsinfra status STACK` for the cause".to_owned(),
         consents: Vec::new(),
+        fixes: Vec::new(),
     })
 }
 

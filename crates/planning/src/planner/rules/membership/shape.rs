@@ -5,6 +5,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::{OutageCause, TopologyMember, host};
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::fix::Fix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{FieldChange, PlanPurpose};
 use tsinfra_model::wording::replica_count;
@@ -32,7 +33,7 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
             && input.purpose() != PlanPurpose::Destroy
             && !seeds_are_stopped(input, cluster);
         if is_lost && let Some(known) = database::stored_id(input, name) {
-            found.block(
+            found.block_with_fixes(
                 input.stack.cluster_address(name),
                 Rule::Identity,
                 format!(
@@ -42,6 +43,7 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
                 "if the members have only just started, plan again. Otherwise, they have lost \
                  their data, and you must restore their volumes, or destroy and re-create the \
                  cluster",
+                [Fix::RestoreVolumes],
             );
         }
     }
@@ -50,7 +52,7 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
         if database::has_cluster_id_mismatch(input, name) {
             let seed_pool = input.desired.clusters.get(name).and_then(DesiredCluster::seed_pool);
             let title = seed_pool.map_or("member", |pool| pool.title);
-            found.block(
+            found.block_with_fixes(
                 input.stack.cluster_address(name),
                 Rule::Identity,
                 format!(
@@ -62,6 +64,7 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
                      when the first {title} loses its volume and bootstraps a new cluster. If the \
                      first {title} lost its volume, restore that volume"
                 ),
+                [Fix::RestoreVolumes],
             );
         }
     }

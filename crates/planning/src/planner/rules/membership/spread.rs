@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::views::StorageClassView;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::{count, summarize_names};
@@ -34,8 +35,8 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
             "grant the permission to list nodes (see `tsinfra rbac STACK`), or remove `spread`",
         )),
         Spread::Node => too_few_nodes(&layout),
-        Spread::Zone => too_few_zones(&layout)
-            .or_else(|| uneven_volumes(&layout).filter(|_| is_added))
+        Spread::Zone => too_few_zones(input, &layout)
+            .or_else(|| uneven_volumes(input, &layout).filter(|_| is_added))
             .or_else(|| unavailable_zone(&layout).filter(|_| grows)),
     };
     if let Some(refusal) = refusal {
@@ -49,7 +50,7 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
         found.note_for([set], note);
     }
     let is_changed = grows || pool.live_replicas() != i64::from(pool.replicas());
-    if let Some(uneven) = is_changed.then(|| uneven_volumes(&layout)).flatten() {
+    if let Some(uneven) = is_changed.then(|| uneven_volumes(input, &layout)).flatten() {
         let text = format!("Warning: after this apply, {}: {}.", pool.address, uneven.reason);
         found.note_for([set], format!("{text} To even out the zones, migrate to a new pool."));
     }
@@ -150,7 +151,7 @@ fn too_few_nodes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
 const MIGRATE: &str = "volumes cannot move. Migrate to a new pool in the same apply that sets \
                        `spread`, or remove `spread`";
 
-fn too_few_zones(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
+fn too_few_zones(input: &PlanInput<'_>, layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
     let zones: Vec<&str> = ZoneShares::new(layout).nodes.into_keys().collect();
     let needs_one = layout.members.len() == 1 || selected_zone(layout.template).is_some();
     let found = match zones.as_slice() {
@@ -163,13 +164,15 @@ fn too_few_zones(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
     Some(RefusalDraft::new(
         format!("`spread = \"zone\"` requires nodes in several zones, but {found}"),
         format!(
-            "label the nodes with `kubectl label node NODE {LABEL_ZONE}=ZONE`, add nodes in other \
-             zones, or remove `spread`"
+            "label the nodes with `{kubectl}`, add nodes in other \
+             zones, or remove `spread`",
+            kubectl =
+                input.kubectl(KubectlCall::Other(format!("label node NODE {LABEL_ZONE}=ZONE")))
         ),
     ))
 }
 
-fn uneven_volumes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
+fn uneven_volumes(input: &PlanInput<'_>, layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
     let zones = ZoneShares::new(layout);
     if zones.can_be_even() || zones.nodes.is_empty() {
         return None;
@@ -182,8 +185,10 @@ fn uneven_volumes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
                 member.key.name
             ),
             format!(
-                "label the node with `kubectl label node NODE {LABEL_ZONE}=ZONE`, or remove \
-                 `spread`"
+                "label the node with `{kubectl}`, or remove \
+                 `spread`",
+                kubectl =
+                    input.kubectl(KubectlCall::Other(format!("label node NODE {LABEL_ZONE}=ZONE")))
             ),
         ));
     }

@@ -3,6 +3,7 @@
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::fix::Fix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{
     Change, ChangeOperation, DEFAULT_CREATE_REASON, FieldChange, FieldConflict,
@@ -51,11 +52,12 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
                 if live.is_terminating()
                     && key.kind == Kind::PersistentVolume
                     && input.observed.objects.is_claimed(&key.name) => {}
-            Some(live) if live.is_terminating() => found.block(
+            Some(live) if live.is_terminating() => found.block_with_fixes(
                 key,
                 Rule::Leaving,
                 "the object is being deleted",
                 "wait for the deletion to finish, then plan again",
+                [Fix::Wait],
             ),
             Some(live) if !ownership::can_modify(input.stack, input.observed, key, live) => {
                 refuse_foreign(input, &mut found, key, live);
@@ -98,7 +100,14 @@ fn refuse_foreign(input: &PlanInput<'_>, found: &mut Findings, key: &ObjectKey, 
              that object",
         ),
     };
-    found.block(key, Rule::Foreign, reason, help);
+    let may_be_own = live.label(LABEL_STACK) == Some(&input.stack.name);
+    found.block_with_fixes(
+        key,
+        Rule::Foreign,
+        reason,
+        help,
+        (!may_be_own).then(|| Fix::delete(key)),
+    );
 }
 
 fn creation(

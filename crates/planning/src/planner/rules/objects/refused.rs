@@ -9,6 +9,7 @@ use tsinfra_model::k8s::object::{FIELD_MANAGER, Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::k8s::views::ServiceView;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Connection;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::planner::findings::Findings;
@@ -20,7 +21,7 @@ pub fn refuse(input: &PlanInput<'_>, key: &ObjectKey, why: &str) -> Findings {
     let declared = input.desired.objects.get(key);
     let declared = declared.map(|object| fields::names(&object.manifest)).unwrap_or_default();
     let help = match live.and_then(|live| foreign_field(live, &declared, why)) {
-        Some((manager, field)) => remove_field_help(key, manager, field),
+        Some((manager, field)) => remove_field_help(input, key, manager, field),
         None if why.contains(ALLOCATED) => port_conflict_help(input, key),
         None if key.kind == Kind::PodMonitor && why.contains(tsinfra_model::world::NOT_SERVED) => {
             "install Prometheus Operator, or set `metrics.discovery` to `annotations`".to_owned()
@@ -85,21 +86,22 @@ fn foreign_field<'a>(
     found.map(|(manager, field)| (manager.as_str(), field.as_str()))
 }
 
-fn remove_field_help(key: &ObjectKey, manager: &str, field: &str) -> String {
+fn remove_field_help(input: &PlanInput<'_>, key: &ObjectKey, manager: &str, field: &str) -> String {
     if field.contains('[') {
         return format!(
             "{field} was set by `{manager}`, not by the stack. Remove the field from {key}"
         );
     }
     let pointer = field.replace('.', "/");
-    let namespace_flag =
-        key.namespace.as_ref().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
     let kind = key.kind.as_str().to_ascii_lowercase();
+    let arguments = format!(
+        r#"patch {kind} {} --type=json -p '[{{"op": "remove", "path": "{pointer}"}}]'"#,
+        key.name
+    );
     format!(
         "{field} was set by `{manager}`, not by the stack. Remove the field with \
-         `kubectl{namespace_flag} patch {kind} {} --type=json -p '[{{\"op\": \"remove\", \
-         \"path\": \"{pointer}\"}}]'`",
-        key.name
+         `{kubectl}`",
+        kubectl = input.kubectl(KubectlCall::Other(arguments))
     )
 }
 

@@ -11,6 +11,7 @@ use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey, claim_templates};
 use tsinfra_model::observed::foreign::owners::PreviousOwner;
 use tsinfra_model::observed::foreign::{has_image_word, owners};
 use tsinfra_model::observed::{DatabaseView, LiveObject, foreign};
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::{Cluster, Pool};
 use tsinfra_model::wording::summarize_names;
@@ -52,8 +53,10 @@ fn check_owners(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
     for (key, live) in foreign::objects(input.stack, input.observed, cluster) {
         previous.extend(PreviousOwner::of(live));
         // A PVC inherits the labels of its template, but no tool manages it.
-        if let Some(tool) = owners::continuous_delivery(key, live)
-            .filter(|_| key.kind != Kind::PersistentVolumeClaim)
+        if let Some(tool) = owners::continuous_delivery(key, live, |arguments| {
+            input.kubectl(KubectlCall::Other(arguments))
+        })
+        .filter(|_| key.kind != Kind::PersistentVolumeClaim)
         {
             found.block(key, Rule::Import, tool.reason, tool.help);
         }

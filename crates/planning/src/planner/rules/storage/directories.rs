@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::labels;
@@ -55,8 +56,12 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
             input.stack.tier_address(tier),
             Rule::Node,
             format!("no Kubernetes node has the hostname {}", named.join(" or ")),
-            "list the hostnames with `kubectl get nodes -L kubernetes.io/hostname`. Correct the \
+            format!(
+                "list the hostnames with `{kubectl}`. Correct the \
              name, or add the node to Kubernetes first",
+                kubectl = input
+                    .kubectl(KubectlCall::Other("get nodes -L kubernetes.io/hostname".to_owned()))
+            ),
         );
     }
     found

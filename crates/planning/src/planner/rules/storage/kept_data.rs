@@ -10,6 +10,7 @@ use db_engine::engine::host;
 use tsinfra_model::inventory::ClusterState;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
 use tsinfra_model::names;
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::wording::{count, summarize_names};
@@ -172,7 +173,7 @@ fn refuse_undeclared_pools(
     }
     for (pool, claims) in retained {
         let address = input.stack.pool_address(cluster.name, pool);
-        found.block(
+        found.block_with_fixes(
             &address,
             Rule::KeptClaims,
             format!(
@@ -182,10 +183,9 @@ fn refuse_undeclared_pools(
             ),
             format!(
                 "put [{address}] back into the stack, or delete the pool's PVCs if you do not \
-                 need their data. To rename the pool, apply it under its old name first, then add \
+                 need their data (no other copy is known). To rename the pool, apply it under its old name first, then add \
                  a [[moved]] block"
-            ),
-        );
+            ), [StackChange::RestorePool(address.clone())]);
     }
 }
 

@@ -4,15 +4,18 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::names;
+use tsinfra_model::plan::fix::Fix;
 use tsinfra_model::plan::remedy::MemberFix;
 
 use crate::desired::DesiredPool;
+use crate::model::cluster::ClusterModel;
+use crate::model::retained::RetainedVolume;
 use crate::planner::facts::membership::dead_member;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::facts::storage::missing_volumes::{IncompleteMember, has_stateful_set};
 use crate::planner::facts::storage::retained_data::{is_wipeable, previous_volume};
-use crate::planner::findings::{RefusalDraft, consent_flags};
+use crate::planner::findings::{Findings, RefusalDraft, consent_flags};
 use crate::planner::input::PlanInput;
 
 pub fn missing_claim_refusal(member: &IncompleteMember, input: &PlanInput<'_>) -> RefusalDraft {
@@ -62,6 +65,8 @@ pub fn missing_claim_refusal(member: &IncompleteMember, input: &PlanInput<'_>) -
     };
     let refusal =
         RefusalDraft::new(reason, format!("{restore_help}. Alternatively, {alternative}"));
+    let refusal =
+        if exists { refusal } else { refusal.with_fixes(member.kept.iter().map(Fix::delete)) };
     if can_replace { refusal.with_remedy(&pod.name, MemberFix::Replace) } else { refusal }
 }
 
@@ -174,7 +179,7 @@ pub fn leftover_data_refusal(input: &PlanInput<'_>, claims: &[ObjectKey]) -> Ref
     RefusalDraft::new(
         reason,
         format!(
-            "{restore_help}. If the data is no longer needed, {discard_help}{new_cluster_help}"
+            "{restore_help}. If the data is no longer needed (no other copy is known), {discard_help}{new_cluster_help}"
         ),
     )
     .with_consents(consents)
@@ -205,4 +210,12 @@ fn empty_start_help(pod: &str) -> String {
         "starts empty. If the database rejects the empty member, label its PVC \
          {LABEL_FORCE_REMOVED}=true and run `tsinfra replace STACK {pod}`"
     )
+}
+
+pub fn note_retained_volumes(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    for volume in RetainedVolume::find(input.observed, cluster) {
+        found.note_for(cluster.sets(), volume.describe(&input.basis.connection));
+    }
+    found
 }

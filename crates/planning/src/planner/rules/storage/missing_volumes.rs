@@ -130,7 +130,7 @@ fn refuse_new_volumes(
                  on its old volume",
                 lost_claims::join_names(&claims)
             ),
-            "do not add volumes until that member has all its volumes again or has been replaced",
+            "to keep the old volume, rebind it before you add volumes. To give the member a new volume, keep this change and use `tsinfra replace` instead of `apply`",
         );
     }
 }

@@ -45,7 +45,7 @@ fn recycling_help(input: &PlanInput<'_>, tier: &Tier, released: &[&ObjectKey]) -
     match (manual, wipeable.is_empty()) {
         (true, _) => format!(
             "add volumes to the tier. Alternatively, if the data on a released volume is no \
-             longer needed, {manual_help}"
+             longer needed (no other copy is known), {manual_help}"
         ),
         (false, true) => format!(
             "add volumes to the tier. None of the released volumes can be wiped: {}",
@@ -58,7 +58,7 @@ fn recycling_help(input: &PlanInput<'_>, tier: &Tier, released: &[&ObjectKey]) -
             };
             format!(
                 "add volumes to the tier. Alternatively, if the data on a released volume is no \
-                 longer needed, wipe and reuse the volume with {} (or {manual_help}){others}",
+                 longer needed (no other copy is known), wipe and reuse the volume with {} (or {manual_help}){others}",
                 wipeable.join(" or ")
             )
         }

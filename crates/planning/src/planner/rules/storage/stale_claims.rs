@@ -6,6 +6,7 @@ use tsinfra_model::k8s::object::{
 };
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::fix::Fix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::summarize_names;
 
@@ -49,7 +50,7 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
                     pool.title
                 ),
                 "if the PVC holds this pool's data, adopt it with `tsinfra adopt STACK`. \
-                 Otherwise, rename the pool, or delete the PVC if you do not need its data",
+                 Otherwise, rename the pool, or delete the PVC if you do not need its data (no other copy is known)",
             );
         } else if let (Some(owner), Some(other)) =
             (claim.label(LABEL_CLUSTER), claim.label(LABEL_POOL))
@@ -64,7 +65,7 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
                      same PVC names",
                     pool.title
                 ),
-                "rename the pool, or delete the PVC if you do not need its data",
+                "rename the pool, or delete the PVC if you do not need its data (no other copy is known)",
             );
         }
     }
@@ -112,7 +113,7 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
             // The member was stopped without being decommissioned, and the database may need it in
             // order to respond.
             None if members::was_scaled_externally(pool) && is_own_or_new(claim) => {}
-            Some(false) => found.block(
+            Some(false) => found.block_with_fixes(
                 key,
                 Rule::StaleClaim,
                 format!(
@@ -120,8 +121,7 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
                      is named after is not in the database",
                     pool.title
                 ),
-                "delete the PVC if you do not need its data, then plan again",
-            ),
+                "delete the PVC if you do not need its data (no other copy is known), then plan again", [Fix::delete(key)]),
             None => found.block(
                 key,
                 Rule::StaleClaim,
@@ -179,7 +179,7 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
             ),
             format!(
                 "restore the PVCs of the {title}s, or delete the old cluster's remaining PVCs if \
-                 you do not need their data"
+                 you do not need their data (no other copy is known)"
             ),
         );
     } else {
@@ -212,7 +212,7 @@ fn check_missing_seed_claim(
         ),
         format!(
             "{restore_help}. Alternatively, delete all PVCs of the cluster if you do not need \
-             their data"
+             their data (no other copy is known)"
         ),
     );
 }
@@ -221,7 +221,7 @@ fn check_missing_seed_claim(
 /// it from rejoining.
 pub fn refuse_dropped_member(pool: &DesiredPool, pod: &ObjectKey, claim: &ObjectKey) -> Findings {
     let mut found = Findings::default();
-    found.block(
+    found.block_with_fixes(
         pod,
         Rule::StaleClaim,
         format!(
@@ -230,10 +230,9 @@ pub fn refuse_dropped_member(pool: &DesiredPool, pod: &ObjectKey, claim: &Object
             pool.title, claim.name
         ),
         format!(
-            "if you do not need that data, delete {claim} and then {pod}. The pod then starts \
+            "if you do not need that data (no other copy is known), delete {claim} and then {pod}. The pod then starts \
              empty, as a new {}",
             pool.title
-        ),
-    );
+        ), [Fix::delete(claim), Fix::delete(pod)]);
     found
 }

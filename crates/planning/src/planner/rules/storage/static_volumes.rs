@@ -7,6 +7,7 @@ use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{Kind, NO_PROVISIONER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::expansion::bytes;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{Tier, TierKind};
@@ -74,8 +75,11 @@ fn check_class(input: &PlanInput<'_>, found: &mut Findings, class: &str, tiers: 
             if members == 1 { "needs" } else { "need" },
             claim.name,
         ),
-        "create more PersistentVolumes, or use a different StorageClass. A volume must be \
-         `Available` and large enough (see `kubectl get pv`)",
+        format!(
+            "create more PersistentVolumes, or use a different StorageClass. A volume must be \
+         `Available` and large enough (see `{kubectl}`)",
+            kubectl = input.kubectl(KubectlCall::Other("get pv".to_owned()))
+        ),
     );
 }
 

@@ -4,6 +4,7 @@
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::DesiredPool;
@@ -34,9 +35,9 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
              deletion and delete the data",
             format!(
                 "Kubernetes cannot cancel the deletion. Back up the member's data, revert this \
-                 change, and run `kubectl delete pod -n {} {pod}`. Then follow the advice from \
+                 change, and run `{kubectl}`. Then follow the advice from \
                  `tsinfra status STACK`, and make the change again",
-                input.stack.namespace
+                kubectl = input.kubectl(KubectlCall::Other(format!("delete pod {pod}")))
             ),
         );
     }

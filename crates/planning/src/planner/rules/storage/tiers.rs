@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::{Pool, Reclaim, Tier, TierKind};
 use tsinfra_model::wording::count;
@@ -174,7 +175,9 @@ fn shortage_refusal(supply: &TierVolumes<'_>, input: &PlanInput<'_>, tier: &Tier
         let why = "All other volumes in the tier are bound".to_owned();
         (why, ("add volumes to the tier".to_owned(), Vec::new()))
     };
-    RefusalDraft::new(format!("{needed} a volume, but {free}. {why}"), help).with_consents(consents)
+    RefusalDraft::new(format!("{needed} a volume, but {free}. {why}"), help)
+        .with_fixes([StackChange::AddVolumes(input.stack.tier_address(&tier.name))])
+        .with_consents(consents)
 }
 
 /// Describes which volumes the PVCs will bind to. The scheduler chooses if there are several.

@@ -6,6 +6,7 @@ use db_engine::cluster::Role;
 use db_engine::engine::host;
 use tsinfra_model::diagnosis::node::NodeCondition;
 use tsinfra_model::diagnosis::pod_state::failing_probe_since;
+use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::remedy::MemberFix;
 
 use crate::model::cluster::ClusterModel;
@@ -92,8 +93,9 @@ pub fn note_unreachable_voter(input: &PlanInput<'_>, plan: &mut PlanDraft, pool:
         plan.findings.note(format!(
             "{} has been running since {since} but is not ready. If the member's node lost power, \
              the leader {leader} may keep using the pod's old address for 15 minutes or longer. \
-             To fix this, run `kubectl -n {} delete pod {leader}`.",
-            pod.name, input.stack.namespace
+             To fix this, run `{kubectl}`.",
+            pod.name,
+            kubectl = input.kubectl(KubectlCall::Other(format!("delete pod {leader}")))
         ));
     }
 }

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::LABEL_FORCE_REMOVED;
 use tsinfra_model::plan::effect::Effect;
+use tsinfra_model::plan::fix::KubectlCall;
+use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
 use crate::planner::draft::PlanDraft;
@@ -104,12 +106,10 @@ pub fn force_removal(
         let marked = mark_claims(plan, work, &sent_label, &before);
         before = if marked.is_empty() { before } else { marked };
     } else if let Some((claim, _)) = work.claims.last() {
-        plan.findings.note(format!(
+        plan.findings.note_remedy(&pod.name, MemberFix::ResendRemoval((*claim).clone()), format!(
             "An earlier run started removing {}. If the member's replica count does not decrease, \
-             the database has abandoned the removal. In that case, run `kubectl label --overwrite \
-             -n {} pvc {} {LABEL_FORCE_REMOVED}=true`, then repeat this command.",
-            pod.name, input.stack.namespace, claim.name
-        ));
+             the database has abandoned the removal. In that case, run `{kubectl}`, then repeat this command.",
+            pod.name, kubectl = input.kubectl(KubectlCall::MarkFailed((*claim).clone()))));
     }
     let timeout = durations::drain_seconds(lost.pool.declared.data.size.bytes());
     let title = format!("wait until the database no longer lists {} {}", lost.pool.title, pod.name);

@@ -28,7 +28,7 @@ pub(super) fn check(
 ) -> Findings {
     let mut found = Findings::default();
     let key = input.stack.stateful_set(&cluster.name, &pool.name);
-    if let Err(Unsupported { reason, help }) = compare(input, cluster, pool, &key, has_begun) {
+    if let Err(Unsupported { reason, help, .. }) = compare(input, cluster, pool, &key, has_begun) {
         found.block(&key, Rule::Import, reason, help);
     } else if let Some(Preview::Rejected(why)) =
         input.previews.get(&dry_run_key(&key)).map(|previewed| &previewed.result)

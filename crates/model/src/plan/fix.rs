@@ -1,0 +1,207 @@
+//! Advice as data. Code that follows or combines advice matches on these types, never on a message.
+
+use std::fmt;
+
+use super::Connection;
+use super::invocation::{kubectl, quoted};
+use crate::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
+use crate::stack::addresses::ResourceAddress;
+
+/// One thing for the user to do.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fix {
+    Command(Subcommand),
+    Kubectl(KubectlCall),
+    Edit(StackChange),
+    /// Adds these addresses to the next command with `--consent`.
+    Consent(Vec<String>),
+    /// Waits for a recovery, and then checks again.
+    Wait,
+    /// Brings back lost volumes with the storage system's own means.
+    RestoreVolumes,
+}
+
+/// A tsinfra command. It is displayed with `STACK` in place of the stack file.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subcommand {
+    Apply,
+    ApplyTarget(String),
+    Refresh,
+    Plan,
+    PlanDestroy,
+    Destroy,
+    Adopt,
+    Status,
+    /// Holds an address or a member's name, or is empty for the whole stack.
+    Restart(String),
+    Replace(String),
+    Repair,
+    Start(String),
+    Stop(String),
+    /// Holds the `NAME` of `[backup.NAME]`, or is empty for all backups.
+    Backup(String),
+    Drill(String),
+    CleanUpDrill(String),
+    History,
+    Resume,
+    /// Ends an injected failure.
+    SandboxRecover(String),
+    SandboxDelete(ObjectKey),
+    /// The command line that an earlier run has stored, without the program's name.
+    Stored(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KubectlCall {
+    Delete(ObjectKey),
+    Describe(ObjectKey),
+    /// Prints the log of a pod's last container that has ended.
+    PreviousLog(String),
+    Uncordon(String),
+    /// Labels a PVC, so that the next replacement sends its member's removal.
+    MarkFailed(ObjectKey),
+    /// Lets a released volume bind to the next PVC with the name of its old one.
+    Rebind(ObjectKey),
+    /// The arguments of a call that no code needs to recognize.
+    Other(String),
+}
+
+/// An edit of the stack file.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StackChange {
+    SetNodes {
+        pool: ResourceAddress,
+        nodes: u32,
+    },
+    /// Declares a removed pool again.
+    RestorePool(ResourceAddress),
+    /// Adds volumes to a local tier.
+    AddVolumes(ResourceAddress),
+    SetReplicas {
+        cluster: ResourceAddress,
+        database: String,
+        replicas: u32,
+    },
+    RemoveSpread(ResourceAddress),
+}
+
+impl Fix {
+    pub fn delete(object: &ObjectKey) -> Self {
+        Self::Kubectl(KubectlCall::Delete(object.clone()))
+    }
+
+    /// Returns a command line, or else an imperative clause. A kubectl command names the stack's
+    /// context, because the user's current one may be a different cluster.
+    pub fn render(&self, connection: &Connection, namespace: &str) -> String {
+        match self {
+            Self::Command(command) => command.to_string(),
+            Self::Kubectl(call) => kubectl(connection, namespace, &call.arguments()),
+            Self::Edit(change) => change.to_string(),
+            Self::Consent(addresses) => consent_flags(addresses),
+            Self::Wait => Subcommand::Status.to_string(),
+            Self::RestoreVolumes => "restore the lost volumes".to_owned(),
+        }
+    }
+}
+
+impl From<Subcommand> for Fix {
+    fn from(command: Subcommand) -> Self {
+        Self::Command(command)
+    }
+}
+
+impl From<KubectlCall> for Fix {
+    fn from(call: KubectlCall) -> Self {
+        Self::Kubectl(call)
+    }
+}
+
+impl From<StackChange> for Fix {
+    fn from(change: StackChange) -> Self {
+        Self::Edit(change)
+    }
+}
+
+pub fn consent_flags(addresses: &[String]) -> String {
+    Vec::from_iter(addresses.iter().map(|address| format!("--consent {address}"))).join(" ")
+}
+
+impl Subcommand {
+    /// Returns the command line without the program's name.
+    pub fn arguments(&self) -> String {
+        let line = |name: &str, rest: &str| format!("{name} STACK {rest}").trim_end().to_owned();
+        match self {
+            Self::Apply => line("apply", ""),
+            Self::ApplyTarget(address) => line("apply", &format!("--target {address}")),
+            Self::Refresh => line("apply", "--refresh-only"),
+            Self::Plan => line("plan", ""),
+            Self::PlanDestroy => line("plan", "--destroy"),
+            Self::Destroy => line("destroy", ""),
+            Self::Adopt => line("adopt", ""),
+            Self::Status => line("status", ""),
+            Self::Restart(address) => line("restart", address),
+            Self::Replace(member) => line("replace", member),
+            Self::Repair => line("repair", ""),
+            Self::Start(address) => line("start", address),
+            Self::Stop(address) => line("stop", address),
+            Self::Backup(name) => line("backup", name),
+            Self::Drill(name) => line("drill", name),
+            Self::CleanUpDrill(name) => line("drill", &format!("{name} --clean-up")),
+            Self::History => line("history", ""),
+            Self::Resume => line("resume", ""),
+            Self::SandboxRecover(failure) => format!("sandbox recover {failure}"),
+            Self::SandboxDelete(object) => format!("sandbox delete {object}"),
+            Self::Stored(arguments) => arguments.clone(),
+        }
+    }
+}
+
+impl fmt::Display for Subcommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "tsinfra {}", self.arguments())
+    }
+}
+
+impl KubectlCall {
+    pub fn render(self, connection: &Connection, namespace: &str) -> String {
+        Fix::Kubectl(self).render(connection, namespace)
+    }
+
+    fn arguments(&self) -> String {
+        const UNBIND: &str = r#"'{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}'"#;
+        match self {
+            Self::Delete(key) => format!("delete {}", resource(key)),
+            Self::Describe(key) => format!("describe {}", resource(key)),
+            Self::PreviousLog(pod) => format!("logs {} --previous", quoted(pod)),
+            Self::Uncordon(node) => format!("uncordon {}", quoted(node)),
+            Self::MarkFailed(key) => {
+                format!("label --overwrite {} {LABEL_FORCE_REMOVED}=true", resource(key))
+            }
+            Self::Rebind(key) => format!("patch {} -p {UNBIND}", resource(key)),
+            Self::Other(arguments) => arguments.clone(),
+        }
+    }
+}
+
+fn resource(key: &ObjectKey) -> String {
+    let kind = match key.kind {
+        Kind::PersistentVolume => "pv",
+        Kind::PersistentVolumeClaim => "pvc",
+        kind => kind.as_str(),
+    };
+    format!("{} {}", kind.to_lowercase(), quoted(&key.name))
+}
+
+impl fmt::Display for StackChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::SetNodes { nodes, .. } => write!(f, "set nodes = {nodes}"),
+            Self::RestorePool(pool) => write!(f, "put [{pool}] back into the stack"),
+            Self::AddVolumes(tier) => write!(f, "add volumes to {tier}"),
+            Self::SetReplicas { cluster, database, replicas } => {
+                write!(f, "set `replica = {replicas}` in [{cluster}.database.{database}]")
+            }
+            Self::RemoveSpread(cluster) => write!(f, "remove `spread` from {cluster}"),
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Finds the released volumes that still hold the data of members whose PVCs were deleted.
+
+use tsinfra_model::diagnosis::volume::VolumeCondition;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::Connection;
+use tsinfra_model::plan::fix::{Fix, KubectlCall};
+
+use super::cluster::ClusterModel;
+
+pub struct RetainedVolume {
+    pub pod: ObjectKey,
+    /// The new, empty PVC.
+    claim: ObjectKey,
+    volume: ObjectKey,
+}
+
+impl RetainedVolume {
+    /// Omits the members that work with their new volumes.
+    pub fn find(observed: &Observed, cluster: &ClusterModel<'_>) -> Vec<Self> {
+        let mut found = Vec::new();
+        for member in
+            cluster.members().filter(|member| !member.is_healthy() && member.has_replaced_volumes())
+        {
+            for storage in &member.storage {
+                let released = observed.objects.volumes_for(&storage.key).filter(|(key, live)| {
+                    matches!(
+                        VolumeCondition::new(observed, key, live),
+                        VolumeCondition::ReleasedWithData
+                    )
+                });
+                // An older volume belongs to a member that was replaced before.
+                if let Some((volume, _)) =
+                    released.max_by_key(|(_, live)| live.metadata().created_at())
+                {
+                    found.push(Self {
+                        pod: member.key.clone(),
+                        claim: storage.key.clone(),
+                        volume: volume.clone(),
+                    });
+                }
+            }
+        }
+        found
+    }
+
+    /// Returns the steps that start the member on its old volume again.
+    pub fn fixes(&self) -> [Fix; 3] {
+        [
+            KubectlCall::Rebind(self.volume.clone()).into(),
+            Fix::delete(&self.claim),
+            Fix::delete(&self.pod),
+        ]
+    }
+
+    pub fn describe(&self, connection: &Connection) -> String {
+        let namespace = self.pod.namespace.as_deref().unwrap_or_default();
+        let [rebind, claim, pod] = self.fixes().map(|fix| fix.render(connection, namespace));
+        format!(
+            "The released {} still holds the data of {}. To start the member on that volume again, \
+             run `{rebind}`. Then delete its new PVC and its pod: `{claim} --wait=false` and `{pod}`.",
+            self.volume, self.pod.name
+        )
+    }
+}

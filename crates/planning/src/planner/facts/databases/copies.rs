@@ -1,0 +1,58 @@
+//! The copy of a member's data that survives if the user deletes the member's volume.
+
+use std::collections::BTreeSet;
+
+use db_engine::engine::host;
+use tsinfra_model::diagnosis::replica::stuck_followers;
+use tsinfra_model::wording::summarize_names;
+
+use crate::model::cluster::ClusterModel;
+use crate::model::upgrade::backups;
+use crate::planner::input::PlanInput;
+
+/// Names the other copy of the data on the member at `address`, as a sentence without its full stop.
+pub fn describe(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, address: &str) -> String {
+    if let Some(peers) = other_holders(input, cluster, address) {
+        return format!("Each of its replicas has a running peer, on {}", summarize_names(&peers));
+    }
+    match backups(input.stack, input.observed, cluster.name).pop() {
+        Some(backup) => format!(
+            "The only known copy of all its data is backup {}, which lacks later rows",
+            backup.id
+        ),
+        None => "No other copy of all its data is known".to_owned(),
+    }
+}
+
+/// Returns the running members that share a group with this one, or `None` if a group has no such
+/// member, or the placement is unknown.
+fn other_holders<'a>(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'a>,
+    address: &str,
+) -> Option<Vec<&'a str>> {
+    let topology = cluster.topology?;
+    let map = topology.replicas.as_deref()?;
+    let stuck = stuck_followers(input.observed, &cluster.database);
+    let mut peers = BTreeSet::new();
+    for (index, id) in map.layout.groups().zip(&map.groups) {
+        let mut holders = Vec::from_iter(
+            map.layout.holders(index).iter().map(|holder| map.members[*holder as usize].as_str()),
+        );
+        if !holders.contains(&address) {
+            continue;
+        }
+        holders.retain(|holder| {
+            let is_stuck =
+                stuck.iter().any(|follower| follower.group == *id && follower.address == *holder);
+            *holder != address
+                && !is_stuck
+                && topology.running(holder).is_ok_and(|member| !member.is_read_only())
+        });
+        if holders.is_empty() {
+            return None;
+        }
+        peers.extend(holders.into_iter().map(host));
+    }
+    (!peers.is_empty()).then(|| peers.into_iter().collect())
+}
