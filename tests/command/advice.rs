@@ -251,7 +251,7 @@ fn hopeless_waits_end_early_with_their_cause() {
     in_sandbox(folder.path(), "sandbox recover", 0);
     in_sandbox(folder.path(), "sandbox delete Node/worker-2", 0);
     let text = apply();
-    assert!(text.contains("no progress for 5m: db-data-1 is unschedulable"), "{text}");
+    assert!(text.contains("no progress for 15m: db-data-1 is unschedulable"), "{text}");
 }
 
 #[test]

@@ -215,8 +215,8 @@ impl<'a> StepWait<'a> {
     /// Fails the step if it has waited long enough for something that only a person can fix.
     async fn end_if_hopeless(&mut self, observed: &Observed) -> Result<(), StepOutcome> {
         let found = DeadEnd::find(self.context.plan, self.step, observed);
-        if let Some(why) = self.dead_end.observe(found.as_ref(), self.context.world.elapsed()) {
-            return Err(StepOutcome::TimedOut(why));
+        if let Some(outcome) = self.dead_end.observe(found.as_ref(), self.context.world.elapsed()) {
+            return Err(outcome);
         }
         if found.is_some_and(|found| found.is_rejected_login()) {
             self.context.sleep(LOGIN_PAUSE).await?;

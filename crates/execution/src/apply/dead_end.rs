@@ -13,8 +13,13 @@ use tsinfra_model::plan::redact::log_tail;
 use tsinfra_model::plan::step::{Action, Step, Until};
 use tsinfra_model::wording::seconds;
 
-/// How long a pod may crash or stay unschedulable. The kubelet's back-off grows to 5 minutes, and a
-/// cluster autoscaler needs a few minutes to add a node.
+use super::outcome::StepOutcome;
+
+/// How long a pod may stay unschedulable. By default, Cluster Autoscaler waits this long for a new
+/// node (`--max-node-provision-time`).
+pub(super) const SCHEDULING_PATIENCE: Duration = Duration::from_secs(900);
+
+/// How long a pod may crash. The kubelet's back-off grows to 5 minutes.
 const POD_PATIENCE: Duration = Duration::from_secs(300);
 
 /// How long an expansion may fail, or wait for its node. external-resizer's back-off grows to 5
@@ -42,6 +47,7 @@ pub(super) struct DeadEnd {
     patience: Duration,
     /// False while a crashing container runs, because this start may succeed.
     is_current: bool,
+    outcome: fn(String) -> StepOutcome,
     why: String,
 }
 
@@ -68,7 +74,8 @@ impl DeadEnd {
         let (patience, is_current) = match pod.pod_state() {
             _ if is_provisioning => return None,
             PodState::ImageUnavailable => (PULL_PATIENCE, true),
-            PodState::Unschedulable | PodState::InitCrashLooping => (POD_PATIENCE, true),
+            PodState::Unschedulable => (SCHEDULING_PATIENCE, true),
+            PodState::InitCrashLooping => (POD_PATIENCE, true),
             PodState::CrashLooping { is_backing_off } => (POD_PATIENCE, is_backing_off),
             PodState::SidecarRestarting => (POD_PATIENCE, false),
             PodState::Ready
@@ -80,7 +87,17 @@ impl DeadEnd {
             | PodState::ContainerBlocked => return None,
         };
         let why = why_pod_not_ready(key, pod, observed)?.why;
-        Some(Self { object: Some(key.clone()), patience, is_current, why: why + &log_tail(pod) })
+        let outcome = match pod.pod_state() {
+            PodState::Unschedulable | PodState::ImageUnavailable => StepOutcome::PodNotStarted,
+            _ => StepOutcome::TimedOut,
+        };
+        Some(Self {
+            object: Some(key.clone()),
+            patience,
+            is_current,
+            outcome,
+            why: why + &log_tail(pod),
+        })
     }
 
     fn of_expansion(claim: &ObjectKey, observed: &Observed) -> Option<Self> {
@@ -97,6 +114,7 @@ impl DeadEnd {
             object: Some(claim.clone()),
             patience: EXPANSION_PATIENCE,
             is_current: true,
+            outcome: StepOutcome::TimedOut,
             why,
         })
     }
@@ -117,7 +135,7 @@ impl DeadEnd {
             (false, true) => LOGIN_PATIENCE,
             (false, false) => Duration::ZERO,
         };
-        Some(Self { object: None, patience, is_current: true, why })
+        Some(Self { object: None, patience, is_current: true, outcome: StepOutcome::TimedOut, why })
     }
 
     pub(super) fn is_rejected_login(&self) -> bool {
@@ -150,15 +168,21 @@ pub(super) struct DeadEndTimer {
 
 impl DeadEndTimer {
     /// Records the result of one poll. Returns the reason to end the wait, if it is time.
-    pub(super) fn observe(&mut self, found: Option<&DeadEnd>, now: Duration) -> Option<String> {
+    pub(super) fn observe(
+        &mut self,
+        found: Option<&DeadEnd>,
+        now: Duration,
+    ) -> Option<StepOutcome> {
         let since =
             self.since.take().filter(|_| found.is_some_and(|found| found.object == self.object));
         let (found, since) = (found?, since.unwrap_or(now));
         *self = Self { object: found.object.clone(), since: Some(since) };
         let waited = seconds(found.patience.as_secs());
-        (found.is_current && now >= since + found.patience).then(|| match found.patience {
-            Duration::ZERO => found.why.clone(),
-            _ => format!("no progress for {waited}: {}", found.why),
-        })
+        (found.is_current && now >= since + found.patience)
+            .then(|| match found.patience {
+                Duration::ZERO => found.why.clone(),
+                _ => format!("no progress for {waited}: {}", found.why),
+            })
+            .map(found.outcome)
     }
 }

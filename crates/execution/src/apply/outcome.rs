@@ -24,6 +24,8 @@ pub enum StepOutcome {
     Unknown(String),
     /// The timeout expired. The operation may still complete.
     TimedOut(String),
+    /// The timeout expired before Kubernetes had started a pod, for example for lack of a node.
+    PodNotStarted(String),
     /// The user stopped the apply. The operation may still complete.
     Interrupted,
     /// The cluster could not be read.
@@ -38,12 +40,16 @@ pub enum StepOutcome {
 pub(super) type StepResult = Result<Option<StepOutput>, StepOutcome>;
 
 impl StepOutcome {
+    pub fn is_timeout(&self) -> bool {
+        matches!(self, Self::TimedOut(_) | Self::PodNotStarted(_))
+    }
+
     pub fn describe(&self) -> (&'static str, &str) {
         match self {
             Self::Stale(why) => ("stale", why),
             Self::Refused(why) | Self::ReplicaGap { why, .. } => ("refused", why),
             Self::Unknown(why) => ("unknown", why),
-            Self::TimedOut(why) => ("timed out", why),
+            Self::TimedOut(why) | Self::PodNotStarted(why) => ("timed out", why),
             Self::Interrupted => {
                 ("interrupted", "stopped by the user; the step may still complete")
             }
@@ -180,7 +186,7 @@ impl ApplyOutcome {
     }
 
     pub fn has_timed_out(&self) -> bool {
-        self.failed.values().any(|outcome| matches!(outcome, StepOutcome::TimedOut(_)))
+        self.failed.values().any(StepOutcome::is_timeout)
     }
 
     pub fn is_complete(&self, plan: &Plan) -> bool {

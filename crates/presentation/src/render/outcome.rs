@@ -255,11 +255,11 @@ fn failed_upgrade(
     upgrade: &UpgradeProgress,
 ) -> Option<String> {
     let has_failed = outcome.failed.iter().any(|(id, end)| {
-        let is_failure = matches!(end, StepOutcome::TimedOut(_) | StepOutcome::Refused(_));
+        let is_failure = end.is_timeout() || matches!(end, StepOutcome::Refused(_));
         is_failure && plan.steps.get(id).is_some_and(|step| step.action.backup().is_none())
     });
     let has_restarted = plan.steps.iter().any(|(id, step)| {
-        let has_timed_out = matches!(outcome.failed.get(id), Some(StepOutcome::TimedOut(_)));
+        let has_timed_out = outcome.failed.get(id).is_some_and(StepOutcome::is_timeout);
         (outcome.done.contains(id) || has_timed_out) && upgrade.is_advanced_by(step)
     });
     if !has_failed || !(has_restarted || upgrade.has_begun()) {
@@ -286,6 +286,7 @@ pub(super) fn has_acted(plan: &Plan, outcome: &ApplyOutcome) -> bool {
         matches!(
             end,
             StepOutcome::TimedOut(_)
+                | StepOutcome::PodNotStarted(_)
                 | StepOutcome::Interrupted
                 | StepOutcome::Unknown(_)
                 | StepOutcome::ReadFailed(_)

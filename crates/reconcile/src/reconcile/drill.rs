@@ -7,6 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use tsinfra_execution::apply::StepOutcome;
 use tsinfra_model::backup::cache::{BackupCache, BackupProblem, KnownBackups};
 use tsinfra_model::backup::contents::BackupLookup;
 use tsinfra_model::backup::scratch;
@@ -291,10 +292,10 @@ impl DrillRun<'_> {
         self.reconciler.read_repository(&original, request, &on_event).await
     }
 
-    /// Records that the drill of the backup `id` has failed, unless the user has interrupted it.
+    /// Records that the drill of the backup `id` has failed, if that is evidence against the backup.
     async fn fail(self, end: ReconcileEnd, id: Option<String>) -> ReconcileEnd {
         let (world, backup) = (self.reconciler.world, self.drill.backup);
-        if end == ReconcileEnd::Interrupted {
+        if !discredits_backup(&end) {
             return end;
         }
         let cause = self.causes.borrow().first().cloned().unwrap_or_default();
@@ -313,6 +314,17 @@ impl DrillRun<'_> {
             (self.reconciler.on_event)(ReconcileEvent::NotRecorded(&why));
         }
         end
+    }
+}
+
+/// False if the user has interrupted a drill, or if its pods have never run.
+fn discredits_backup(end: &ReconcileEnd) -> bool {
+    match end {
+        ReconcileEnd::Interrupted => false,
+        ReconcileEnd::Halted(outcome) if !outcome.failed.is_empty() => {
+            outcome.failed.values().any(|failure| !matches!(failure, StepOutcome::PodNotStarted(_)))
+        }
+        _ => true,
     }
 }
 

@@ -138,11 +138,7 @@ fn find_fix(scene: &TrialContext, trial: &Trial<'_>, run: &ActorRun) -> Option<U
     match outcome {
         None if plan.refusals.is_empty() => None,
         None => fix_for_refusals(scene, trial, plan),
-        Some(end)
-            if end.failed.values().any(|outcome| matches!(outcome, StepOutcome::TimedOut(_))) =>
-        {
-            UserAction::after_timeout(plan)
-        }
+        Some(end) if end.has_timed_out() => UserAction::after_timeout(plan),
         Some(end) if !end.is_complete(plan) && was_scaled_in(trial) => {
             UserAction::for_empty_member(plan, &scene.sandbox.cluster())
         }

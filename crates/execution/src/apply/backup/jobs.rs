@@ -16,6 +16,7 @@ use tsinfra_model::plan::step::Action;
 use tsinfra_model::wording::seconds;
 
 use super::task_run::{MemberProcess, TaskRun, Worker, failed, out_of_order};
+use crate::apply::dead_end::SCHEDULING_PATIENCE;
 use crate::apply::heartbeats::Heartbeats;
 use crate::apply::outcome::StepOutcome;
 use crate::apply::step_progress::StepProgress;
@@ -25,9 +26,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to wait for the Job of another run. If that run has died, its Job ends within 140 s.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(180);
-
-/// How long a Job's pod may take to start, including the image pull.
-const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How long the pods of deleted Jobs may take to stop. Their grace period is 30 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -232,7 +230,10 @@ pub(super) async fn await_pods(
             _ => Err(failed(format!("{job} has ended"))),
         }
     };
-    wait_loop::until(run.context, START_TIMEOUT, &ReadScope::default(), poll).await
+    match wait_loop::until(run.context, SCHEDULING_PATIENCE, &ReadScope::default(), poll).await {
+        Err(StepOutcome::TimedOut(why)) => Err(StepOutcome::PodNotStarted(why)),
+        result => result,
+    }
 }
 
 /// Deletes the Jobs, and waits until their pods are gone.
