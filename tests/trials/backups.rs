@@ -78,7 +78,7 @@ fn run(
         FaultyWorld::new(scene, holder, command == Command::Drill, faults.unwrap_or_default());
     let has_verified = Cell::new(false);
     let on_event = |event: ReconcileEvent<'_>| match event {
-        ReconcileEvent::Applying(plan) => world.start_part(plan),
+        ReconcileEvent::Applying(plan) => drop(world.start_part(plan)),
         ReconcileEvent::Step(plan, event) if matches!(event.kind, StepEventKind::Done { .. }) => {
             has_verified.set(has_verified.get() || plan.restores().any(|it| *it.2 == event.step));
         }

@@ -5,13 +5,10 @@ mod plans;
 mod worlds;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use serde_json::json;
-use tsinfra::apply::lock_guard::LockRequest;
-use tsinfra::apply::{self, ApplyOutcome};
 use tsinfra::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra::plan::step::Action;
 use tsinfra::plan::{Plan, PlanPurpose};
@@ -21,6 +18,7 @@ use tsinfra::rehearsal::matrix::{self, TrialOperation};
 use tsinfra::rehearsal::trial::Executor;
 use tsinfra::sandbox::{Sandbox, SimCluster};
 use tsinfra::stack::Stack;
+use tsinfra::world::World;
 use tsinfra::world::World as _;
 use worlds::{BuggyWorld, WorldBug};
 
@@ -47,15 +45,8 @@ impl Executor for PlantedBug {
         plan
     }
 
-    async fn run(
-        &self,
-        world: &FaultyWorld<'_>,
-        plan: &Plan,
-        lock_request: &LockRequest,
-    ) -> ApplyOutcome {
-        let buggy_world = BuggyWorld::new(world, self.world_bug, plan);
-        let stop = AtomicBool::new(false);
-        apply::run(&buggy_world, plan, lock_request, &stop, |_| (), |_| ()).await
+    fn wrap<'a>(&self, world: &'a FaultyWorld<'a>, plan: &'a Plan) -> Option<Box<dyn World + 'a>> {
+        Some(Box::new(BuggyWorld::new(world, self.world_bug, plan)))
     }
 }
 

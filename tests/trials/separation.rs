@@ -5,13 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use db_engine::database_change::DatabaseCondition;
-use tsinfra::apply::ApplyOutcome;
-use tsinfra::apply::lock_guard::LockRequest;
 use tsinfra::plan::step::{Action, Until};
 use tsinfra::plan::{Plan, PlanPurpose};
-use tsinfra::rehearsal::faults::faulty::FaultyWorld;
 use tsinfra::rehearsal::matrix::{self, TrialOperation};
-use tsinfra::rehearsal::trial::{Executor, RealExecutor};
+use tsinfra::rehearsal::trial::Executor;
 use tsinfra::sandbox::{Load, Sandbox};
 use tsinfra::stack::Stack;
 
@@ -64,15 +61,6 @@ impl Executor for AnyTarget {
             }
         }
         plan
-    }
-
-    async fn run(
-        &self,
-        world: &FaultyWorld<'_>,
-        plan: &Plan,
-        lock_request: &LockRequest,
-    ) -> ApplyOutcome {
-        RealExecutor.run(world, plan, lock_request).await
     }
 }
 

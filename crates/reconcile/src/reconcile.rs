@@ -251,7 +251,7 @@ impl Reconciler<'_> {
 
     /// Gets approval for one plan of a request, and applies it. Plans again only if the plan becomes
     /// stale.
-    pub async fn apply_plan(&self, request: &ReconcileRequest<'_>, plan: &Plan) -> ReconcileEnd {
+    async fn apply_plan(&self, request: &ReconcileRequest<'_>, plan: &Plan) -> ReconcileEnd {
         let operation = &request.planning.operation;
         // A backup that has become stale starts over, which is the decision of its caller.
         let can_replan = operation.purpose() == PlanPurpose::Apply

@@ -11,14 +11,13 @@ use crate::cli::planning;
 use crate::cli::stack_choice::StackChoice;
 use crate::cli::worlds::AccessMode;
 use crate::desired::spread;
-use crate::lock::StackLock;
 use crate::model::tolerance::deployment::Deployment;
 use crate::model::tolerance::outage::AssumedOutage;
 use crate::plan::operation::Operation;
 use crate::reconcile::checkup::Checkup;
 use crate::render::status::tolerance;
-use crate::survey::{self, PlanRequest, StackSurvey};
-use crate::world::{ReadError, World as _};
+use crate::survey::{PlanRequest, StackSurvey};
+use crate::world::World as _;
 use crate::{advice, render};
 
 pub(crate) const EXAMPLES: &str = "\

@@ -80,7 +80,9 @@ impl Site {
             reads: Cell::default(),
         };
         let on_event = |event: ReconcileEvent<'_>| match event {
-            ReconcileEvent::Applying(plan) if plan.stack == "plant" => faulty.start_part(plan),
+            ReconcileEvent::Applying(plan) if plan.stack == "plant" => {
+                drop(faulty.start_part(plan))
+            }
             ReconcileEvent::Applying(_) => world.is_drill.set(true),
             ReconcileEvent::Applied { .. } => world.is_drill.set(false),
             _ => {}

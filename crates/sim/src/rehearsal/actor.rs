@@ -1,17 +1,23 @@
 //! One simulated tsinfra process in a fault-injection trial: its inputs, its executor, and how it
 //! plans and applies.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use tsinfra_execution::apply::lock_guard::LockRequest;
-use tsinfra_execution::apply::{self, ApplyOutcome};
+use tsinfra_execution::apply::ApplyOutcome;
+use tsinfra_execution::apply::event::ReplanEvent;
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT};
+use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
+use tsinfra_model::world::World;
 use tsinfra_planning::survey::{self, PlanError, PlanRequest};
+use tsinfra_reconcile::reconcile::{ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 
 use super::faults::faulty::FaultyWorld;
 use super::faults::schedule::FaultSchedule;
@@ -37,6 +43,15 @@ pub struct Trial<'a> {
 }
 
 impl<'a> Trial<'a> {
+    pub(super) fn request(&self, consents: &'a [String]) -> PlanRequest<'a> {
+        PlanRequest {
+            stack: self.stack,
+            digest: "of-a-trial",
+            operation: self.operation.clone(),
+            consents,
+        }
+    }
+
     /// Creates a trial without faults.
     pub(super) fn new(stack: &'a Stack, operation: &'a Operation, consents: &'a [String]) -> Self {
         let faults = FaultSchedule::default();
@@ -52,8 +67,7 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// Executes plans. Tests implement deliberately broken executors to check the safety monitor.
-#[allow(async_fn_in_trait, reason = "one thread drives a trial; its futures need not be Send")]
+/// The hooks with which tests plant bugs in a run, to check the safety monitor.
 pub trait Executor {
     /// Lets a test alter a plan before it runs. The returned plan runs unless it contains a
     /// refusal.
@@ -61,28 +75,20 @@ pub trait Executor {
         plan
     }
 
-    async fn run(
+    /// Lets a test corrupt the reads and writes of a plan.
+    fn wrap<'a>(
         &self,
-        world: &FaultyWorld<'_>,
-        plan: &Plan,
-        lock_request: &LockRequest,
-    ) -> ApplyOutcome;
+        _world: &'a FaultyWorld<'a>,
+        _plan: &'a Plan,
+    ) -> Option<Box<dyn World + 'a>> {
+        None
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct RealExecutor;
 
-impl Executor for RealExecutor {
-    async fn run(
-        &self,
-        world: &FaultyWorld<'_>,
-        plan: &Plan,
-        lock_request: &LockRequest,
-    ) -> ApplyOutcome {
-        let stop = AtomicBool::new(false);
-        apply::run(world, plan, lock_request, &stop, |_| (), |_| ()).await
-    }
-}
+impl Executor for RealExecutor {}
 
 pub(super) fn may_delete(trial: &Trial<'_>, consents: &[String]) -> bool {
     let consented = |name: &String| {
@@ -107,8 +113,9 @@ pub(super) fn may_delete(trial: &Trial<'_>, consents: &[String]) -> bool {
     }
 }
 
-/// A plan and the outcome of applying it.
+/// The last plan of a command, and the outcome of applying it.
 pub(super) struct ActorRun {
+    pub(super) first: Arc<Plan>,
     pub(super) plan: Arc<Plan>,
     /// `None` if the plan was refused or empty.
     pub(super) outcome: Option<ApplyOutcome>,
@@ -130,31 +137,60 @@ pub(super) async fn plan_and_apply(
     consents: &[String],
     executor: &impl Executor,
 ) -> ActorResult {
-    let (stack, operation) = (trial.stack, trial.operation.clone());
-    let request = PlanRequest { stack, digest: "of-a-trial", operation, consents };
+    let request = trial.request(consents);
     let plan = Arc::new(survey::plan(world, &request).await?);
-    Ok(execute_plan(world, plan, executor).await)
+    execute_plan(world, &request, &Selection::default(), plan, executor).await
 }
 
-/// Executes a plan, unless it is refused or empty.
+/// Runs a command from its first plan through the production reconciler, which replans and
+/// continues with follow-up plans.
 pub(super) async fn execute_plan(
     world: &FaultyWorld<'_>,
+    planning: &PlanRequest<'_>,
+    selection: &Selection,
     plan: Arc<Plan>,
     executor: &impl Executor,
-) -> ActorRun {
-    let plan = executor.rewrite(plan);
-    if !plan.refusals.is_empty() || !plan.has_work() {
-        return ActorRun { plan, outcome: None };
-    }
-    let lock_request = LockRequest {
-        holder: world.holder.clone(),
-        purpose: "apply".to_owned(),
-        timeout: 4 * (LEASE_DURATION + REQUEST_TIMEOUT),
+) -> ActorResult {
+    let first = executor.rewrite(plan);
+    let run = RefCell::new(ActorRun { first: first.clone(), plan: first.clone(), outcome: None });
+    let on_event = |event: ReconcileEvent<'_>| {
+        let mut run = run.borrow_mut();
+        match event {
+            ReconcileEvent::Planned(plan) if !plan.refusals.is_empty() => {
+                run.plan = Arc::new(plan.clone());
+                run.outcome = None;
+            }
+            ReconcileEvent::Applying(plan)
+            | ReconcileEvent::Replan(ReplanEvent::Resumed { plan, .. }) => {
+                run.plan = world.start_part(plan);
+            }
+            ReconcileEvent::Applied { outcome, is_complete, .. } => {
+                run.outcome = Some(outcome.clone());
+                if is_complete {
+                    world.check_lock_released();
+                }
+            }
+            _ => {}
+        }
     };
-    world.start_plan(&plan);
-    let outcome = executor.run(world, &plan, &lock_request).await;
-    if outcome.is_complete(&plan) {
-        world.check_lock_released();
-    }
-    ActorRun { plan, outcome: Some(outcome) }
+    let wrapped = executor.wrap(world, &first);
+    let reconciler = Reconciler {
+        world: wrapped.as_deref().unwrap_or(world),
+        holder: &world.holder,
+        lock_timeout: 4 * (LEASE_DURATION + REQUEST_TIMEOUT),
+        stop: &AtomicBool::new(false),
+        // The history's writes would only add trials that cannot affect a database.
+        limits: &RunLimits { is_part: true, ..RunLimits::default() },
+        estimator: None,
+        approve: &|_| true,
+        on_event: &on_event,
+    };
+    let request = ReconcileRequest {
+        planning: planning.clone(),
+        selection: selection.clone(),
+        invocation: &Invocation::default(),
+        sources: &BTreeMap::new(),
+    };
+    Box::pin(reconciler.run_from(request, Plan::clone(&first))).await?;
+    Ok(run.into_inner())
 }

@@ -4,7 +4,6 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use tsinfra_execution::apply::StepOutcome;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::{Plan, Refusal};
@@ -49,7 +48,8 @@ pub(super) async fn converge(
         let world =
             FaultyWorld::new(scene, &name, may_delete(trial, &consents), FaultSchedule::default());
         let end = world.run_until_killed(plan_and_apply(&world, trial, &consents, executor)).await;
-        if matches!(&end, Some(Ok(ActorRun { plan, outcome: None })) if plan.refusals.is_empty()) {
+        if matches!(&end, Some(Ok(ActorRun { plan, outcome: None, .. })) if plan.refusals.is_empty())
+        {
             return reruns;
         }
         last = describe_end(end.as_ref());
@@ -70,7 +70,7 @@ pub(super) async fn converge(
 /// Why a run did not converge. `end` is `None` if the run was killed.
 fn describe_end(end: Option<&ActorResult>) -> String {
     match end {
-        Some(Ok(ActorRun { plan, outcome: None })) => describe_refusals(plan),
+        Some(Ok(ActorRun { plan, outcome: None, .. })) => describe_refusals(plan),
         Some(Ok(run)) => {
             run.failure().unwrap_or_else(|| "every run finds more changes to apply".to_owned())
         }
@@ -134,7 +134,7 @@ async fn follow_fixes(
 
 /// Returns the fix that a run suggests.
 fn find_fix(scene: &TrialContext, trial: &Trial<'_>, run: &ActorRun) -> Option<UserAction> {
-    let ActorRun { plan, outcome } = run;
+    let ActorRun { plan, outcome, .. } = run;
     match outcome {
         None if plan.refusals.is_empty() => None,
         None => fix_for_refusals(scene, trial, plan),
@@ -187,7 +187,7 @@ async fn apply(
 
     let run = async {
         let plan = Arc::new(survey::plan_selection(&world, request, selection).await.ok()?);
-        Some(execute_plan(&world, plan, executor).await)
+        execute_plan(&world, request, selection, plan, executor).await.ok()
     };
     let run = world.run_until_killed(run).await.flatten()?;
     if let Some(failure) = run.failure() {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK};
+use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::world::World as _;
 
@@ -132,7 +133,7 @@ async fn faulty_run(
                 .report(format!("the fault-free run does not complete: {why}"));
         }
         if let Some(recording) = context.recorded_run.borrow_mut().as_mut() {
-            recording.plan = Some(run.plan);
+            recording.plan = Some(run.first);
         }
     }
 }
@@ -144,7 +145,16 @@ async fn apply_first(
     executor: &impl Executor,
 ) -> ActorResult {
     match trial.recording.and_then(|recording| recording.plan.as_ref()) {
-        Some(plan) => Ok(execute_plan(world, plan.clone(), executor).await),
+        Some(plan) => {
+            execute_plan(
+                world,
+                &trial.request(trial.consents),
+                &Selection::default(),
+                plan.clone(),
+                executor,
+            )
+            .await
+        }
         None => plan_and_apply(world, trial, trial.consents, executor).await,
     }
 }

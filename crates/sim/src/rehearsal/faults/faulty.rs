@@ -178,16 +178,14 @@ impl<'a> FaultyWorld<'a> {
         self.injected.borrow().clone()
     }
 
-    /// Prepares the monitor for one of several independent plans of a command, such as a drill.
-    pub fn start_part(&self, plan: &Plan) {
+    /// Prepares the monitor for the next plan of a command. Returns the monitor's copy of the plan.
+    pub fn start_part(&self, plan: &Plan) -> Arc<Plan> {
+        let plan = &Arc::new(plan.clone());
         self.monitor.take();
-        self.start_plan(&Arc::new(plan.clone()));
-    }
-
-    pub(crate) fn start_plan(&self, plan: &Arc<Plan>) {
         self.monitor.borrow_mut().start_plan(plan);
         self.context.monitor.borrow_mut().read_stall_warning(&self.holder, plan);
         self.max_polls.set(MAX_POLLS.max(POLLS_PER_STEP * plan.steps.len()));
+        Arc::clone(plan)
     }
 
     /// Checks that the simulated tsinfra process has released the stack's lock after a finished
