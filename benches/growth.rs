@@ -1,5 +1,5 @@
 //! The cost of each command in the sandbox as a stack grows, with many clusters or one: `cargo bench --bench growth [--
-//! OBJECTS...]`. Each figure covers the whole process, and is shown with its ratio to the previous row.
+//! OBJECTS... | data]`. Each figure covers the whole process, and is shown with its ratio to the previous row.
 #![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 #[path = "../tests/large/local.rs"]
@@ -9,6 +9,9 @@ mod local;
 mod stacks;
 #[path = "../tests/large/usage.rs"]
 mod usage;
+
+#[path = "growth/data.rs"]
+mod data;
 
 use usage::Usage;
 
@@ -40,6 +43,9 @@ const COMMANDS: [(&str, &[&str]); 6] = [
 fn main() {
     if usage::run_if_measuring() {
         return;
+    }
+    if std::env::args().any(|argument| argument == "data") {
+        return data::print_table();
     }
     let wanted: Vec<usize> = std::env::args().filter_map(|it| it.parse().ok()).collect();
     let sizes = if wanted.is_empty() { vec![50, 500, 5_000, 50_000] } else { wanted };
