@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 pub struct Census {
     /// True if the metadata has a quorum, and a running member accepts clients.
     pub is_available: bool,
+    /// The pods that hold the metadata, if it is not in `groups`.
+    pub voters: Vec<String>,
     /// The groups that hold data or schemas, by ID. One group stands for all ranges of KaiwuDB.
     pub groups: BTreeMap<i64, GroupCensus>,
     /// The acknowledged rows that no replica of their group has.

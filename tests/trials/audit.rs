@@ -7,6 +7,7 @@ mod failures;
 mod fulfillment;
 mod history;
 mod impact;
+mod recovery;
 mod reported;
 mod site;
 mod stacks;

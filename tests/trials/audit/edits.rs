@@ -83,7 +83,66 @@ fn value_for(dice: &mut Dice, key: &Key) -> Value {
     }
 }
 
+/// Returns the whole table for a key whose example is not valid without other keys or names.
+fn table_with(dice: &mut Dice, document: &Value, place: &Place) -> Option<Value> {
+    let name = place.key.name;
+    let parent = place.title.rsplit_once('.')?.0;
+    let current =
+        place.path[..place.path.len() - 1].iter().fold(document, |value, name| &value[name]);
+    let with = |value: Value| {
+        let mut table = current.clone();
+        table[name] = value;
+        table
+    };
+    let cluster = dice.pick(names(&document["cluster"]));
+    Some(match (parent, name) {
+        (".backup", "cluster") => with(json!(cluster)),
+        (".cluster.restore", "from") => json!({ "from": format!("backup.{cluster}") }),
+        (".cluster.database", _) => with(value_for(dice, &place.key)),
+        (".cluster.iotdb", "settings") => with(json!({ "query_timeout_threshold": 90_000 })),
+        (".cluster.tdengine", "settings") => with(json!({ "numOfCommitThreads": 6 })),
+        (".cluster.kaiwudb", "settings") => {
+            with(json!({ "sql.stats.automatic_collection.enabled": false }))
+        }
+        (".cluster.connect", "url") => json!({ "url": "http://127.0.0.1:6041" }),
+        (".cluster.pool.storage", "tier") => with(json!(dice.pick(names(&document["storage"])))),
+        (".cluster.pool.storage.wal" | ".cluster.pool.storage.logs", "max_size") => {
+            json!({ "tier": "kept", "size": "10Gi", "max_size": "20Gi" })
+        }
+        (".cluster.pool.storage.wal" | ".cluster.pool.storage.logs", _) => {
+            json!({ "tier": "kept", "size": "10Gi" })
+        }
+        (".storage", "class" | "kind") => json!({ "kind": "csi", "class": "gp3" }),
+        (".storage", "nodes" | "path" | "per_node" | "capacity") => {
+            let path = format!("/mnt/{}/{{index}}", place.path[1]);
+            json!({ "kind": "local", "nodes": { "kubernetes.io/os": "linux" }, "path": path, "per_node": 2, "capacity": "100Gi" })
+        }
+        _ => return None,
+    })
+}
+
 fn set_key(dice: &mut Dice, document: &mut Value, place: &Place) -> String {
+    let repair = match place.key.name {
+        "schedule" => Some("backup"),
+        "drill" => Some("drill"),
+        "max_size" => Some("expand-volumes"),
+        _ => None,
+    };
+    if let Some(repair) = repair {
+        document["unattended"] =
+            json!({ "image": "registry.example/tsinfra:1", "allow": [repair] });
+    }
+    if let [table @ .., bound, _] = place.path.as_slice()
+        && ["limits", "requests"].contains(&bound.as_str())
+        && table[0] == "cluster"
+    {
+        *at(document, table) = json!({ "limits": { "cpu": "8", "memory": "16Gi" } });
+    }
+    if let Some(table) = table_with(dice, document, place) {
+        let parent = &place.path[..place.path.len() - 1];
+        *at(document, parent) = table.clone();
+        return format!("{} = {table}", parent.join("."));
+    }
     for (length, keys) in &place.missing {
         // Some optional keys are valid only together.
         let adds_options = keys.len() < 9 && dice.one_in(2);

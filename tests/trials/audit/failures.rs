@@ -78,3 +78,28 @@ pub(super) fn inject(dice: &mut Dice, world: &mut SimCluster) -> Option<String> 
         }
     })
 }
+
+/// Returns the pods whose volumes were deleted between two snapshots.
+pub(super) fn wiped_members(before: &SimCluster, after: &SimCluster) -> Vec<String> {
+    let deleted =
+        before.of_kind(Kind::PersistentVolume).filter(|(key, _)| after.get(key).is_none());
+    let pods = deleted.filter_map(|(_, volume)| {
+        volume["spec"]["claimRef"]["name"].as_str()?.strip_prefix("data-")
+    });
+    pods.map(str::to_owned).collect()
+}
+
+/// True if the volumes of these pods held half of a group's replicas or of a database's voters. Only a backup helps then.
+pub(super) fn destroys_data(world: &SimCluster, wiped: &[String]) -> bool {
+    let loses_majority = |pods: Vec<&String>| {
+        let lost = pods.iter().filter(|pod| wiped.contains(pod)).count();
+        lost > 0 && 2 * lost >= pods.len()
+    };
+    world.databases.values().map(|database| database.census()).any(|census| {
+        let mut groups = census
+            .groups
+            .values()
+            .map(|group| Vec::from_iter(group.replicas.values().map(|replica| &replica.pod)));
+        groups.any(loses_majority) || loses_majority(census.voters.iter().collect())
+    })
+}

@@ -49,7 +49,15 @@ pub(super) fn audit(
         Command::Stop(address) | Command::Destroy(address) => {
             require(pods_at(after, address).is_empty(), format!("pods remain: {address}"))
         }
-        Command::Backup(_) => Ok(()),
+        Command::Start(address) => {
+            let pods = pods_at(after, address);
+            require(
+                !pods.is_empty() && pods.iter().all(|pod| is_ready(after, pod)),
+                format!("members are down: {address}"),
+            )
+        }
+        // The rows are audited separately.
+        Command::Backup(_) | Command::Repair => Ok(()),
         Command::Target(address) if address.contains(".pool.") => {
             let words = Vec::from_iter(address.split('.'));
             audit_pool(after, document, words[1], words[3])
@@ -93,7 +101,8 @@ fn audit_pool(world: &SimCluster, document: &Value, cluster: &str, pool: &str) -
         let pod = world.get(&key(Kind::Pod, &member)).unwrap_or(&Value::Null);
         let container = &pod["spec"]["containers"][0];
         require(
-            container["resources"]["limits"]["memory"] == pool["resources"]["memory"],
+            container["resources"]["limits"]["memory"]
+                == pool["resources"].get("limits").unwrap_or(&pool["resources"])["memory"],
             format!("a pod has the wrong memory: {member}"),
         )?;
         let tag = cluster["image"]["tag"].as_str().or(cluster["version"].as_str()).unwrap();

@@ -4,6 +4,7 @@ use tsinfra::k8s::object::Kind;
 use tsinfra::sandbox::SimCluster;
 
 use super::dice::Dice;
+use super::recovery::Engineer;
 use super::site::{Audit, Command, Site};
 use super::stacks::{self, names};
 use super::{edits, failures};
@@ -24,13 +25,19 @@ fn rounds(dice: &mut Dice, site: &mut Site) -> Audit {
         *site = Site::new(stacks::random(dice));
     }
     site.load(dice.pick([2, 4, 6]), 1 << 30);
+    let mut wiped = Vec::new();
+    let mut has_lost_data = false;
+    let mut versions = Vec::new();
     for _ in 0..ROUNDS {
         let declared = site.document.clone();
+        let before = site.sandbox.snapshot();
         for _ in 0..dice.pick([0, 0, 1, 1, 2]) {
             let failure = site.sandbox.modify_cluster(|world| failures::inject(dice, world));
             site.log.extend(failure);
         }
         site.pass(dice.pick([90, 400]));
+        wiped.extend(failures::wiped_members(&before, &site.sandbox.snapshot()));
+        has_lost_data |= failures::destroys_data(&before, &wiped);
         site.audit_tolerance()?;
         let command = random_command(dice, site);
         let is_apply = matches!(command, Command::Apply | Command::Target(_) | Command::Exclude(_));
@@ -45,12 +52,18 @@ fn rounds(dice: &mut Dice, site: &mut Site) -> Audit {
         }
         if !run.has_applied {
             site.document = declared;
+        } else if site.document != declared {
+            versions.push(declared);
         }
         site.sandbox.modify_cluster(SimCluster::clear_faults);
         site.log.push("the temporary failures end".to_owned());
         site.pass(400);
     }
-    site.audit_tolerance()
+    site.audit_tolerance()?;
+    if has_lost_data {
+        return Ok(());
+    }
+    Engineer { site, versions }.recover()
 }
 
 fn random_command(dice: &mut Dice, site: &Site) -> Command {

@@ -34,6 +34,8 @@ pub(super) enum Command {
     Replace(String),
     Backup(String),
     Stop(String),
+    Start(String),
+    Repair,
     Destroy(String),
 }
 
@@ -48,6 +50,8 @@ impl Command {
                 request: BackupRequest::Create(vec![name.clone()]),
             }),
             Self::Stop(address) => requested::stop(stack, Some(address)),
+            Self::Start(address) => requested::start(stack, Some(address)),
+            Self::Repair => requested::repair(world, stack, None).await,
             Self::Destroy(_) => Ok(Operation::Destroy),
         }
     }
@@ -68,13 +72,14 @@ impl Command {
     pub(super) fn names(&self, cluster: &str) -> bool {
         let mentions = |argument: &str| argument.split(['.', '-']).any(|word| word == cluster);
         match self {
-            Self::Apply => true,
+            Self::Apply | Self::Repair => true,
             Self::Exclude(argument) => !mentions(argument),
             Self::Target(argument)
             | Self::Restart(argument)
             | Self::Replace(argument)
             | Self::Backup(argument)
             | Self::Stop(argument)
+            | Self::Start(argument)
             | Self::Destroy(argument) => mentions(argument),
         }
     }

@@ -28,5 +28,12 @@ pub(super) fn take(sim: &IotdbSim) -> Census {
     }
     let has_data_node =
         sim.nodes.values().any(|node| node.kind == MemberKind::DataNode && node.is_running());
-    Census { is_available: sim.has_quorum() && has_data_node, groups, lost_rows: sim.rows.lost }
+    let config_nodes = sim.nodes.values().filter(|node| node.kind != MemberKind::DataNode);
+    let voters = config_nodes.map(|node| host(&node.address).to_owned()).collect();
+    Census {
+        voters,
+        is_available: sim.has_quorum() && has_data_node,
+        groups,
+        lost_rows: sim.rows.lost,
+    }
 }

@@ -28,5 +28,5 @@ pub(super) fn take(sim: &KaiwudbSim) -> Census {
         _ => sim.placement().iter().all(has_quorum),
     };
     let groups = [(0, GroupCensus { accepts_writes, replicas })].into();
-    Census { is_available: accepts_writes, groups, lost_rows: 0 }
+    Census { voters: Vec::new(), is_available: accepts_writes, groups, lost_rows: 0 }
 }

@@ -32,5 +32,7 @@ pub(super) fn take(sim: &TdengineSim) -> Census {
             GroupCensus { accepts_writes: has_leader && working.len() * 2 > voters, replicas },
         );
     }
-    Census { is_available: cluster.has_quorum() && !cluster.is_stuck, groups, lost_rows: 0 }
+    let mnodes = cluster.mnodes.keys().filter_map(|id| cluster.dnodes.get(id));
+    let voters = mnodes.map(|dnode| host(&dnode.endpoint).to_owned()).collect();
+    Census { voters, is_available: cluster.has_quorum() && !cluster.is_stuck, groups, lost_rows: 0 }
 }

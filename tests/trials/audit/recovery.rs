@@ -1,0 +1,193 @@
+//! Follows the advice of `status` and of refused plans, until the simulated databases are healthy.
+
+use serde_json::{Value, json};
+use tsinfra::advice;
+use tsinfra::k8s::object::{Kind, LABEL_STOPPED};
+use tsinfra::plan::fix::{Fix, KubectlCall, StackChange, Subcommand};
+use tsinfra::plan::invocation::Invocation;
+use tsinfra::plan::operation::Operation;
+use tsinfra::reconcile::checkup::Checkup;
+use tsinfra::rehearsal::soak::block_on;
+use tsinfra::stack::addresses::ResourceAddress;
+use tsinfra::survey::PlanRequest;
+
+use super::impact::is_ready;
+use super::site::{Audit, Command, Site};
+use super::stacks::{self, NAMESPACE, names};
+
+const ROUNDS_MAX: usize = 14;
+
+/// How often the fix for one refusal may lead to another refusal.
+const DEPTH_MAX: usize = 3;
+
+/// A user who does what tsinfra prints, and nothing else.
+pub(super) struct Engineer<'a> {
+    pub(super) site: &'a mut Site,
+    /// The earlier versions of the stack file, oldest first.
+    pub(super) versions: Vec<Value>,
+}
+
+impl Engineer<'_> {
+    pub(super) fn recover(&mut self) -> Audit {
+        let mut last = String::new();
+        for _ in 0..ROUNDS_MAX {
+            let stack = &self.site.stack();
+            let request = PlanRequest {
+                stack,
+                digest: "audited",
+                operation: Operation::Apply,
+                consents: &[],
+            };
+            let Checkup { survey, plan, next, .. } =
+                block_on(Checkup::run(&self.site.sandbox, &request, &Invocation::default()))
+                    .unwrap();
+            let plan = plan.ok_or("status has no plan")?;
+            // A backup that is missing or unverified does not make a cluster unhealthy.
+            let next = next.filter(|next| {
+                !matches!(next.subcommand(), Some(Subcommand::Backup(_) | Subcommand::Drill(_)))
+            });
+            let retained = advice::retained_volumes(&survey);
+            let fixes = if let Some(volume) = retained.first() {
+                volume.fixes().to_vec()
+            } else if let Some(next) = next {
+                last = format!("{} {}", next.why, next.command);
+                self.site.log.push(format!("Next: {last}"));
+                next.fixes
+            } else if !plan.is_empty() {
+                last = format!("the plan is not empty: {:?}", plan.refusals.first());
+                vec![Subcommand::Apply.into()]
+            } else if let Some(problem) = self.unhealthy_part() {
+                last = format!("status has no advice, but {problem}");
+                Vec::new()
+            } else {
+                return Ok(());
+            };
+            self.follow(&fixes, 0)?;
+            // Long enough for the alerts about recent restarts to end.
+            self.site.pass(3700);
+        }
+        Err(format!("the advice does not heal the stack: {last}"))
+    }
+
+    fn unhealthy_part(&self) -> Option<String> {
+        let world = self.site.sandbox.snapshot();
+        for name in names(&self.site.document["cluster"]) {
+            let mut sets =
+                world.of_kind(Kind::StatefulSet).filter(|(key, _)| key.name.starts_with(&name));
+            if sets.all(|(_, set)| !set["metadata"]["labels"][LABEL_STOPPED].is_null()) {
+                continue;
+            }
+            let census = world.databases.get(&format!("{NAMESPACE}/{name}")).unwrap().census();
+            if !census.groups.values().all(|group| group.accepts_writes) {
+                return Some(format!("{name} rejects writes"));
+            }
+            let mut replicas = census.groups.values().flat_map(|group| group.replicas.values());
+            if let Some(replica) =
+                replicas.find(|replica| !replica.is_complete || !is_ready(&world, &replica.pod))
+            {
+                return Some(format!("a replica is down or lacks rows: {replica:?}"));
+            }
+        }
+        None
+    }
+
+    fn follow(&mut self, fixes: &[Fix], depth: usize) -> Audit {
+        let mut consents = Vec::new();
+        for fix in fixes {
+            match fix {
+                Fix::Consent(addresses) => consents.clone_from(addresses),
+                Fix::Command(command) => self.run(&command_for(command)?, &consents, depth)?,
+                Fix::Kubectl(call) => self.kubectl(call)?,
+                Fix::Edit(change) => self.edit(change)?,
+                Fix::Wait | Fix::RestoreVolumes => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn run(&mut self, command: &Command, consents: &[String], depth: usize) -> Audit {
+        let run = self.site.run(command, consents)?;
+        if run.refusals.is_empty() || depth == DEPTH_MAX {
+            return Ok(());
+        }
+        let needed =
+            Vec::from_iter(run.refusals.iter().flat_map(|refusal| refusal.consents.clone()));
+        if let Some(refusal) = run.refusals.iter().find(|refusal| !refusal.fixes.is_empty()) {
+            self.follow(&refusal.fixes, depth + 1)
+        } else if !needed.is_empty() {
+            self.run(command, &[consents, &needed].concat(), depth + 1)
+        } else {
+            // A refusal without a fix asks the user to revert the change.
+            if let Some(earlier) = self.versions.pop() {
+                self.site.log.push("the last edits are reverted".to_owned());
+                self.site.document = earlier;
+            }
+            Ok(())
+        }
+    }
+
+    fn kubectl(&mut self, call: &KubectlCall) -> Audit {
+        self.site.log.push(format!("$ kubectl {call:?}"));
+        let sandbox = &self.site.sandbox;
+        match call {
+            KubectlCall::Delete(key) => drop(sandbox.modify_cluster(|world| world.delete(key))),
+            KubectlCall::Rebind(key) => {
+                let patch =
+                    json!({ "spec": { "claimRef": { "uid": null, "resourceVersion": null } } });
+                sandbox.modify_cluster(|world| world.edit_as("kubectl", key, &patch)).unwrap();
+            }
+            other => return Err(format!("the advice is no fix: {other:?}")),
+        }
+        Ok(())
+    }
+
+    fn edit(&mut self, change: &StackChange) -> Audit {
+        self.site.log.push(format!("edit: {change:?}"));
+        let document = &mut self.site.document;
+        match change {
+            StackChange::SetNodes { pool: ResourceAddress::Pool(cluster, pool), nodes } => {
+                document["cluster"][cluster]["pool"][pool]["nodes"] = json!(nodes);
+            }
+            StackChange::RestorePool(ResourceAddress::Pool(cluster, pool)) => {
+                let mut earlier =
+                    self.versions.iter().map(|version| &version["cluster"][cluster]["pool"][pool]);
+                document["cluster"][cluster]["pool"][pool] = earlier
+                    .rfind(|pool| !pool.is_null())
+                    .ok_or("no such pool was declared")?
+                    .clone();
+            }
+            StackChange::AddVolumes(tier) => {
+                let volumes = document["storage"][tier.name()]["volumes"].as_array_mut().unwrap();
+                let count = volumes.len();
+                // One for each zone.
+                for node in count + 1..=count + 3 {
+                    volumes.push(json!({ "node": format!("worker-{node}"), "path": format!("/mnt/{}/0", tier.name()), "capacity": "200Gi" }));
+                }
+            }
+            StackChange::SetReplicas { cluster, database, replicas } => {
+                document["cluster"][cluster.name()]["database"][database]["replica"] =
+                    json!(replicas);
+            }
+            StackChange::RemoveSpread(cluster) => {
+                document["cluster"][cluster.name()].as_object_mut().unwrap().remove("spread");
+            }
+            other => return Err(format!("the edit names no pool: {other:?}")),
+        }
+        stacks::parse(document)
+            .map(drop)
+            .map_err(|errors| format!("the advised edit is invalid: {errors}"))
+    }
+}
+
+fn command_for(command: &Subcommand) -> Audit<Command> {
+    Ok(match command.clone() {
+        // An apply prints the same plan.
+        Subcommand::Apply | Subcommand::Plan | Subcommand::Status => Command::Apply,
+        Subcommand::ApplyTarget(address) => Command::Target(address),
+        Subcommand::Restart(address) => Command::Restart(address),
+        Subcommand::Replace(member) => Command::Replace(member),
+        Subcommand::Start(address) => Command::Start(address),
+        Subcommand::Repair => Command::Repair,
+        other => return Err(format!("the advice is no fix: {other}")),
+    })
+}
