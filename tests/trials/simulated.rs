@@ -31,16 +31,18 @@ pub(crate) fn operation(name: &str) -> &'static TrialOperation {
 
 #[test]
 fn fault_free_operations_break_no_rule() {
-    let summarize =
-        |it: &TrialOperation| (it.name.clone(), it.baseline.violations.clone(), it.baseline.reruns);
+    let summarize = |it: &TrialOperation| {
+        (it.name.clone(), it.baseline.violations.clone(), it.baseline.follow_ups.len())
+    };
+    assert!(all().iter().all(|operation| operation.baseline.reruns == 0));
     // Replicas move to pods on CSI volumes in a second plan, when their nodes are known.
     let second_plans =
         ["iotdb-cloud: exchange", "iotdb-cloud: scale out with migration", "quickstart: exchange"];
-    let broken = all().iter().map(summarize).filter(|(name, violations, reruns)| {
-        !violations.is_empty() || *reruns != usize::from(second_plans.contains(&name.as_str()))
+    let broken = all().iter().map(summarize).filter(|(name, violations, follow_ups)| {
+        !violations.is_empty() || *follow_ups != usize::from(second_plans.contains(&name.as_str()))
     });
     assert_eq!(broken.collect::<Vec<_>>(), Vec::new());
-    for operation in all().iter().filter(|operation| operation.baseline.reruns > 0) {
+    for operation in all().iter().filter(|operation| !operation.baseline.follow_ups.is_empty()) {
         let request = PlanRequest {
             stack: &operation.stack,
             digest: "",

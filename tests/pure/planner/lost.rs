@@ -212,8 +212,9 @@ fn impossible_replacement_is_not_suggested() {
 fn destroy_reports_failed_nodes() {
     let world = world(LOCAL);
     lose_node_of(&world, LOST, NodeFailure::Unreachable);
-    let suggests_node_deletion =
-        |plan: &Plan| plan.notes.iter().any(|it| it.contains("kubectl delete node worker-"));
+    let suggests_node_deletion = |plan: &Plan| {
+        plan.notes.iter().any(|it| it.contains("kubectl -n tsdb delete node worker-"))
+    };
     assert!(suggests_node_deletion(&destroy_plan(&world, &stack(LOCAL))));
     let live = world.sandbox.snapshot();
     let node = live.get(&within(Kind::Pod, LOST)).unwrap()["spec"]["nodeName"].clone();
@@ -311,5 +312,8 @@ fn plan_explains_rescheduling_of_csi_member() {
         planned.notes
     );
     let destroy = plan_for(&world, &stack(CLOUD), PlanPurpose::Destroy, &[]);
-    assert!(destroy.notes.iter().any(|note| note.contains("kubectl delete node")), "{destroy:#?}");
+    assert!(
+        destroy.notes.iter().any(|note| note.contains("kubectl -n tsdb delete node")),
+        "{destroy:#?}"
+    );
 }

@@ -318,7 +318,7 @@ fn seed_config_node_never_starts_empty() {
                     entry.help.contains("claimRef") || entry.address.starts_with("storage."),
                     "{entry:#?}"
                 );
-                let advised = entry.help.replace("do not add volumes", "");
+                let advised = entry.help.replace("rebind it before you add volumes", "");
                 assert!(!advised.contains("add volumes"), "{entry:#?}");
             }
         }

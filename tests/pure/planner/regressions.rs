@@ -268,7 +268,7 @@ fn missing_image_is_reported_and_revertible() {
     apply_all(&world, &good);
     let outcome = run(&world, &plan(&world, &bad));
     let ends: Vec<&StepOutcome> = outcome.failed.values().collect();
-    let [StepOutcome::TimedOut(why)] = ends.as_slice() else { panic!("{ends:#?}") };
+    let [StepOutcome::PodNotStarted(why)] = ends.as_slice() else { panic!("{ends:#?}") };
     assert!(why.contains("alpha-config-2") && why.contains("ImagePullBackOff"), "{why}");
     let revert = plan(&world, &good);
     assert!(

@@ -91,6 +91,12 @@ const OTHER_HYPHENS: &[(&str, &str)] = &[
     ("crates/presentation/src/render/sections/steps", "{first}-{last}"),
     ("crates/language/src/syntax/cluster", "split_once('-')"),
     ("crates/sim/src/rehearsal/fix", "{}-{number}"),
+    // kubectl's syntax for removing a label.
+    ("crates/model/src/observed/foreign/owners", "{verb} {object} {mark}-"),
+    (
+        "crates/planning/src/planner/rules/maintenance/shutdown",
+        "label statefulset -l {LABEL_CLUSTER}={} {LABEL_STOPPED}-",
+    ),
     // The IDs of sites, backups and commands in pods, and the directories of a drill.
     ("crates/model/src/backup/summary", "{namespace}-{}"),
     ("crates/model/src/backup/summary", "{}-{}"),

@@ -115,7 +115,8 @@ pub(super) fn may_delete(trial: &Trial<'_>, consents: &[String]) -> bool {
 
 /// The last plan of a command, and the outcome of applying it.
 pub(super) struct ActorRun {
-    pub(super) first: Arc<Plan>,
+    /// The first plan, and the follow-up plans that have started.
+    pub(super) plans: Vec<Arc<Plan>>,
     pub(super) plan: Arc<Plan>,
     /// `None` if the plan was refused or empty.
     pub(super) outcome: Option<ApplyOutcome>,
@@ -152,7 +153,8 @@ pub(super) async fn execute_plan(
     executor: &impl Executor,
 ) -> ActorResult {
     let first = executor.rewrite(plan);
-    let run = RefCell::new(ActorRun { first: first.clone(), plan: first.clone(), outcome: None });
+    let run =
+        RefCell::new(ActorRun { plans: vec![first.clone()], plan: first.clone(), outcome: None });
     let on_event = |event: ReconcileEvent<'_>| {
         let mut run = run.borrow_mut();
         match event {
@@ -162,7 +164,11 @@ pub(super) async fn execute_plan(
             }
             ReconcileEvent::Applying(plan)
             | ReconcileEvent::Replan(ReplanEvent::Resumed { plan, .. }) => {
-                run.plan = world.start_part(plan);
+                let plan = world.start_part(plan);
+                if run.outcome.take().is_some() {
+                    run.plans.push(plan.clone());
+                }
+                run.plan = plan;
             }
             ReconcileEvent::Applied { outcome, is_complete, .. } => {
                 run.outcome = Some(outcome.clone());

@@ -220,8 +220,11 @@ pub async fn rehearse_with_progress(
     )
     .await;
     let baseline = &operation.baseline;
-    let steps = steps_of(request.plan, &baseline.actions);
-    if let Some(other) = find_mismatch(request.plan, &baseline.actions) {
+    let plans = Vec::from_iter(
+        [request.plan].into_iter().chain(baseline.follow_ups.iter().map(|plan| &**plan)),
+    );
+    let steps = steps_of(&plans, &baseline.actions);
+    if let Some(other) = find_mismatch(&plans, &baseline.actions) {
         return Err(SimulationMismatch(other));
     }
     let kinds = Fault::for_cluster(&operation.base);
@@ -233,8 +236,18 @@ pub async fn rehearse_with_progress(
     let mut started = StartedWork::default();
     let mut crash_points = Vec::new();
     for (step, (effect, action)) in steps.into_iter().zip(&baseline.actions) {
-        started = step.as_ref().map_or(started, |id| started.with(&request.plan.steps[id]));
-        crash_points.push(CrashPoint { effect: *effect, action, step, started });
+        let mut point = CrashPoint { effect: *effect, action, step: None, started };
+        if let Some(PlannedStep { id, step, is_follow_up }) = step {
+            started = started.with(step);
+            point.started = started;
+            // Only the steps of the first plan have numbers.
+            if is_follow_up {
+                point.action = &step.title;
+            } else {
+                point.step = Some(id.clone());
+            }
+        }
+        crash_points.push(point);
     }
     if is_sample {
         let chosen = sample::sample_crashes(&baseline.actions, sample::member_count(request.stack));
@@ -258,7 +271,8 @@ pub async fn rehearse_with_progress(
     });
     let margins =
         baseline.min_ready.iter().map(|(group, members)| margin(&original, group, *members));
-    let timeouts = request.plan.steps.values().map(|step| step.timeout_seconds).sum();
+    let timeouts =
+        plans.iter().flat_map(|plan| plan.steps.values()).map(|step| step.timeout_seconds).sum();
     let (tally, failures) = soak::run_all_with_progress(&operation, &cases, &next);
     Ok(RehearsalResult {
         duration: baseline.duration,
@@ -273,30 +287,38 @@ pub async fn rehearse_with_progress(
     })
 }
 
+struct PlannedStep<'a> {
+    id: &'a StepId,
+    step: &'a Step,
+    is_follow_up: bool,
+}
+
 /// Maps each action to its plan step. Identical actions are matched in plan order.
-fn steps_of(plan: &Plan, actions: &[(usize, String)]) -> Vec<Option<StepId>> {
-    let order = plan.order().unwrap_or_default().into_iter();
-    let named = order.map(|id| (id, describe_action(&plan.steps[id].action)));
-    let mut left: BTreeMap<String, Vec<(&StepId, String)>> = BTreeMap::new();
-    for (id, planned) in named {
-        left.entry(action_key(&planned).to_owned()).or_default().push((id, planned));
+fn steps_of<'a>(plans: &[&'a Plan], actions: &[(usize, String)]) -> Vec<Option<PlannedStep<'a>>> {
+    let mut left: BTreeMap<String, Vec<(PlannedStep<'a>, String)>> = BTreeMap::new();
+    for (number, plan) in plans.iter().enumerate() {
+        for id in plan.order().unwrap_or_default() {
+            let step = PlannedStep { id, step: &plan.steps[id], is_follow_up: number > 0 };
+            let planned = describe_action(&step.step.action);
+            left.entry(action_key(&planned).to_owned()).or_default().push((step, planned));
+        }
     }
     let step = |(_, done): &(usize, String)| {
         let left = left.get_mut(action_key(done))?;
         let place = left.iter().position(|(_, planned)| is_same(planned, done))?;
-        Some(left.remove(place).0.clone())
+        Some(left.remove(place).0)
     };
     actions.iter().map(step).collect()
 }
 
 /// Describes an action that is in the plan but not in the simulated run, or the reverse.
-fn find_mismatch(plan: &Plan, actions: &[(usize, String)]) -> Option<String> {
+fn find_mismatch(plans: &[&Plan], actions: &[(usize, String)]) -> Option<String> {
     let is_not_lock = |action: &&str| !action.contains(" Lease/");
     let done: Vec<&str> =
         actions.iter().map(|(_, action)| action.as_str()).filter(is_not_lock).collect();
-    let planned: Vec<String> = plan
-        .steps
-        .values()
+    let planned: Vec<String> = plans
+        .iter()
+        .flat_map(|plan| plan.steps.values())
         .filter(|step| step.action.object().is_some())
         .map(|step| describe_action(&step.action))
         .collect();

@@ -58,6 +58,7 @@ impl Recording {
         injected: &NamedFault,
     ) -> Option<TrialReport> {
         let mut report = self.report.clone()?;
+        report.follow_ups.clear();
         report.injected.push(injected.clone());
         let fault = injected.fault;
         let is_effect_line = |line: &&mut String| line.contains(&format!("  {holder} {effect}: "));
@@ -73,7 +74,7 @@ impl Recording {
 }
 
 /// The result of one trial.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct TrialReport {
     /// Rule violations and unexpected outcomes.
     pub violations: Vec<String>,
@@ -98,4 +99,6 @@ pub struct TrialReport {
     pub min_ready: BTreeMap<QuorumGroup, ReadyMembers>,
     /// The objects that had changed when tsinfra was killed, or `None` if it was not killed.
     pub crash_changes: Option<ObjectChanges>,
+    /// The plans that followed the first one, if the trial has no faults.
+    pub follow_ups: Vec<Arc<Plan>>,
 }

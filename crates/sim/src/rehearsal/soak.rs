@@ -13,7 +13,7 @@ use super::trial::TrialReport;
 /// the default of 2 MiB.
 const STACK_BYTES: usize = 8 << 20;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct TrialFailure {
     /// The faults that cause the failure, by request number.
     pub faults: BTreeMap<usize, Fault>,

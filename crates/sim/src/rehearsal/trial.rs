@@ -1,9 +1,11 @@
 //! One trial: a run with injected faults, then fault-free reruns until the plan is empty.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use futures_util::future::join;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK};
+use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::world::World as _;
@@ -54,7 +56,7 @@ async fn run_in(
     let anna = FaultyWorld::new(context, "anna", may_delete(trial, &[]), trial.faults.clone())
         .watched()
         .replaying(trial.recording);
-    faulty_run(context, &anna, trial, executor).await;
+    let follow_ups = faulty_run(context, &anna, trial, executor).await;
     let injected = anna.injected();
     let harmless = context.harmless_fault_at.get().zip(injected.first());
     let known = harmless.and_then(|(effect, fault)| {
@@ -95,16 +97,18 @@ async fn run_in(
         actions,
         min_ready,
         crash_changes,
+        follow_ups,
     }
 }
 
-/// Runs tsinfra with a trial's faults, plus a concurrent apply if a fault requires one.
+/// Runs tsinfra with a trial's faults, plus a concurrent apply if a fault requires one. Returns
+/// the follow-up plans of a run without faults.
 async fn faulty_run(
     context: &TrialContext,
     anna: &FaultyWorld<'_>,
     trial: &Trial<'_>,
     executor: &impl Executor,
-) {
+) -> Vec<Arc<Plan>> {
     let ben = FaultyWorld::new(context, "ben", may_delete(trial, &[]), FaultSchedule::default());
     let first = async {
         let end = anna.run_until_killed(apply_first(anna, trial, executor)).await;
@@ -133,9 +137,11 @@ async fn faulty_run(
                 .report(format!("the fault-free run does not complete: {why}"));
         }
         if let Some(recording) = context.recorded_run.borrow_mut().as_mut() {
-            recording.plan = Some(run.first);
+            recording.plan = run.plans.first().cloned();
         }
+        return run.plans[1..].to_vec();
     }
+    Vec::new()
 }
 
 /// Executes the plan of the recorded fault-free run, or a new plan if the trial has no recording.

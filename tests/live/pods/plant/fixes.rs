@@ -26,7 +26,7 @@ impl PodFixture {
         let mut restarted = BTreeSet::new();
         loop {
             let run = self.run_watching_leader(arguments);
-            let sender = pod_in(&run, &format!("run `kubectl delete pod -n {} ", self.name));
+            let sender = pod_in(&run, &format!("-n {} delete pod ", self.name));
             let Some(sender) = sender.filter(|it| restarted.insert(it.clone())) else { return run };
             print_uncaptured(&run.text);
             self.note_recovery(format!(

@@ -154,7 +154,7 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
             user.apply()
                 .delete("PersistentVolumeClaim/tsdb/data-history-data-1")
                 .edit_stack("8Gi", "9Gi");
-            user.expect_fix("`kubectl delete pod -n tsdb history-data-1`")
+            user.expect_fix("`kubectl -n tsdb delete pod history-data-1`")
                 .delete("Pod/tsdb/history-data-1")
                 .wait();
             let replace = user.edit_stack("9Gi", "8Gi").plan();
