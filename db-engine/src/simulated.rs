@@ -237,6 +237,12 @@ impl Simulated {
         self.inner().census()
     }
 
+    /// Like [`Self::census`], with the moves that KaiwuDB has made by itself since its last event.
+    pub fn census_at(&self, now_ms: u64) -> Census {
+        let Self::Kaiwudb(sim) = self else { return self.census() };
+        sim.census_at(now_ms)
+    }
+
     /// The bytes of loaded data on each member, by address.
     pub fn stored_bytes(&self) -> BTreeMap<&str, u64> {
         self.inner().stored_bytes()

@@ -75,6 +75,9 @@ pub struct InventoryItem {
     /// member was replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recreated: bool,
+    /// The UID of the PVC that held the member's data, while `recreated` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_uid: Option<String>,
     /// True if a PVC held a member's data when its cluster was imported.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_inherited: bool,
@@ -96,6 +99,27 @@ impl InventoryItem {
             };
         }
         self.is_deleting &= is_terminating;
+    }
+
+    /// Like [`Self::update_from_live`], but remembers that a PVC was re-created while its member
+    /// `may_lack_data`. Nothing else shows that the member has lost its volume.
+    pub fn update_claim(&mut self, uid: &str, is_terminating: bool, may_lack_data: bool) {
+        let is_recreated = may_lack_data && self.is_recreated_as(uid);
+        let previous_uid = self.uid_with_data().filter(|_| is_recreated).map(str::to_owned);
+        self.update_from_live(uid, is_terminating);
+        self.recreated = is_recreated;
+        self.previous_uid = previous_uid;
+    }
+
+    /// True if the PVC with this UID replaces one that was deleted outside tsinfra.
+    pub fn is_recreated_as(&self, uid: &str) -> bool {
+        self.is_expected() && (self.recreated || self.uid != uid)
+    }
+
+    /// Returns the UID of the last PVC that held the member's data. States before format 1.16 may
+    /// have lost it.
+    pub fn uid_with_data(&self) -> Option<&str> {
+        if self.recreated { self.previous_uid.as_deref() } else { Some(&self.uid) }
     }
 
     /// True if an object in the state should exist: it was observed once, the stack still manages

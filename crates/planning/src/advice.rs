@@ -6,6 +6,7 @@ mod certificates;
 pub mod checked;
 pub mod disks;
 mod nodes;
+mod scaled_away;
 mod upgrade;
 pub mod replication;
 mod spread;
@@ -156,6 +157,9 @@ fn next_for_problem(
     let is_minor = problem.as_ref().is_none_or(|problem| problem.is_transient)
         || !survey.observed.expired.is_empty();
     if let Some(advice) = certificates::next(survey, invocation, now).filter(|_| is_minor) {
+        return Some(advice);
+    }
+    if let Some(advice) = scaled_away::next(survey, invocation) {
         return Some(advice);
     }
     if let Some(plan) =

@@ -45,6 +45,12 @@ impl Site {
         let mut restored = stacks::plain(engine, &["copy"])["cluster"]["copy"].take();
         restored["version"] = original["version"].clone();
         restored["restore"] = json!({ "from": format!("backup.{name}") });
+        // The stack file may have an unapplied change to one of its tiers.
+        copy.document["storage"]["spare"] =
+            json!({ "kind": "csi", "provisioner": "sandbox.tsinfra.dev" });
+        for pool in restored["pool"].as_object_mut().unwrap().values_mut() {
+            pool["storage"]["tier"] = json!("spare");
+        }
         copy.document["cluster"]["copy"] = restored;
         let result = copy.run(&Command::Target("cluster.copy".to_owned()), &[]);
         if !result.map_err(|finding| copy.report(&finding))?.is_success {

@@ -104,6 +104,10 @@ fn table_with(dice: &mut Dice, document: &Value, place: &Place) -> Option<Value>
         (".cluster.kaiwudb", "settings") => {
             with(json!({ "sql.stats.automatic_collection.enabled": false }))
         }
+        (".cluster.image", "tag") => with(json!(format!(
+            "{}-plant",
+            document["cluster"][&place.path[1]]["version"].as_str()?
+        ))),
         (".cluster.connect", "url") => json!({ "url": "http://127.0.0.1:6041" }),
         (".cluster.pool.storage", "tier") => with(json!(dice.pick(names(&document["storage"])))),
         (".cluster.pool.storage.wal" | ".cluster.pool.storage.logs", "max_size") => {

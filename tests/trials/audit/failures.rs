@@ -19,6 +19,12 @@ pub(super) fn scale(world: &mut SimCluster, set: &ObjectKey, replicas: u32) {
     let _ = world.edit_as("kubectl", set, &json!({ "spec": { "replicas": replicas } }));
 }
 
+fn has_stuck_follower(world: &SimCluster) -> bool {
+    let mut groups =
+        world.databases.values().flat_map(|database| database.census().groups.into_values());
+    groups.any(|group| group.replicas.values().any(|replica| !replica.is_complete))
+}
+
 /// Injects one failure, and describes it.
 pub(super) fn inject(dice: &mut Dice, world: &mut SimCluster) -> Option<String> {
     let members = world.keys_of(Kind::Pod).into_iter().filter(|pod| names::ordinal(pod).is_some());
@@ -68,7 +74,8 @@ pub(super) fn inject(dice: &mut Dice, world: &mut SimCluster) -> Option<String> 
             world.delete(&pod);
             format!("{pod} is deleted with its PVC")
         }
-        9 => {
+        // With two stuck followers, a group has lost its majority, and only a restore helps.
+        9 if !has_stuck_follower(world) => {
             world.hold_back_followers(&pod, FollowerFault::Stuck);
             format!("the followers on {pod} are stuck")
         }

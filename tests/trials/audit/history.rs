@@ -45,8 +45,7 @@ fn rounds(dice: &mut Dice, site: &mut Site) -> Audit {
             site.log.push(edits::edit(dice, &mut site.document));
         }
         let mut run = site.run(&command, &[])?;
-        let consents =
-            Vec::from_iter(run.refusals.iter().flat_map(|refusal| refusal.consents.clone()));
+        let consents = run.consents();
         if !consents.is_empty() && is_apply {
             run = site.run(&command, &consents)?;
         }

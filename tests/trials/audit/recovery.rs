@@ -1,8 +1,11 @@
 //! Follows the advice of `status` and of refused plans, until the simulated databases are healthy.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use tsinfra::advice;
 use tsinfra::k8s::object::{Kind, LABEL_STOPPED};
+use tsinfra::plan::Refusal;
 use tsinfra::plan::fix::{Fix, KubectlCall, StackChange, Subcommand};
 use tsinfra::plan::invocation::Invocation;
 use tsinfra::plan::operation::Operation;
@@ -107,22 +110,39 @@ impl Engineer<'_> {
 
     fn run(&mut self, command: &Command, consents: &[String], depth: usize) -> Audit {
         let run = self.site.run(command, consents)?;
-        if run.refusals.is_empty() || depth == DEPTH_MAX {
+        if run.refusals.is_empty() {
             return Ok(());
         }
-        let needed =
-            Vec::from_iter(run.refusals.iter().flat_map(|refusal| refusal.consents.clone()));
+        if depth == DEPTH_MAX {
+            self.revert(command, &run.refusals);
+            return Ok(());
+        }
+        let needed = run.consents();
         if let Some(refusal) = run.refusals.iter().find(|refusal| !refusal.fixes.is_empty()) {
             self.follow(&refusal.fixes, depth + 1)
         } else if !needed.is_empty() {
             self.run(command, &[consents, &needed].concat(), depth + 1)
         } else {
             // A refusal without a fix asks the user to revert the change.
-            if let Some(earlier) = self.versions.pop() {
-                self.site.log.push("the last edits are reverted".to_owned());
-                self.site.document = earlier;
-            }
+            self.revert(command, &run.refusals);
             Ok(())
+        }
+    }
+
+    /// Reverts the smallest edit without which the command has fewer refusals.
+    fn revert(&mut self, command: &Command, refusals: &[Refusal]) {
+        for earlier in self.versions.iter().rev() {
+            for candidate in reverts(&self.site.document, earlier) {
+                if self
+                    .site
+                    .refusals(command, &candidate)
+                    .is_some_and(|left| left.len() < refusals.len())
+                {
+                    self.site.log.push("an edit is reverted".to_owned());
+                    self.site.document = candidate;
+                    return;
+                }
+            }
         }
     }
 
@@ -150,11 +170,15 @@ impl Engineer<'_> {
             }
             StackChange::RestorePool(ResourceAddress::Pool(cluster, pool)) => {
                 let mut earlier =
-                    self.versions.iter().map(|version| &version["cluster"][cluster]["pool"][pool]);
-                document["cluster"][cluster]["pool"][pool] = earlier
-                    .rfind(|pool| !pool.is_null())
-                    .ok_or("no such pool was declared")?
-                    .clone();
+                    self.versions.iter().map(|version| &version["cluster"][cluster]["pool"]);
+                let pools = earlier
+                    .rfind(|pools| !pools[pool].is_null())
+                    .ok_or("no such pool was declared")?;
+                document["cluster"][cluster]["pool"][pool] = pools[pool].clone();
+                // A pool that was renamed cannot exist under both names.
+                if stacks::parse(document).is_err() {
+                    document["cluster"][cluster]["pool"] = pools.clone();
+                }
             }
             StackChange::AddVolumes(tier) => {
                 let volumes = document["storage"][tier.name()]["volumes"].as_array_mut().unwrap();
@@ -177,6 +201,25 @@ impl Engineer<'_> {
             .map(drop)
             .map_err(|errors| format!("the advised edit is invalid: {errors}"))
     }
+}
+
+/// Returns `current` with one key or table of `earlier`, for each that differs. Inner keys come first.
+fn reverts(current: &Value, earlier: &Value) -> Vec<Value> {
+    let mut found = Vec::new();
+    if let (Value::Object(table), Value::Object(old)) = (current, earlier) {
+        for key in BTreeSet::from_iter(table.keys().chain(old.keys())) {
+            for value in reverts(&current[key], &earlier[key]) {
+                let mut reverted = table.clone();
+                reverted.insert(key.clone(), value);
+                reverted.retain(|_, value| !value.is_null());
+                found.push(Value::Object(reverted));
+            }
+        }
+    }
+    if current != earlier {
+        found.push(earlier.clone());
+    }
+    found
 }
 
 fn command_for(command: &Subcommand) -> Audit<Command> {

@@ -17,7 +17,7 @@ use tsinfra::render::outcome;
 use tsinfra::render::paint::Paint;
 use tsinfra::sandbox::{ActivityLog, Load, Prerequisites, Sandbox, SimCluster};
 use tsinfra::stack::{BackupRequest, Stack};
-use tsinfra::survey::{PlanError, PlanRequest, requested};
+use tsinfra::survey::{PlanError, PlanRequest, plan_selection, requested};
 
 use super::stacks::{self, NAMESPACE, names};
 use super::{fulfillment, impact};
@@ -104,6 +104,14 @@ pub(super) struct Run {
     pub(super) applied: Vec<Applied>,
 }
 
+impl Run {
+    /// Returns the consents that the refusals offer. A simulated image always has the release of its tag, so the user never denies that.
+    pub(super) fn consents(&self) -> Vec<String> {
+        let offered = self.refusals.iter().flat_map(|refusal| refusal.consents.clone());
+        offered.filter(|consent| !consent.ends_with(".image-tag")).collect()
+    }
+}
+
 pub(super) struct Site {
     pub(super) sandbox: Sandbox,
     pub(super) document: Value,
@@ -167,6 +175,14 @@ impl Site {
             }
         }
         Ok(run)
+    }
+
+    /// Returns the refusals that a command would get with a different stack file.
+    pub(super) fn refusals(&self, command: &Command, document: &Value) -> Option<Vec<Refusal>> {
+        let stack = &stacks::parse(document).ok()?;
+        let operation = block_on(command.operation(&self.sandbox, stack)).ok()?;
+        let request = PlanRequest { stack, digest: "audited", operation, consents: &[] };
+        Some(block_on(plan_selection(&self.sandbox, &request, &command.selection())).ok()?.refusals)
     }
 
     fn execute(&mut self, stack: &Stack, command: &Command, consents: &[String]) -> Audit<Run> {

@@ -138,9 +138,10 @@ async fn observe_inventory(
     }
     for (key, item) in &mut inventory.items {
         if let Some(live) = observed.objects.get(key) {
-            item.update_from_live(live.uid(), live.is_terminating());
             // A PVC with a member ID belongs to a member that has joined.
-            item.recreated &= live.annotation(ANNOTATION_MEMBER).is_none();
+            let may_lack_data = key.kind == Kind::PersistentVolumeClaim
+                && live.annotation(ANNOTATION_MEMBER).is_none();
+            item.update_claim(live.uid(), live.is_terminating(), may_lack_data);
         }
     }
     mark_applied(plan, outcome, &observed, &mut inventory);

@@ -288,9 +288,7 @@ impl<'a> Member<'a> {
         });
         let has_new_uid = |key: &ObjectKey, claim: &LiveObject| {
             let item = observed.inventory.as_ref().and_then(|state| state.items.get(key));
-            item.is_some_and(|item| {
-                item.is_expected() && (item.recreated || item.uid != claim.uid())
-            })
+            item.is_some_and(|item| item.is_recreated_as(claim.uid()))
         };
         claims.iter().all(|(_, claim)| claim.annotation(ANNOTATION_MEMBER).is_none())
             && claims.iter().all(|(key, claim)| has_different_volume(observed, key, claim))
@@ -307,7 +305,15 @@ fn has_different_volume(observed: &Observed, key: &ObjectKey, claim: &LiveObject
     let volume = observed.objects.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name));
     let mut volumes = observed.objects.volumes_for(key);
     volume.is_some_and(|volume| created_at(volume) >= created_at(claim))
-        || volumes.any(|(other, _)| other.name != name)
+        || volumes.any(|(other, live)| other.name != name && may_hold_data(observed, key, live))
+}
+
+/// False if a volume was released by a PVC named `claim` that never held the member's data, or that
+/// belonged to an earlier member.
+pub fn may_hold_data(observed: &Observed, claim: &ObjectKey, volume: &LiveObject) -> bool {
+    let known =
+        observed.inventory.as_ref().and_then(|state| state.items.get(claim)?.uid_with_data());
+    known.zip(volume.as_volume().claim_uid()).is_none_or(|(known, released)| known == released)
 }
 
 fn recent_crash(pod: &LiveObject, now: i64) -> Option<RecentCrash<'_>> {

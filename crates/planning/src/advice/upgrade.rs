@@ -61,7 +61,7 @@ fn failing_member(
     cluster.members().find_map(|member| {
         let (name, pod) = (&member.key.name, member.pod?);
         let has_node = member.node_condition().is_some_and(|node| !node.is_down());
-        if upgrade.is_behind(name) || !has_node {
+        if upgrade.is_behind(name) || !has_node || member.has_lost_volumes() {
             return None;
         }
         let why = why_pod_not_ready(&member.key, pod, observed)?.why;

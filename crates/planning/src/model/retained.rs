@@ -1,5 +1,6 @@
 //! Finds the released volumes that still hold the data of members whose PVCs were deleted.
 
+use tsinfra_model::diagnosis::member::may_hold_data;
 use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::Observed;
@@ -24,10 +25,11 @@ impl RetainedVolume {
         {
             for storage in &member.storage {
                 let released = observed.objects.volumes_for(&storage.key).filter(|(key, live)| {
-                    matches!(
-                        VolumeCondition::new(observed, key, live),
-                        VolumeCondition::ReleasedWithData
-                    )
+                    may_hold_data(observed, &storage.key, live)
+                        && matches!(
+                            VolumeCondition::new(observed, key, live),
+                            VolumeCondition::ReleasedWithData
+                        )
                 });
                 // An older volume belongs to a member that was replaced before.
                 if let Some((volume, _)) =

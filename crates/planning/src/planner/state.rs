@@ -287,11 +287,8 @@ fn refresh_items(
     });
     for (key, live) in ownership::owned(input) {
         let item = entries.entry(key.clone()).or_default();
-        // The old UID is the only evidence that a member has lost its volume and must be replaced.
-        let is_recreated =
-            (item.recreated || item.uid != live.uid()) && awaits_replacement(input, key);
-        item.update_from_live(live.uid(), live.is_terminating());
-        item.recreated = is_recreated;
+        let may_lack_data = item.is_recreated_as(live.uid()) && awaits_replacement(input, key);
+        item.update_claim(live.uid(), live.is_terminating(), may_lack_data);
 
         if let Some(object) = input.desired.objects.get(key)
             && object.changed_fields(live).is_empty()

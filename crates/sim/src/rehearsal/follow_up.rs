@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::follow_up::{ChangeEstimate, FollowUp};
 use tsinfra_model::plan::step::StepId;
@@ -50,6 +51,10 @@ async fn simulate(
     }
     let stack = request.planning.stack;
     let observed = forecast::observe(world, stack, &request.planning.operation).await.ok()?;
+    // The copy's replicas would all be current, and a plan moves no group with a stuck replica.
+    if first.databases.iter().any(|database| !stuck_followers(&observed, database).is_empty()) {
+        return None;
+    }
     let copy = forecast::simulated_copy(&observed, stack, first).await.ok()?;
     let plans = RefCell::new(Vec::new());
     let approve = |plan: &Plan| {

@@ -35,7 +35,7 @@ impl SimCluster {
     pub fn take_activity(&mut self) -> ActivityLog {
         let mut fresh = ActivityLog::new();
         for (name, database) in self.databases.iter() {
-            fresh.entry(name.clone()).or_default().last = database.census();
+            fresh.entry(name.clone()).or_default().last = database.census_at(self.clock_ms);
         }
         self.record_databases();
         std::mem::replace(&mut **self.activity.get_or_insert_default(), fresh)
@@ -52,7 +52,7 @@ impl SimCluster {
         let Some(log) = &mut self.activity else { return };
         for (name, database) in self.databases.iter() {
             let activity = log.entry(name.clone()).or_default();
-            let now = database.census();
+            let now = database.census_at(self.clock_ms);
             let last = &activity.last;
             activity.had_outage |= last.is_available && !now.is_available;
             activity.had_write_gap |= now.groups.iter().any(|(id, group)| {

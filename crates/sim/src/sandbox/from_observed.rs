@@ -11,6 +11,7 @@ use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReplicaMapV
 
 use super::cluster::{PodLifecycle, PodStage, SimCluster, database_key};
 use super::controllers::nodes;
+use super::controllers::stateful_sets::keep_observed_revisions;
 use super::databases;
 use super::fault_state::DatabaseFault;
 use super::values::{is_ready, node_name};
@@ -66,6 +67,7 @@ impl SimCluster {
             let key = Inventory::key(&state.namespace, &state.stack);
             cluster.insert(&key, state.to_config_map(), FIELD_MANAGER);
         }
+        keep_observed_revisions(&mut cluster);
         cluster.start_copied_pods();
         cluster.clock_ms += OBSERVED_AGE_MS;
         for pod in cluster.keys_of(Kind::Pod) {

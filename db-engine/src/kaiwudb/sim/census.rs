@@ -30,3 +30,11 @@ pub(super) fn take(sim: &KaiwudbSim) -> Census {
     let groups = [(0, GroupCensus { accepts_writes, replicas })].into();
     Census { voters: Vec::new(), is_available: accepts_writes, groups, lost_rows: 0 }
 }
+
+impl KaiwudbSim {
+    pub(crate) fn census_at(&self, now_ms: u64) -> Census {
+        let mut current = self.clone();
+        current.move_replicas(now_ms);
+        take(&current)
+    }
+}

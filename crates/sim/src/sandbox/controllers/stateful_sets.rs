@@ -26,14 +26,14 @@ pub(crate) fn run(cluster: &mut SimCluster) {
         if let Some(live) = cluster.get_shared(&key).filter(|live| !is_terminating(&live.value)) {
             let stateful_set = &live.value;
             adopt(cluster, &key, stateful_set);
-            let revision = template_revision(&key, stateful_set);
+            let revision = template_revision(cluster, &key, stateful_set);
             StatefulSetSync { key: &key, stateful_set, revision }.reconcile(cluster);
         }
     }
 }
 
 /// Returns the revision name of a StatefulSet's pod template. PVC templates do not affect it.
-fn template_revision(key: &ObjectKey, stateful_set: &Value) -> String {
+fn template_revision(cluster: &SimCluster, key: &ObjectKey, stateful_set: &Value) -> String {
     // Reuse the name in the status, unless the StatefulSet has changed since.
     let reported = text(stateful_set, "/status/updateRevision");
     let is_current =
@@ -41,6 +41,20 @@ fn template_revision(key: &ObjectKey, stateful_set: &Value) -> String {
     if is_current && !reported.is_empty() {
         return reported.to_owned();
     }
+    let name = hashed_revision(key, stateful_set);
+    cluster.observed_revisions.get(&name).cloned().unwrap_or(name)
+}
+
+/// Keeps the revision names of copied StatefulSets. Kubernetes hashes a template differently, so any
+/// change to such a StatefulSet would otherwise make its pods look outdated.
+pub(crate) fn keep_observed_revisions(cluster: &mut SimCluster) {
+    let names = cluster
+        .of_kind(Kind::StatefulSet)
+        .map(|(key, set)| (hashed_revision(key, set), template_revision(cluster, key, set)));
+    cluster.observed_revisions = names.filter(|(hashed, observed)| hashed != observed).collect();
+}
+
+fn hashed_revision(key: &ObjectKey, stateful_set: &Value) -> String {
     let digest = Sha256::digest(at(stateful_set, "/spec/template").to_string().as_bytes());
     let hash = hex(&digest);
     format!("{}-{}", key.name, hash.get(..10).unwrap_or(&hash))
@@ -206,7 +220,7 @@ pub(crate) fn update_status(cluster: &mut SimCluster) {
     for key in cluster.keys_of(Kind::StatefulSet) {
         let Some(live) = cluster.get_shared(&key) else { continue };
         let stateful_set = &live.value;
-        let newest = template_revision(&key, stateful_set);
+        let newest = template_revision(cluster, &key, stateful_set);
         let members = members(cluster, stateful_set, &key);
         let pods: Vec<&Value> = members.iter().filter_map(|(_, pod)| cluster.get(pod)).collect();
         let count_at = |revision: &str| {

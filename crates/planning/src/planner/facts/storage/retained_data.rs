@@ -79,7 +79,7 @@ pub fn previous_volume<'a>(input: &PlanInput<'a>, claim: &ObjectKey) -> Option<&
     let volumes = input.observed.objects.volumes_for(claim).filter(|(_, live)| was_bound(live));
     // An earlier PVC with this name, from a replaced member, may also have left a volume.
     let known = input.state_item(claim);
-    let known = known.map(|item| item.uid.as_str());
+    let known = known.and_then(|item| item.uid_with_data());
     let last = volumes.min_by_key(|(_, live)| live.as_volume().claim_uid() != known);
     last.map(|(volume, _)| volume)
 }

@@ -129,7 +129,7 @@ pub fn check_start(input: &PlanInput<'_>, pool: &LivePool<'_>) -> Findings {
     }
     let restore = lost_claims::rebind_help(input, &missing, "each PVC")
         .unwrap_or_else(|| "restore each PVC and bind it to its original volume".to_owned());
-    found.block(
+    found.block_with_fixes(
         &pool.cluster.address,
         Rule::KeptClaims,
         format!(
@@ -139,6 +139,6 @@ pub fn check_start(input: &PlanInput<'_>, pool: &LivePool<'_>) -> Findings {
         format!(
             "{restore}. If the data is lost, run `{kubectl}`, then run `tsinfra plan STACK` for the recovery \
              options", kubectl = input.kubectl(KubectlCall::Other(format!("label statefulset -l {LABEL_CLUSTER}={} {LABEL_STOPPED}-", pool.cluster.name)))),
-    );
+lost_claims::rebind_calls(input, &missing));
     found
 }

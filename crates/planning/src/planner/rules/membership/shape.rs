@@ -135,7 +135,7 @@ fn check_scale_out(found: &mut Findings, pool: &PoolModel<'_>) {
         return;
     };
     if engine.check_scale_out(pool.declared.scale_out, &cluster.settings, None).is_err()
-        || pool.live_replicas() < i64::from(pool.replicas())
+        || pool.members.iter().any(|member| member.pod.is_none() && member.entry.is_none())
     {
         found.block(address, Rule::ScaleOut, unsupported.reason, unsupported.help);
     } else {

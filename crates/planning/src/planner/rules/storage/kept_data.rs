@@ -10,7 +10,7 @@ use db_engine::engine::host;
 use tsinfra_model::inventory::ClusterState;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
 use tsinfra_model::names;
-use tsinfra_model::plan::fix::StackChange;
+use tsinfra_model::plan::fix::{Fix, StackChange};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::wording::{count, summarize_names};
@@ -123,8 +123,9 @@ fn refuse_partial_data(
         return false;
     }
     let kept = cluster.pools.iter().flat_map(|pool| claims::mounted(input, pool));
-    let kept: Vec<&str> = kept.map(|(claim, _)| claim.name.as_str()).collect();
-    found.block(
+    let (kept, fixes): (Vec<&str>, Vec<Fix>) =
+        kept.map(|(claim, _)| (claim.name.as_str(), Fix::delete(claim))).unzip();
+    found.block_with_fixes(
         &cluster.address,
         Rule::KeptClaims,
         format!(
@@ -133,9 +134,10 @@ fn refuse_partial_data(
         ),
         format!(
             "to start with an empty database, delete the remaining PVCs ({}) or give the cluster \
-             a different name",
+             a different name. No other copy of their data is known",
             summarize_names(&kept)
         ),
+        fixes,
     );
     true
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::names;
-use tsinfra_model::plan::fix::Fix;
+use tsinfra_model::plan::fix::{Fix, KubectlCall};
 use tsinfra_model::plan::remedy::MemberFix;
 
 use crate::desired::DesiredPool;
@@ -65,8 +65,12 @@ pub fn missing_claim_refusal(member: &IncompleteMember, input: &PlanInput<'_>) -
     };
     let refusal =
         RefusalDraft::new(reason, format!("{restore_help}. Alternatively, {alternative}"));
-    let refusal =
-        if exists { refusal } else { refusal.with_fixes(member.kept.iter().map(Fix::delete)) };
+    let rebinds = rebind_calls(input, missing);
+    let refusal = if exists || !rebinds.is_empty() {
+        refusal.with_fixes(rebinds)
+    } else {
+        refusal.with_fixes(member.kept.iter().map(Fix::delete))
+    };
     if can_replace { refusal.with_remedy(&pod.name, MemberFix::Replace) } else { refusal }
 }
 
@@ -182,7 +186,7 @@ pub fn leftover_data_refusal(input: &PlanInput<'_>, claims: &[ObjectKey]) -> Ref
             "{restore_help}. If the data is no longer needed (no other copy is known), {discard_help}{new_cluster_help}"
         ),
     )
-    .with_consents(consents)
+    .with_consents(consents).with_fixes(rebind_calls(input, claims))
 }
 
 /// Returns instructions for rebinding deleted PVCs, if any of their volumes remain. `pvc_names`
@@ -192,13 +196,22 @@ pub fn rebind_help(input: &PlanInput<'_>, claims: &[ObjectKey], pvc_names: &str)
         claims.iter().filter_map(|claim| previous_volume(input, claim)).collect();
     let volumes: Vec<String> = volumes.into_iter().map(ToString::to_string).collect();
     let have = if volumes.len() == 1 { "holds" } else { "hold" };
-    (!volumes.is_empty()).then(|| {
+    let which = if volumes.len() == 1 { "Run" } else { "For the first volume, run" };
+    rebind_calls(input, claims).into_iter().next().map(|first| {
         format!(
             "to rebind {pvc_names}, remove `uid` and `resourceVersion` from spec.claimRef of {}, \
-             which still {have} the data",
-            volumes.join(" and ")
+             which still {have} the data. {which} `{}`",
+            volumes.join(" and "),
+            input.kubectl(first)
         )
     })
+}
+
+/// Returns a call for each volume that remains of the deleted PVCs.
+pub fn rebind_calls(input: &PlanInput<'_>, claims: &[ObjectKey]) -> Vec<KubectlCall> {
+    let volumes =
+        BTreeSet::from_iter(claims.iter().filter_map(|claim| previous_volume(input, claim)));
+    volumes.into_iter().cloned().map(KubectlCall::Rebind).collect()
 }
 
 pub fn join_names(claims: &[ObjectKey]) -> String {

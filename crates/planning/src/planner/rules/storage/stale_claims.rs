@@ -161,26 +161,27 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
     {
         return;
     }
-    let old: Vec<String> = storing
+    let old: Vec<ObjectKey> = storing
         .iter()
         .flat_map(|pool| claims::mounted(input, pool))
         .filter(|(_, claim)| has_data(claim))
-        .map(|(key, _)| key.name.clone())
+        .map(|(key, _)| key.clone())
         .collect();
     let title = cluster.seed_pool().map_or("member", |pool| pool.title);
     if bootstraps && !old.is_empty() {
-        found.block(
+        found.block_with_fixes(
             &cluster.address,
             Rule::StaleClaim,
             format!(
                 "new {title}s would bootstrap a new cluster, but these PVCs still hold data from \
                  the old cluster: {}",
-                old.join(", ")
+                lost_claims::join_names(&old)
             ),
             format!(
                 "restore the PVCs of the {title}s, or delete the old cluster's remaining PVCs if \
                  you do not need their data (no other copy is known)"
             ),
+            old.iter().map(Fix::delete),
         );
     } else {
         check_missing_seed_claim(input, found, cluster);
@@ -201,7 +202,7 @@ fn check_missing_seed_claim(
     }
     let restore_help = lost_claims::rebind_help(input, std::slice::from_ref(&claim), "this PVC")
         .unwrap_or_else(|| "restore the PVC and bind it to its original volume".to_owned());
-    found.block(
+    found.block_with_fixes(
         &claim,
         Rule::StaleClaim,
         format!(
@@ -214,6 +215,7 @@ fn check_missing_seed_claim(
             "{restore_help}. Alternatively, delete all PVCs of the cluster if you do not need \
              their data (no other copy is known)"
         ),
+        lost_claims::rebind_calls(input, std::slice::from_ref(&claim)),
     );
 }
 

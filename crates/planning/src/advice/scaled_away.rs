@@ -1,0 +1,53 @@
+//! Advises on a database that is down because the stack omits members that it still expects.
+
+use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
+use tsinfra_model::names;
+use tsinfra_model::plan::fix::{StackChange, Subcommand};
+use tsinfra_model::plan::invocation::Invocation;
+
+use super::Advice;
+use crate::health::cluster::{is_stopped, outage};
+use crate::model::pool::PoolModel;
+use crate::survey::StackSurvey;
+
+/// A pool can shrink only through a running database, so its members must first start again.
+pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advice> {
+    let model = survey.model();
+    let down = model
+        .clusters
+        .iter()
+        .filter(|cluster| cluster.topology.is_none() && !is_stopped(survey, cluster.name));
+    for cluster in down {
+        for pool in &cluster.pools {
+            let Some(last) = last_stopped_member(survey, pool) else { continue };
+            let change = StackChange::SetNodes { pool: pool.address.clone(), nodes: last + 1 };
+            let why = format!(
+                "{}. {} was stopped outside tsinfra, and the database may still need it. You can \
+                 remove members only while the database runs. First {change} in [{}], and run:",
+                outage(survey, cluster)?,
+                names::pod(&pool.stateful_set, last).name,
+                pool.address
+            );
+            return Some(Advice::in_steps(
+                &survey.stack,
+                invocation,
+                why,
+                vec![change.into(), Subcommand::Apply.into()],
+            ));
+        }
+    }
+    None
+}
+
+/// Returns the highest ordinal beyond the declared size that has a member's data, but no pod.
+fn last_stopped_member(survey: &StackSurvey, pool: &PoolModel<'_>) -> Option<u32> {
+    let observed = &survey.observed;
+    let state = observed.inventory.as_ref()?;
+    let with_data = observed.claims_of(&pool.stateful_set).filter(|(key, claim)| {
+        claim.annotation(ANNOTATION_MEMBER).is_some()
+            && state.items.get(*key).is_some_and(|item| item.is_expected())
+    });
+    let last = with_data.filter_map(|(key, _)| names::ordinal(key)).max()?;
+    let has_pod = observed.objects.contains_key(&names::pod(&pool.stateful_set, last));
+    (last >= pool.replicas() && !has_pod).then_some(last)
+}
