@@ -341,6 +341,13 @@ impl Writer {
         snapshot
     }
 
+    /// The longest time without an acknowledged row in the current lap.
+    pub(crate) fn longest_gap(&self) -> Duration {
+        let mut stats = self.stats.lock().unwrap_or_else(PoisonError::into_inner);
+        stats.update_longest();
+        stats.longest
+    }
+
     pub(crate) fn written(&self) -> u64 {
         self.stats.lock().unwrap_or_else(PoisonError::into_inner).written
     }

@@ -1,6 +1,7 @@
 //! A test fixture for a database on real nodes: a stack file, the binary, nodes that can be powered off, and a client that writes
 //! continuously.
 
+mod audit;
 mod backups;
 mod consensus;
 mod days_left;
