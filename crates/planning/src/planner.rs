@@ -260,6 +260,13 @@ fn select(
     let selection = if is_full { &Selection::default() } else { *selection };
     let mut plan = selection.filter_plan(full_plan, parts);
     if !selection.is_all() {
+        let (unrelated, refusals): (Vec<_>, Vec<_>) = std::mem::take(&mut plan.refusals)
+            .into_iter()
+            .partition(|refusal| scope.is_about_other_tier(input, &plan, refusal));
+        plan.refusals = refusals;
+        if let Some(partial) = &mut plan.selection {
+            partial.refusals_left_out += unrelated.len();
+        }
         regions::partial::restrict_impacts(input, &mut plan, &moves);
         let is_selected =
             |key: &ObjectKey| plan.changes.contains_key(key) || selection.selects(key, parts);

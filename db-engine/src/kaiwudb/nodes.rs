@@ -77,21 +77,33 @@ pub(super) fn parse_nodes<'a>(
 }
 
 /// Returns the members by address, and the oldest version that a live node runs. If several nodes
-/// share an address, the newest is the member, and any replicas left on an older node are reported
-/// in `problems`.
+/// share an address, the live or else the newest one is the member. Replicas left on another node
+/// are reported in `problems`.
 pub(super) fn members(
     nodes: &[ListedNode<'_>],
     problems: &mut Vec<String>,
 ) -> (BTreeMap<String, TopologyMember>, String) {
     let mut members: BTreeMap<String, TopologyMember> = BTreeMap::new();
     let mut oldest: Option<&str> = None;
-    for node in nodes.iter().filter(|node| !node.is_decommissioned()) {
+    let mut ordered = Vec::from_iter(nodes);
+    ordered.sort_by_key(|node| (node.is_live, node.id));
+    for node in ordered {
+        let address = strip_port(node.endpoint).to_owned();
+        if node.is_decommissioned() {
+            // A dead, empty predecessor does not become the member again.
+            if members
+                .get(&address)
+                .is_some_and(|earlier| earlier.regions == 0 && earlier.id < node.id)
+            {
+                members.remove(&address);
+            }
+            continue;
+        }
         let release = node.release.trim_start_matches(['v', 'V']);
         let is_older = |other: &str| version_numbers(release) < version_numbers(other);
         if node.is_live && oldest.is_none_or(is_older) {
             oldest = Some(release);
         }
-        let address = strip_port(node.endpoint).to_owned();
         let earlier = members.insert(address.clone(), node.member());
         if let Some(earlier) = earlier.filter(|earlier| earlier.regions > 0) {
             problems.push(format!(

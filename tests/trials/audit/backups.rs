@@ -47,7 +47,7 @@ impl Site {
         restored["restore"] = json!({ "from": format!("backup.{name}") });
         // The stack file may have an unapplied change to one of its tiers.
         copy.document["storage"]["spare"] =
-            json!({ "kind": "csi", "provisioner": "sandbox.tsinfra.dev" });
+            json!({ "kind": "csi", "provisioner": "sandbox.tsinfra.dev", "reclaim": "delete" });
         for pool in restored["pool"].as_object_mut().unwrap().values_mut() {
             pool["storage"]["tier"] = json!("spare");
         }

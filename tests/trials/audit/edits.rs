@@ -98,7 +98,7 @@ fn table_with(dice: &mut Dice, document: &Value, place: &Place) -> Option<Value>
     Some(match (parent, name) {
         (".backup", "cluster") => with(json!(cluster)),
         (".cluster.restore", "from") => json!({ "from": format!("backup.{cluster}") }),
-        (".cluster.database", _) => with(value_for(dice, &place.key)),
+        (".cluster.database", _) if dice.one_in(2) => with(value_for(dice, &place.key)),
         (".cluster.iotdb", "settings") => with(json!({ "query_timeout_threshold": 90_000 })),
         (".cluster.tdengine", "settings") => with(json!({ "numOfCommitThreads": 6 })),
         (".cluster.kaiwudb", "settings") => {
@@ -116,7 +116,9 @@ fn table_with(dice: &mut Dice, document: &Value, place: &Place) -> Option<Value>
         (".cluster.pool.storage.wal" | ".cluster.pool.storage.logs", _) => {
             json!({ "tier": "kept", "size": "10Gi" })
         }
-        (".storage", "class" | "kind") => json!({ "kind": "csi", "class": "gp3" }),
+        (".storage", "class" | "kind") => {
+            json!({ "kind": "csi", "class": "gp3", "reclaim": "retain" })
+        }
         (".storage", "nodes" | "path" | "per_node" | "capacity") => {
             let path = format!("/mnt/{}/{{index}}", place.path[1]);
             json!({ "kind": "local", "nodes": { "kubernetes.io/os": "linux" }, "path": path, "per_node": 2, "capacity": "100Gi" })
@@ -141,6 +143,10 @@ fn set_key(dice: &mut Dice, document: &mut Value, place: &Place) -> String {
         && table[0] == "cluster"
     {
         *at(document, table) = json!({ "limits": { "cpu": "8", "memory": "16Gi" } });
+    }
+    // A backup needs a connection to each member.
+    if place.title == ".cluster.connect.url" {
+        document["backup"].as_object_mut().unwrap().remove(&place.path[1]);
     }
     if let Some(table) = table_with(dice, document, place) {
         let parent = &place.path[..place.path.len() - 1];

@@ -39,10 +39,15 @@ fn rounds(dice: &mut Dice, site: &mut Site) -> Audit {
         wiped.extend(failures::wiped_members(&before, &site.sandbox.snapshot()));
         has_lost_data |= failures::destroys_data(&before, &wiped);
         site.audit_tolerance()?;
-        let command = random_command(dice, site);
+        let mut command = random_command(dice, site);
         let is_apply = matches!(command, Command::Apply | Command::Target(_) | Command::Exclude(_));
         for _ in 0..if is_apply { dice.pick([0, 1, 1, 2, 3]) } else { dice.pick([0, 0, 0, 1]) } {
             site.log.push(edits::edit(dice, &mut site.document));
+        }
+        // An edit may have removed or repointed the backup.
+        if matches!(&command, Command::Backup(name) if site.document["backup"][name]["cluster"] != **name)
+        {
+            command = Command::Apply;
         }
         let mut run = site.run(&command, &[])?;
         let consents = run.consents();

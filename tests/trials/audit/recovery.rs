@@ -30,20 +30,20 @@ pub(super) struct Engineer<'a> {
     pub(super) versions: Vec<Value>,
 }
 
+impl Site {
+    pub(super) fn checkup(&self) -> Checkup {
+        let stack = &self.stack();
+        let request =
+            PlanRequest { stack, digest: "audited", operation: Operation::Apply, consents: &[] };
+        block_on(Checkup::run(&self.sandbox, &request, &Invocation::default())).unwrap()
+    }
+}
+
 impl Engineer<'_> {
     pub(super) fn recover(&mut self) -> Audit {
         let mut last = String::new();
         for _ in 0..ROUNDS_MAX {
-            let stack = &self.site.stack();
-            let request = PlanRequest {
-                stack,
-                digest: "audited",
-                operation: Operation::Apply,
-                consents: &[],
-            };
-            let Checkup { survey, plan, next, .. } =
-                block_on(Checkup::run(&self.site.sandbox, &request, &Invocation::default()))
-                    .unwrap();
+            let Checkup { survey, plan, next, .. } = self.site.checkup();
             let plan = plan.ok_or("status has no plan")?;
             // A backup that is missing or unverified does not make a cluster unhealthy.
             let next = next.filter(|next| {

@@ -2,9 +2,12 @@
 
 use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, ObjectKey};
+use tsinfra::plan::effect::Protection;
+use tsinfra::plan::fix::{Fix, StackChange};
 use tsinfra::sandbox::DatabaseFault;
 
 use super::failures::{WEEK, scale};
+use super::recovery::Engineer;
 use super::site::{Command, Run, Site};
 use super::stacks::{NAMESPACE, plain, pool};
 
@@ -27,6 +30,24 @@ impl Site {
         let run = self.attempt(command, &[]);
         assert!(run.is_success, "{}", self.report("the command failed"));
         run
+    }
+
+    fn lose_claim(&self, pod: &str) {
+        self.sandbox.modify_cluster(|world| {
+            world.delete(&ObjectKey::namespaced(
+                Kind::PersistentVolumeClaim,
+                NAMESPACE,
+                format!("data-{pod}"),
+            ));
+            world.delete(&ObjectKey::namespaced(Kind::Pod, NAMESPACE, pod));
+        });
+        self.pass(400);
+    }
+
+    #[track_caller]
+    fn follow_advice(&mut self) {
+        let result = Engineer { site: self, versions: Vec::new() }.recover();
+        result.unwrap_or_else(|finding| panic!("{}", self.report(&finding)));
     }
 
     fn scale(&self, set: &str, replicas: u32) {
@@ -81,4 +102,143 @@ fn estimate_of_a_tdengine_scale_out_has_real_sizes() {
     site.document["cluster"]["east"]["pool"]["data"]["scale_out"] = json!("migrate");
     let run = site.succeed(Command::Apply);
     assert!(run.applied[0].plan.follow_up.as_ref().unwrap().estimate.is_some());
+}
+
+#[test]
+fn more_replicas_need_space() {
+    let run = before_more_replicas("20Gi").attempt(Command::Apply, &[]);
+    assert!(!run.has_applied && run.refusals[0].reason.contains("GiB"), "{:?}", run.refusals);
+}
+
+#[test]
+fn weaker_durability_is_an_effect() {
+    for engine in ["iotdb", "tdengine"] {
+        let mut document = plain(engine, &["east"]);
+        document["cluster"]["east"]["durability"] = json!("sync");
+        if engine == "tdengine" {
+            document["cluster"]["east"]["database"]["fresh"]["replica"] = json!(3);
+        }
+        let mut site = Site::loaded(document);
+        site.document["cluster"]["east"]["durability"] = json!("async");
+        let plan = site.checkup().plan.unwrap();
+        assert!(
+            plan.steps.values().any(|step| step.effect.weakens == Some(Protection::Durability)),
+            "{engine}"
+        );
+        assert!(plan.notes.iter().any(|note| note.starts_with("Warning") && note.contains("before they are on disk")), "{:?}", plan.notes);
+    }
+}
+
+#[test]
+fn upgrade_of_retained_data_is_irreversible() {
+    let mut site = Site::loaded(plain("iotdb", &["east"]));
+    site.succeed(Command::Destroy("cluster.east".to_owned()));
+    site.document["cluster"]["east"]["version"] = json!("2.0.12");
+    assert!(site.checkup().plan.unwrap().impact().irreversible.is_some());
+}
+
+#[test]
+fn first_apply_of_a_tier_creates_the_namespace() {
+    assert!(
+        Site::new(plain("iotdb", &["east"]))
+            .succeed(Command::Target("storage.kept".to_owned()))
+            .has_applied
+    );
+}
+
+#[test]
+fn refused_tier_blocks_only_the_clusters_that_use_it() {
+    let mut site = Site::loaded(plain("tdengine", &["east"]));
+    let east = Command::Target("cluster.east".to_owned());
+    site.document["storage"]["temporary"]["provisioner"] = json!("other.example");
+    site.document["cluster"]["east"]["pool"]["data"]["nodes"] = json!(4);
+    site.succeed(east.clone());
+    site.document["cluster"]["east"]["pool"]["cold"] = pool("storage", 1, "temporary");
+    assert!(!site.attempt(east, &[]).has_applied);
+}
+
+#[test]
+fn retained_volumes_bring_back_a_majority() {
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        let mut site = Site::loaded(plain(engine, &["east", "west"]));
+        site.lose_claim("east-data-1");
+        site.lose_claim("east-data-2");
+        // This command stores the state, which must keep the evidence.
+        site.succeed(Command::Stop("cluster.west".to_owned()));
+        site.follow_advice();
+        assert!(site.log.iter().all(|line| !line.starts_with("$ Replace")), "{engine}");
+    }
+}
+
+#[test]
+fn orphaned_pods_are_no_scale_out() {
+    let mut document = plain("tdengine", &["east"]);
+    document["cluster"]["east"]["pool"]["data"]["scale_out"] = json!("split");
+    let mut site = Site::loaded(document);
+    site.sandbox.modify_cluster(|world| {
+        world.orphan(&ObjectKey::namespaced(Kind::StatefulSet, NAMESPACE, "east-data"))
+    });
+    site.pass(60);
+    site.succeed(Command::Apply);
+}
+
+#[test]
+fn undeclared_members_of_a_stopped_database_start_first() {
+    let mut document = plain("kaiwudb", &["east"]);
+    document["cluster"]["east"]["pool"]["data"]["nodes"] = json!(5);
+    let mut site = Site::loaded(document);
+    site.scale("east-data", 3);
+    site.document["cluster"]["east"]["pool"]["data"]["nodes"] = json!(3);
+    site.follow_advice();
+    assert_eq!(site.document["cluster"]["east"]["pool"]["data"]["nodes"], 5);
+}
+
+#[test]
+fn advice_names_the_database_with_one_replica() {
+    let mut document = plain("tdengine", &["east"]);
+    document["cluster"]["east"]["spread"] = json!("zone");
+    document["cluster"]["east"]["database"]["old"]["replica"] = json!(1);
+    let mut site = Site::loaded(document);
+    let next = site.checkup().next.unwrap();
+    assert!(
+        matches!(&next.fixes[0], Fix::Edit(StackChange::SetReplicas { database, .. }) if database == "old"),
+        "{next:?}"
+    );
+    site.follow_advice();
+}
+
+#[test]
+fn advice_names_the_failed_node_before_its_symptoms() {
+    let site = Site::loaded(plain("tdengine", &["east"]));
+    site.sandbox.modify_cluster(|world| {
+        let pod = |name| ObjectKey::namespaced(Kind::Pod, NAMESPACE, name);
+        let node = world.get(&pod("east-data-2")).unwrap()["spec"]["nodeName"].clone();
+        world.fail_node(node.as_str().unwrap(), WEEK);
+        world.crash(&pod("east-data-0"), WEEK);
+    });
+    site.pass(1800);
+    let next = site.checkup().next.unwrap();
+    assert!(next.why.contains("east-data-2") && next.why.contains("worker-"), "{next:?}");
+}
+
+#[test]
+fn seed_config_node_on_an_empty_volume_is_replaced_before_others_join_it() {
+    let mut document = plain("iotdb", &["east"]);
+    document["cluster"]["east"]["pool"]["config"] = pool("control", 3, "temporary");
+    let mut site = Site::loaded(document);
+    site.lose_claim("east-config-0");
+    let mut larger = site.copy();
+    larger.document["cluster"]["east"]["pool"]["data"]["nodes"] = json!(4);
+    assert!(!larger.attempt(Command::Apply, &[]).has_applied);
+    site.follow_advice();
+}
+
+#[test]
+fn kaiwudb_member_with_a_dead_predecessor_can_leave() {
+    let mut document = plain("kaiwudb", &["east"]);
+    document["cluster"]["east"]["pool"]["data"] = pool("mixed", 4, "temporary");
+    let mut site = Site::loaded(document);
+    site.lose_claim("east-data-3");
+    site.document["cluster"]["east"]["pool"]["data"]["nodes"] = json!(3);
+    site.follow_advice();
 }

@@ -66,7 +66,8 @@ pub(super) fn random_pool(
 ) -> Value {
     let mut tier = dice.pick(["kept", "temporary", "class", "local"]).to_owned();
     if tier == "class" {
-        document["storage"]["class"] = json!({ "kind": "csi", "class": "standard" });
+        document["storage"]["class"] =
+            json!({ "kind": "csi", "class": "standard", "reclaim": "retain" });
     } else if tier == "local" {
         tier = format!("local{}", names(&document["storage"]).len());
         let volume = |node| json!({ "node": format!("worker-{node}"), "path": format!("/mnt/{tier}/0"), "capacity": "100Gi" });
@@ -114,4 +115,13 @@ fn with_random_cluster(dice: &mut Dice, mut document: Value, name: &str, engine:
     }
     document["backup"][name]["before_risky_steps"] = json!(dice.one_in(3));
     document
+}
+
+#[test]
+fn random_stacks_have_every_role_and_volume_kind() {
+    let dice = &mut Dice::new(0);
+    let text: String = (0..60).map(|_| random(dice)["cluster"].to_string()).collect();
+    for word in ["control", "mixed", "storage", "compute", "kept", "temporary", "class", "local"] {
+        assert!(text.contains(&format!(":\"{word}")), "{word}");
+    }
 }

@@ -261,6 +261,7 @@ impl<'a> Member<'a> {
                 replicas: entry.regions,
                 runs_statements: topology.running(address).is_ok(),
             }),
+            MemberState::Unknown if self.has_lost_volumes() => Some(MemberCondition::VolumeLost),
             MemberState::Unknown => Some(MemberCondition::Unreachable { status }),
             MemberState::Leaving => {
                 let is_blocked = topology.blocked_removals.contains(address);

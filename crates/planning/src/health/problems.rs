@@ -151,6 +151,7 @@ fn member_problem(member: &MemberModel<'_>) -> Option<HealthProblem> {
         MemberCondition::Starting { why } => {
             Some(HealthProblem { is_transient: true, ..lasting(why) })
         }
+        MemberCondition::Failing { why } if member.failed_node().is_some() => Some(root_cause(why)),
         MemberCondition::Failing { why } => Some(lasting(why)),
         MemberCondition::NodeLost { why, .. } => Some(root_cause(why)),
         MemberCondition::Stopped | MemberCondition::ScaledAway => {

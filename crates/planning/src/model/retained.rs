@@ -23,6 +23,10 @@ impl RetainedVolume {
         for member in
             cluster.members().filter(|member| !member.is_healthy() && member.has_replaced_volumes())
         {
+            // An empty KaiwuDB member becomes ready only by joining as a new node, which then gets data.
+            if cluster.engine.info().rebalances_automatically && member.has_ready_pod() {
+                continue;
+            }
             for storage in &member.storage {
                 let released = observed.objects.volumes_for(&storage.key).filter(|(key, live)| {
                     may_hold_data(observed, &storage.key, live)

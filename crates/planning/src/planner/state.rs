@@ -306,7 +306,7 @@ fn awaits_replacement(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     let lost =
         owner.and_then(|(set, ordinal)| DeadMember::from_pod(input, names::pod(&set, ordinal)));
     lost.is_some_and(|lost| match lost.cluster.topology {
-        Some(_) => lost.has_new_volumes(input),
+        Some(_) => lost.needs_replacement(input),
         None => lost.member.has_replaced_volumes(),
     })
 }

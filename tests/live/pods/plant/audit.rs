@@ -28,20 +28,31 @@ impl PodFixture {
         let stack: serde_json::Value = toml::from_str(&self.stack).expect("TOML");
         for (key, pod) in self.client.objects(Kind::Pod).iter() {
             if pod.label("statefulset.kubernetes.io/pod-name").is_some() {
-                let mut conditions = pod.value["status"]["conditions"].as_array().into_iter().flatten();
-                let is_ready = !pod.is_terminating() && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True");
+                let mut conditions =
+                    pod.value["status"]["conditions"].as_array().into_iter().flatten();
+                let is_ready = !pod.is_terminating()
+                    && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True");
                 found.pods.insert(key.name.clone(), is_ready.then(|| pod.uid().to_owned()));
             }
         }
         for (key, set) in self.client.objects(Kind::StatefulSet).iter() {
-            found.generations.insert(key.name.clone(), set.value["metadata"]["generation"].as_u64().expect("a generation"));
-            let Some((cluster, pool)) = set.label(LABEL_CLUSTER).zip(set.label(LABEL_POOL)) else { continue };
+            found.generations.insert(
+                key.name.clone(),
+                set.value["metadata"]["generation"].as_u64().expect("a generation"),
+            );
+            let Some((cluster, pool)) = set.label(LABEL_CLUSTER).zip(set.label(LABEL_POOL)) else {
+                continue;
+            };
             let declared = &stack["cluster"][cluster]["pool"][pool]["nodes"];
-            if declared.is_number() && set.label(LABEL_STOPPED).is_none() && *declared != set.value["spec"]["replicas"] {
+            if declared.is_number()
+                && set.label(LABEL_STOPPED).is_none()
+                && *declared != set.value["spec"]["replicas"]
+            {
                 found.wrong_sizes.push(key.name.clone());
             }
         }
-        found.longest_gap = self.writer.as_ref().map_or(Duration::ZERO, |writer| writer.longest_gap());
+        found.longest_gap =
+            self.writer.as_ref().map_or(Duration::ZERO, |writer| writer.longest_gap());
         found
     }
 }
@@ -52,37 +63,57 @@ fn rows<'a>(text: &'a str, label: &'a str, next: &'a str) -> impl Iterator<Item 
     values.filter_map(|value| Some(value.rsplit("this plan alone:").next()?.trim()))
 }
 
-pub(super) fn false_statement(arguments: &[&str], run: &Run, before: &Evidence, after: &Evidence) -> Option<String> {
+pub(super) fn false_statement(
+    arguments: &[&str],
+    run: &Run,
+    before: &Evidence,
+    after: &Evidence,
+) -> Option<String> {
     let text = run.unwrapped();
     let is_replaced = |name: &&String| matches!((&before.pods[*name], after.pods.get(*name)), (Some(old), Some(Some(new))) if old != new);
     let restarted = Vec::from_iter(before.pods.keys().filter(is_replaced));
-    let announced: usize = rows(&text, "Restarts:", "Downtime:").filter_map(|value| value.split(' ').next()?.parse::<usize>().ok()).sum();
+    let announced: usize = rows(&text, "Restarts:", "Downtime:")
+        .filter_map(|value| value.split(' ').next()?.parse::<usize>().ok())
+        .sum();
     if restarted.len() > announced {
         return Some(format!("{announced} restarts were announced, but {restarted:?} restarted"));
     }
     let was_healthy = before.pods.values().all(Option::is_some);
-    let announces_gaps = rows(&text, "Downtime:", "Data moved:").any(|value| !value.starts_with("none"));
+    let announces_gaps =
+        rows(&text, "Downtime:", "Data moved:").any(|value| !value.starts_with("none"));
     if was_healthy && !announces_gaps && after.longest_gap > before.longest_gap + WRITE_GAP_MAX {
-        return Some(format!("no downtime was announced, but writes stopped for {:?}", after.longest_gap));
+        return Some(format!(
+            "no downtime was announced, but writes stopped for {:?}",
+            after.longest_gap
+        ));
     }
     // A follow-up plan can be empty or refused after an earlier plan has completed.
-    let denies_changes = ["No changes", "othing was changed", "Not applied"].iter().any(|words| text.contains(words)) && !text.contains("complete!");
+    let denies_changes = ["No changes", "othing was changed", "Not applied"]
+        .iter()
+        .any(|words| text.contains(words))
+        && !text.contains("complete!");
     if denies_changes && before.generations != after.generations {
         return Some("a StatefulSet has changed, although the output denies it".to_owned());
     }
     let is_fulfilled = match arguments {
         ["apply", "--auto-approve"] => after.wrong_sizes.is_empty(),
-        ["restart", "--auto-approve"] => before.pods.iter().all(|(name, uid)| after.pods.get(name) != Some(uid)),
+        ["restart", "--auto-approve"] => {
+            before.pods.iter().all(|(name, uid)| after.pods.get(name) != Some(uid))
+        }
         ["restart", member, ..] => after.pods.get(*member) != before.pods.get(*member),
         ["stop" | "destroy", "--auto-approve"] => after.pods.values().all(Option::is_none),
         _ => true,
     };
-    (run.code == Some(0) && !is_fulfilled).then(|| format!("exit code 0, but the request is not fulfilled: {after:?}"))
+    (run.code == Some(0) && !is_fulfilled)
+        .then(|| format!("exit code 0, but the request is not fulfilled: {after:?}"))
 }
 
 #[test]
 fn evidence_contradicts_false_statements() {
-    let with_pod = |uid: &str| Evidence { pods: [("db-0".to_owned(), Some(uid.to_owned()))].into(), ..Evidence::default() };
+    let with_pod = |uid: &str| Evidence {
+        pods: [("db-0".to_owned(), Some(uid.to_owned()))].into(),
+        ..Evidence::default()
+    };
     let is_false = |command: &str, text: &str, after: &Evidence| {
         let run = Run { code: Some(0), text: text.to_owned() };
         false_statement(&[command, "--auto-approve"], &run, &with_pod("a"), after).is_some()
@@ -97,5 +128,9 @@ fn evidence_contradicts_false_statements() {
         assert!(!is_false("apply", disruptive, &after), "{after:?}");
     }
     assert!(is_false("restart", disruptive, &with_pod("a")));
-    assert!(is_false("apply", disruptive, &Evidence { wrong_sizes: vec!["db".to_owned()], ..with_pod("a") }));
+    assert!(is_false(
+        "apply",
+        disruptive,
+        &Evidence { wrong_sizes: vec!["db".to_owned()], ..with_pod("a") }
+    ));
 }

@@ -25,11 +25,13 @@ impl PodFixture {
     pub(super) fn run_unblocking(&self, arguments: &[&str]) -> Run {
         let mut restarted = BTreeSet::new();
         loop {
-let before = self.evidence();
-let run = self.run_watching_leader(arguments);
-if let Some(finding) = super::audit::false_statement(arguments, &run, &before, &self.evidence()) {
-panic!("{arguments:?}: {finding}:\n{}", run.text);
-}
+            let before = self.evidence();
+            let run = self.run_watching_leader(arguments);
+            if let Some(finding) =
+                super::audit::false_statement(arguments, &run, &before, &self.evidence())
+            {
+                panic!("{arguments:?}: {finding}:\n{}", run.text);
+            }
             let sender = pod_in(&run, &format!("-n {} delete pod ", self.name));
             let Some(sender) = sender.filter(|it| restarted.insert(it.clone())) else { return run };
             print_uncaptured(&run.text);

@@ -7,6 +7,8 @@ use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
 use db_engine::engine::Topology;
 use db_engine::engine::database_option::ttl_ms;
+use db_engine::workload::ZONE_VARIABLE;
+use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::observed::replication::durability;
 use tsinfra_model::plan::effect::{
@@ -115,11 +117,17 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
     let is_filled = |member: &MemberModel<'_>| {
         member.pod.is_none() && (cluster.topology.is_some() || member.claims.is_empty())
     };
+    let knows_zone = |pod: PodView<'_>| {
+        pod.main_container().and_then(|main| main.variable(ZONE_VARIABLE)).is_some()
+    };
+    let changes_locality = |member: &MemberModel<'_>| {
+        member.pod.is_some_and(|pod| knows_zone(pod.as_pod()) != knows_zone(pool.template()))
+    };
     let has_data = cluster.topology.is_some()
         || cluster.members().any(|member| member.claim_with_member_id().is_some());
     if cluster.engine.info().rebalances_automatically
         && has_data
-        && pool.members.iter().any(is_filled)
+        && pool.members.iter().any(|member| is_filled(member) || changes_locality(member))
     {
         effect.moves = MovedData::UnknownAmount;
     }

@@ -64,6 +64,7 @@ impl<'a> DeadMember<'a> {
             Some(member) if is_ready && member.is_active() => {
                 return Ok(ReplacementStatus::Running);
             }
+            Some(_) if self.is_empty_seed(input) => {}
             // The member was removed, so the running pod is no longer part of the database.
             None if is_ready && (is_force_removed || had_joined && self.joins_automatically()) => {}
             // A joining pod becomes Ready before the database lists it.
@@ -74,10 +75,13 @@ impl<'a> DeadMember<'a> {
             _ => {}
         }
         // The pod runs outside the database cluster, so deleting its data loses nothing.
-        let is_unlisted = member.is_none() && is_ready && had_joined && self.joins_automatically();
+        let is_outside = match member {
+            Some(_) => self.is_empty_seed(input),
+            None => is_ready && (had_joined || is_force_removed) && self.joins_automatically(),
+        };
         // With new volumes, the old data is already gone, so the location of the volumes does not
         // matter.
-        if is_unlisted || has_new_volumes {
+        if is_outside || has_new_volumes {
             self.check_stateful_set()?;
         } else {
             self.check_replaceable(input)?;
@@ -144,6 +148,18 @@ impl<'a> DeadMember<'a> {
         self.cluster.engine.admit_member(&self.address).is_none()
             && !seed::can_rejoin_via_peer(input, self.pool.cluster, &self.address)
             || seed::empty_members_wait(input, self.pool)
+    }
+
+    /// True if the seed node has started on a new volume, and so has bootstrapped a second cluster.
+    /// Its replacement must discard that volume too.
+    fn is_empty_seed(&self, input: &PlanInput<'_>) -> bool {
+        self.member.has_lost_volumes()
+            && seed::can_rejoin_via_peer(input, self.pool.cluster, &self.address)
+    }
+
+    /// True if the member has lost its volumes, and cannot rejoin until it is replaced.
+    pub fn needs_replacement(&self, input: &PlanInput<'_>) -> bool {
+        self.has_new_volumes(input) || self.is_empty_seed(input)
     }
 
     /// Returns the member's bound PVCs, with the data PVC last. Unbound PVCs and new, unused

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use tsinfra_model::plan::Refusal;
+use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::selection::{Address, ObjectOwners, Selection};
+use tsinfra_model::plan::{Plan, Refusal};
 use tsinfra_model::stack::addresses::ResourceAddress;
 
 use super::parts;
@@ -40,6 +41,33 @@ impl<'a> PlanScope<'a> {
             .iter()
             .filter(|cluster| self.includes(cluster.address.name()))
             .collect()
+    }
+
+    /// True if the refusal is about a tier that a partial plan neither changes nor uses.
+    pub fn is_about_other_tier(
+        &self,
+        input: &PlanInput<'_>,
+        plan: &Plan,
+        refusal: &Refusal,
+    ) -> bool {
+        let tier = match refusal.address.parse() {
+            Ok(Address::ObjectOwner(ResourceAddress::Tier(name))) => Some(name),
+            Ok(Address::Object(key)) if key.kind == Kind::StorageClass => {
+                self.owners.get(&key).and_then(|owner| owner.tier.clone())
+            }
+            _ => None,
+        };
+        let Some(tier) = tier.filter(|_| !self.selection.targets.is_empty()) else { return false };
+        let mut objects =
+            self.owners.iter().filter(|(_, owner)| owner.tier.as_ref() == Some(&tier));
+        let is_changed = objects.any(|(key, _)| {
+            plan.changes.contains_key(key) || self.selection.selects(key, &self.owners)
+        });
+        let pools = self.clusters(input).into_iter().flat_map(|cluster| &cluster.pools);
+        let is_used = pools
+            .flat_map(|pool| pool.declared.tiers())
+            .any(|name| input.stack.tier_address(&name).name() == tier);
+        !is_changed && !is_used
     }
 
     /// False if the refusal is about a cluster that is not selected.

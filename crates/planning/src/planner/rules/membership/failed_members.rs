@@ -265,7 +265,7 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
             .iter()
             .filter_map(|member| DeadMember::from_pod(input, member.key.clone()));
         let needs_replacement = |lost: &DeadMember<'_>| {
-            lost.has_new_volumes(input) && !input.is_declared_lost(&lost.pod)
+            lost.needs_replacement(input) && !input.is_declared_lost(&lost.pod)
         };
         for lost in all.filter(needs_replacement) {
             let name = &lost.pod.name;

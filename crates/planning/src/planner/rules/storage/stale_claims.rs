@@ -1,6 +1,7 @@
 //! Detects PVCs left over from an earlier cluster or member, before a pod mounts them.
 
 use db_engine::cluster::Role;
+use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::{
     ANNOTATION_DATABASE, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK, ObjectKey,
 };
@@ -113,6 +114,9 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
             // The member was stopped without being decommissioned, and the database may need it in
             // order to respond.
             None if members::was_scaled_externally(pool) && is_own_or_new(claim) => {}
+            // Any member may hold the majority of a range. A decommissioned one that starts again
+            // stays decommissioned.
+            None if driver(pool.cluster.engine).info().rebalances_automatically && members::has_known_member_id(input, cluster, claim) => {}
             Some(false) => found.block_with_fixes(
                 key,
                 Rule::StaleClaim,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::VolumeContent;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::effect::Effect;
+use tsinfra_model::plan::effect::{Effect, Reversibility, WriteEffect};
 use tsinfra_model::plan::step::{Expect, Step, StepId, StepName, Until};
 
 use crate::planner::draft::{PlanDraft, delete_id};
@@ -122,8 +122,13 @@ fn delete_pod(
     let expects =
         (!live.pod_state().passes_probe()).then_some(not_ready).into_iter().chain([member_removed]);
     let title = format!("delete {pod} so that Kubernetes re-creates it");
-    let step =
-        Step { title, until, ..delete_step(&pod, live, Effect::HARMLESS, BECAUSE, after.clone()) };
+    // A ready pod runs outside the database, so its restart affects no client.
+    let effect = if live.pod_state().passes_probe() {
+        Effect::restart(WriteEffect::Continue, Reversibility::Reversible)
+    } else {
+        Effect::HARMLESS
+    };
+    let step = Step { title, until, ..delete_step(&pod, live, effect, BECAUSE, after.clone()) };
     let step =
         Step { expects: expects.collect(), timeout_seconds: STOP_TIMEOUT_SECONDS_MIN, ..step };
     plan.add_step(delete_id(&pod), step)
