@@ -45,10 +45,10 @@ fn migration(groups: usize) -> [f64; 2] {
     let stack = stacks::clusters(1, &[3], 0)
         .replace(
             "schema_replication = 1, data_replication = 1",
-            "schema_replication = 3, data_replication = 2",
+            "schema_replication = 3, data_replication = 2, settings.wal_buffer_size_in_byte = 1048576",
         )
         .replace("2.0.5", "2.0.12")
-        .replace("\"4Gi\"", "\"1024Gi\"");
+        .replace("\"4Gi\"", "\"32Gi\"");
     let site = Site::deploy(&stack);
     site.run(&format!("load --groups {groups} --size 1Mi"));
     let unchanged = site.fastest("plan");

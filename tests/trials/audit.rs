@@ -18,6 +18,12 @@ use tsinfra::rehearsal::soak::map_parallel;
 use crate::panics::catch_panic;
 use crate::seed::seed;
 
+/// Histories that have found a bug. A change to the generator changes what these numbers mean.
+const REGRESSIONS: [u64; 23] = [
+    721, 722, 774, 787, 817, 891, 976, 977, 1001, 1078, 1153, 1273, 1337, 1382, 1390, 1446, 1458,
+    1462, 1470, 1486, 1571, 1580, 1588,
+];
+
 fn audit(seeds: impl IntoIterator<Item = u64>) {
     let seeds = Vec::from_iter(seeds);
     let run = |seed: &u64| {
@@ -37,7 +43,7 @@ fn audit(seeds: impl IntoIterator<Item = u64>) {
 #[test]
 #[ignore = ".ci/run fast"]
 fn fixed_histories_have_no_false_statement() {
-    audit(0..60);
+    audit((0..60).chain(REGRESSIONS));
 }
 
 /// `TSINFRA_HISTORIES` is the number of histories. To repeat one, set it to 1, and `TSINFRA_SEED` to the history's number.

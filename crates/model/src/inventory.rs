@@ -113,7 +113,11 @@ impl InventoryItem {
 
     /// True if the PVC with this UID replaces one that was deleted outside tsinfra.
     pub fn is_recreated_as(&self, uid: &str) -> bool {
-        self.is_expected() && (self.recreated || self.uid != uid)
+        if self.recreated {
+            !self.is_deleting && !self.released
+        } else {
+            self.is_expected() && self.uid != uid
+        }
     }
 
     /// Returns the UID of the last PVC that held the member's data. States before format 1.16 may

@@ -37,7 +37,7 @@ use crate::planner::rules::membership::{
     capacity, down_members, failed_members, health, memory, region_memory, restarts, shape,
 };
 use crate::planner::rules::objects::{
-    admission, consent, job_images, omissions, renamed, warnings,
+    admission, consent, job_images, omissions, partial_plans, renamed, warnings,
 };
 use crate::planner::steps::ownership::{adopt, take_over};
 
@@ -233,6 +233,7 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) ->
     }
     plan.refusals.extend(restarts::refuse_rollout(input, &plan));
     plan.refusals.extend(restarts::refuse_skipped_member(input, &plan, scope));
+    plan.refusals.extend(partial_plans::check(input, &plan, scope).refusals);
     let mut plan = seal(input, plan);
     if plan.selection.is_none() {
         plan.is_state_outdated =

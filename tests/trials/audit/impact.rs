@@ -64,12 +64,14 @@ fn audit(impact: &Impact, all: &[Applied]) -> Audit {
             let has_lost_service = is_running(before, name)
                 && before.get(&service).is_some()
                 && after.get(&service).is_none();
-            if (activity.had_outage || has_lost_service) && !has_downtime {
+            if (activity.had_outage && is_running(before, name) || has_lost_service)
+                && !has_downtime
+            {
                 return Err(format!("omits an outage: {name}"));
             }
             let interrupts =
                 has_downtime || impact.interrupting_restarts + impact.interrupting_moves > 0;
-            if activity.had_write_gap && !interrupts {
+            if activity.had_write_gap && is_running(before, name) && !interrupts {
                 return Err(format!("omits a write gap: {name}"));
             }
             if activity.rows_lost > 0 && impact.irreversible.is_none() {

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tsinfra::advice;
-use tsinfra::k8s::object::{Kind, LABEL_STOPPED};
+use tsinfra::k8s::object::{Kind, LABEL_STOPPED, LABEL_ZONE};
 use tsinfra::plan::Refusal;
 use tsinfra::plan::fix::{Fix, KubectlCall, StackChange, Subcommand};
 use tsinfra::plan::invocation::Invocation;
 use tsinfra::plan::operation::Operation;
 use tsinfra::reconcile::checkup::Checkup;
 use tsinfra::rehearsal::soak::block_on;
+use tsinfra::sandbox::SimCluster;
 use tsinfra::stack::addresses::ResourceAddress;
 use tsinfra::survey::PlanRequest;
 
@@ -84,10 +85,12 @@ impl Engineer<'_> {
             if !census.groups.values().all(|group| group.accepts_writes) {
                 return Some(format!("{name} rejects writes"));
             }
+            // Plans warn that tsinfra cannot see IoTDB's lag through a `connect.url`.
+            let can_see_lag = self.site.document["cluster"][&name]["connect"].is_null();
             let mut replicas = census.groups.values().flat_map(|group| group.replicas.values());
-            if let Some(replica) =
-                replicas.find(|replica| !replica.is_complete || !is_ready(&world, &replica.pod))
-            {
+            if let Some(replica) = replicas.find(|replica| {
+                can_see_lag && !replica.is_complete || !is_ready(&world, &replica.pod)
+            }) {
                 return Some(format!("a replica is down or lacks rows: {replica:?}"));
             }
         }
@@ -102,6 +105,9 @@ impl Engineer<'_> {
                 Fix::Command(command) => self.run(&command_for(command)?, &consents, depth)?,
                 Fix::Kubectl(call) => self.kubectl(call)?,
                 Fix::Edit(change) => self.edit(change)?,
+                Fix::AddNode(zone) => {
+                    self.site.sandbox.modify_cluster(|world| add_node(world, zone))
+                }
                 Fix::Wait | Fix::RestoreVolumes => {}
             }
         }
@@ -118,7 +124,11 @@ impl Engineer<'_> {
             return Ok(());
         }
         let needed = run.consents();
-        if let Some(refusal) = run.refusals.iter().find(|refusal| !refusal.fixes.is_empty()) {
+        // Another command is refused for the same reasons, so the other fixes come first.
+        let with_fixes = run.refusals.iter().filter(|refusal| !refusal.fixes.is_empty());
+        if let Some(refusal) =
+            with_fixes.min_by_key(|refusal| matches!(refusal.fixes[0], Fix::Command(_)))
+        {
             self.follow(&refusal.fixes, depth + 1)
         } else if !needed.is_empty() {
             self.run(command, &[consents, &needed].concat(), depth + 1)
@@ -129,15 +139,15 @@ impl Engineer<'_> {
         }
     }
 
-    /// Reverts the smallest edit without which the command has fewer refusals.
+    /// Reverts the smallest edit that causes the first refusal.
     fn revert(&mut self, command: &Command, refusals: &[Refusal]) {
         for earlier in self.versions.iter().rev() {
             for candidate in reverts(&self.site.document, earlier) {
-                if self
-                    .site
-                    .refusals(command, &candidate)
-                    .is_some_and(|left| left.len() < refusals.len())
-                {
+                if self.site.refusals(command, &candidate).is_some_and(|left| {
+                    !left.iter().any(|other| {
+                        other.rule == refusals[0].rule && other.address == refusals[0].address
+                    })
+                }) {
                     self.site.log.push("an edit is reverted".to_owned());
                     self.site.document = candidate;
                     return;
@@ -167,6 +177,16 @@ impl Engineer<'_> {
         match change {
             StackChange::SetNodes { pool: ResourceAddress::Pool(cluster, pool), nodes } => {
                 document["cluster"][cluster]["pool"][pool]["nodes"] = json!(nodes);
+                // The validation asks for a local volume for each member.
+                let tier = document["cluster"][cluster]["pool"][pool]["storage"]["tier"]
+                    .as_str()
+                    .unwrap()
+                    .to_owned();
+                if stacks::parse(document).is_err()
+                    && document["storage"][&tier]["volumes"].is_array()
+                {
+                    return self.edit(&StackChange::AddVolumes(ResourceAddress::Tier(tier)));
+                }
             }
             StackChange::RestorePool(ResourceAddress::Pool(cluster, pool)) => {
                 let mut earlier =
@@ -191,6 +211,9 @@ impl Engineer<'_> {
             StackChange::SetReplicas { cluster, database, replicas } => {
                 document["cluster"][cluster.name()]["database"][database]["replica"] =
                     json!(replicas);
+            }
+            StackChange::MigrateOnScaleOut(ResourceAddress::Pool(cluster, pool)) => {
+                document["cluster"][cluster]["pool"][pool]["scale_out"] = json!("migrate");
             }
             StackChange::RemoveSpread(cluster) => {
                 document["cluster"][cluster.name()].as_object_mut().unwrap().remove("spread");
@@ -220,6 +243,11 @@ fn reverts(current: &Value, earlier: &Value) -> Vec<Value> {
         found.push(earlier.clone());
     }
     found
+}
+
+fn add_node(world: &mut SimCluster, zone: &str) {
+    let name = format!("spare-{}", world.keys_of(Kind::Node).len());
+    world.add_node(&name, &[(LABEL_ZONE.to_owned(), zone.to_owned())].into());
 }
 
 fn command_for(command: &Subcommand) -> Audit<Command> {

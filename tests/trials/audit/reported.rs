@@ -242,3 +242,45 @@ fn kaiwudb_member_with_a_dead_predecessor_can_leave() {
     site.document["cluster"]["east"]["pool"]["data"]["nodes"] = json!(3);
     site.follow_advice();
 }
+
+#[test]
+fn more_memory_reaches_a_database_that_does_not_respond() {
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        let mut site = Site::loaded(plain(engine, &["east"]));
+        site.sandbox.modify_cluster(|world| {
+            world.fail_database("mill/east", DatabaseFault::Unresponsive, WEEK)
+        });
+        site.pass(600);
+        site.document["cluster"]["east"]["pool"]["data"]["resources"]["memory"] = json!("8Gi");
+        let count = |site: &Site| {
+            let world = site.sandbox.snapshot();
+            world
+                .of_kind(Kind::Pod)
+                .filter(|(_, pod)| {
+                    pod["spec"]["containers"][0]["resources"]["limits"]["memory"] == "8Gi"
+                })
+                .count()
+        };
+        site.attempt(Command::Apply, &[]);
+        assert_eq!(count(&site), 0, "{engine}");
+        site.attempt(Command::Apply, &["cluster.east.degraded"]);
+        assert_eq!(count(&site), 3, "{}", site.report(engine));
+    }
+}
+
+#[test]
+fn refused_replacement_names_the_other_copies() {
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        let mut site = Site::loaded(plain(engine, &["east"]));
+        site.sandbox.modify_cluster(|world| {
+            world.crash(&ObjectKey::namespaced(Kind::Pod, NAMESPACE, "east-data-1"), WEEK)
+        });
+        site.pass(90);
+        let run = site.attempt(Command::Replace("east-data-1".to_owned()), &[]);
+        assert!(
+            run.refusals[0].help.contains("running peer, on east-data-0, east-data-2"),
+            "{engine}: {:?}",
+            run.refusals
+        );
+    }
+}

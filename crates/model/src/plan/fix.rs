@@ -19,6 +19,8 @@ pub enum Fix {
     Wait,
     /// Brings back lost volumes with the storage system's own means.
     RestoreVolumes,
+    /// Adds a Kubernetes node to this zone.
+    AddNode(String),
 }
 
 /// A tsinfra command. It is displayed with `STACK` in place of the stack file.
@@ -83,6 +85,7 @@ pub enum StackChange {
         replicas: u32,
     },
     RemoveSpread(ResourceAddress),
+    MigrateOnScaleOut(ResourceAddress),
 }
 
 impl Fix {
@@ -99,6 +102,7 @@ impl Fix {
             Self::Edit(change) => change.to_string(),
             Self::Consent(addresses) => consent_flags(addresses),
             Self::Wait => Subcommand::Status.to_string(),
+            Self::AddNode(zone) => format!("add a Kubernetes node in {zone}"),
             Self::RestoreVolumes => "restore the lost volumes".to_owned(),
         }
     }
@@ -201,6 +205,7 @@ impl fmt::Display for StackChange {
             Self::SetReplicas { cluster, database, replicas } => {
                 write!(f, "set `replica = {replicas}` in [{cluster}.database.{database}]")
             }
+            Self::MigrateOnScaleOut(pool) => write!(f, "set `scale_out = \"migrate\"` in [{pool}]"),
             Self::RemoveSpread(cluster) => write!(f, "remove `spread` from {cluster}"),
         }
     }

@@ -5,6 +5,8 @@ pub mod window;
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use db_engine::database_change::DatabaseCondition;
+
 use super::effect::{Protection, RestartEffect, StepEffect};
 use super::step::{Action, Step, StepId, Until};
 use super::{FieldChange, Plan};
@@ -187,7 +189,15 @@ pub fn required_effects(plan: &Plan, step: &Step) -> Option<BTreeSet<StepKind>> 
         | Action::Identify { .. } => false,
     };
     let mut effects = step.effects();
-    effects.remove(&StepEffect::InterruptsRequests);
+    // A lower replica count copies nothing, but interrupts writes as a move does.
+    if effects.remove(&StepEffect::InterruptsRequests)
+        && matches!(
+            step.until,
+            Until::Database { fact: DatabaseCondition::DatabaseReady { .. }, .. }
+        )
+    {
+        effects.insert(StepEffect::MovesData);
+    }
     effects.extend(removes_member.then_some(StepEffect::DeletesObject));
     effects.extend(
         (step.effect.restarts == RestartEffect::Later).then_some(StepEffect::RestartsMember),

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use db_engine::cluster::Role;
 use db_engine::engine::{Topology, host};
-use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::object::{FIELD_MANAGER, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{Cluster, Pool, Stack};
@@ -34,6 +34,14 @@ pub fn members(stack: &Stack, observed: &Observed) -> BTreeMap<ObjectKey, u32> {
                     size_from_claims(stack, observed, &set, listed)
                 }
                 (Some(live), Some(topology)) => size_to_finish_removal(&set, live, topology),
+                // The members that the stack keeps may be too few to bring the database back.
+                (Some(live), None)
+                    if pool.role != Role::Control
+                        && replicas(live) < pool.nodes
+                        && was_scaled_externally(live) =>
+                {
+                    size_from_claims(stack, observed, &set, None)
+                }
                 (Some(_), None) if pool.role == Role::Control => {
                     let is_fully_ready = is_fully_ready(stack, observed, cluster, pool);
                     if is_fully_ready { size_from_claims(stack, observed, &set, None) } else { 0 }
@@ -48,6 +56,11 @@ pub fn members(stack: &Stack, observed: &Observed) -> BTreeMap<ObjectKey, u32> {
         }
     }
     kept
+}
+
+/// True if a StatefulSet's replica count was last set outside tsinfra.
+pub fn was_scaled_externally(set: &LiveObject) -> bool {
+    !set.owned_by(FIELD_MANAGER).contains(".spec.replicas")
 }
 
 fn replicas(set: &LiveObject) -> u32 {

@@ -91,10 +91,12 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
                    for that transfer. Otherwise rebuild the stuck replicas with:";
         (fix.to_owned(), Subcommand::Repair.into())
     } else if are_peers_current {
-        (
-            format!("{check} If the replicas stay stuck, run:"),
-            Subcommand::Restart(name.to_owned()).into(),
-        )
+        let command = if cluster.declares(&first.address) {
+            Subcommand::Restart(name.to_owned()).into()
+        } else {
+            Fix::delete(&pod)
+        };
+        (format!("{check} If the replicas stay stuck, run:"), command)
     } else {
         let fix = format!(
             "{check} Warning: a restart can cause downtime, because another member's replicas \

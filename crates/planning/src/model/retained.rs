@@ -1,6 +1,7 @@
 //! Finds the released volumes that still hold the data of members whose PVCs were deleted.
 
 use tsinfra_model::diagnosis::member::may_hold_data;
+use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::Observed;
@@ -24,7 +25,9 @@ impl RetainedVolume {
             cluster.members().filter(|member| !member.is_healthy() && member.has_replaced_volumes())
         {
             // An empty KaiwuDB member becomes ready only by joining as a new node, which then gets data.
-            if cluster.engine.info().rebalances_automatically && member.has_ready_pod() {
+            let may_have_joined =
+                cluster.topology.is_some() || member.pod_state() != Some(PodState::Starting);
+            if cluster.engine.info().rebalances_automatically && may_have_joined {
                 continue;
             }
             for storage in &member.storage {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::cluster::Role;
 use db_engine::cluster::version_numbers;
 use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
 use tsinfra_model::inventory::{
@@ -113,12 +114,34 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             }
         }
     }
+    note_empty_compute_members(input, plan, &mut inventory);
     note_online_settings(input, plan, &mut inventory);
     store_database_ids(input, &mut inventory);
     for (key, item) in inventory.items.iter_mut().filter(|(key, _)| key.kind == Kind::Secret) {
         item.opens_repository |= input.stack.opens_repository(&key.name);
     }
     inventory
+}
+
+/// Marks the new PVCs of compute members that start together with a retained cluster. A destroy may
+/// have deleted their old volumes, while the database still expects those.
+fn note_empty_compute_members(input: &PlanInput<'_>, plan: &Plan, inventory: &mut Inventory) {
+    for pool in
+        input.model.pools().filter(|pool| pool.role == Role::Compute && pool.topology.is_none())
+    {
+        let is_retained = inventory
+            .clusters
+            .get(&pool.cluster.name)
+            .is_some_and(|state| !state.cluster_id.is_empty());
+        if !is_retained || !plan.steps.contains_key(&StepName::Create(&pool.stateful_set).into()) {
+            continue;
+        }
+        for storage in pool.members.iter().flat_map(|member| &member.storage) {
+            if storage.claim.is_none() {
+                inventory.items.entry(storage.key.clone()).or_default().recreated = true;
+            }
+        }
+    }
 }
 
 fn backup_records(input: &PlanInput<'_>, cluster: &str) -> BTreeMap<String, BackupRecord> {

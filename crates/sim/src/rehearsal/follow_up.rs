@@ -8,7 +8,7 @@ use std::time::Duration;
 use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::follow_up::{ChangeEstimate, FollowUp};
-use tsinfra_model::plan::step::StepId;
+use tsinfra_model::plan::step::{Action, StepId, Until};
 use tsinfra_model::world::World;
 use tsinfra_reconcile::reconcile::{
     FollowUpEstimator, ReconcileEnd, ReconcileRequest, Reconciler, RunLimits,
@@ -77,11 +77,25 @@ async fn simulate(
     };
     let (_, end) = Box::pin(reconciler.run(request)).await.ok()?;
     let later = Vec::from_iter(plans.take().into_iter().skip(1));
+    // The copy of a database that does not respond has no data, so its statements would look free.
+    let has_unknown_data = |cluster: &str| {
+        observed.stored_cluster_id(cluster).is_some() && observed.topology(cluster).is_none()
+    };
+    let mut statements = later
+        .iter()
+        .flat_map(|plan| plan.steps.values())
+        .filter(|step| matches!(step.action, Action::Execute { .. }));
+    if statements.any(|step| step.database().is_some_and(has_unknown_data)) {
+        return None;
+    }
     let has_last_plan =
         end == ReconcileEnd::Declined && later.last().is_some_and(|plan| plan.follow_up.is_none());
     (has_last_plan || end == ReconcileEnd::Complete).then_some(later)
 }
 
-fn writes(plan: &Plan) -> impl Iterator<Item = &StepId> {
-    plan.steps.iter().filter(|(_, step)| !step.is_passive()).map(|(id, _)| id)
+/// Returns each step that changes something, with the outcome if it is a move. The copy can
+/// choose a different replica of the same group to move.
+fn writes(plan: &Plan) -> impl Iterator<Item = (&StepId, Option<&Until>)> {
+    let active = plan.steps.iter().filter(|(_, step)| !step.is_passive());
+    active.map(|(id, step)| (id, step.moved_group().map(|_| &step.until)))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use db_engine::process::FollowerFault;
+use tsinfra_model::k8s::object::Labels;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 
 use super::cluster::{SimCluster, millis};
@@ -93,6 +94,10 @@ impl SimCluster {
         {
             database.hold_back_followers(&member.address, fault);
         }
+    }
+
+    pub fn add_node(&mut self, name: &str, labels: &Labels) {
+        nodes::add_node(self, name, labels);
     }
 
     /// Makes a node unreachable for `duration`, and stops its pods.

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tsinfra::k8s::object::Kind;
+use tsinfra::k8s::object::{Kind, ObjectKey};
 
 use super::PodFixture;
 use super::backups::SCHEMA;
@@ -192,4 +192,29 @@ impl PodFixture {
         assert_ne!(self.gaps(), Vec::<String>::new());
         peer.clone()
     }
+}
+
+/// Without its data, the first ConfigNode bootstraps a second cluster.
+#[test]
+#[ignore = ".ci/explore pods"]
+fn real_seed_config_node_recovers_from_an_empty_volume() {
+    let mut plant = PodFixture::enter("seed");
+    let spare = |number| {
+        format!(
+            "{{ node = \"worker-4\", path = \"/mnt/seed/spare{number}\", capacity = \"1Gi\" }},"
+        )
+    };
+    plant.apply("created");
+    plant
+        .edit("volumes = [", &format!("volumes = [{}{}", spare(1), spare(2)))
+        .apply("spare volumes");
+    plant.start_writing();
+    let claim = ObjectKey::namespaced(Kind::PersistentVolumeClaim, "seed", "data-db-config-0");
+    crate::kubernetes::delete(&plant.bed.kubeconfig, &claim);
+    plant.restart("db-config-0");
+    plant.wait_for_status("db-config-0 has a new, empty volume");
+    plant.fail("an apply is refused", &APPLY, "new, empty volume");
+    plant.run("replaced", &["replace", "db-config-0", "--auto-approve"]);
+    plant.apply("settings restored");
+    plant.assert_all_rows();
 }

@@ -6,7 +6,7 @@ use tsinfra_model::plan::ChangeOperation;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::members;
-use crate::planner::facts::membership::stage::ClusterStage;
+use crate::planner::facts::membership::stage::{ClusterStage, lacks_members};
 use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
@@ -48,7 +48,7 @@ fn work_of(input: &PlanInput<'_>, changes: &Changes, pool: &PoolModel<'_>) -> Po
     let set = &pool.stateful_set;
     match changes.get(set) {
         _ if members::shrinks(input, pool) => PoolWork::Shrink,
-        _ if members::has_stopped_members(pool) => PoolWork::Restore,
+        _ if lacks_members(pool) => PoolWork::Restore,
         _ if members::is_restart_requested(input, pool) => PoolWork::Update,
         None if members::is_rolled_out(input, pool) => PoolWork::Nothing,
         None => PoolWork::Resume,

@@ -15,3 +15,4 @@ pub mod takeover;
 pub mod warnings;
 pub mod pod_options;
 pub mod job_images;
+pub mod partial_plans;

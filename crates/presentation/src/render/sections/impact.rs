@@ -2,6 +2,7 @@
 //! HTML.
 
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::effect::Protection;
 use tsinfra_model::plan::follow_up::ChangeEstimate;
 use tsinfra_model::plan::impact::Impact;
 use tsinfra_model::wording::summarize_names;
@@ -26,8 +27,14 @@ pub(crate) fn text(plan: &Plan, paint: Paint) -> String {
     let is_risk = |row: &&ImpactRow| row.label != DURATION && !NO_IMPACT.contains(&&*row.value);
     let duration = rows.iter().find(|row| row.label == DURATION).map_or("", |row| &row.value);
     if !rows.iter().any(|row| is_risk(&row)) {
-        let line =
-            format!("{title}: no restarts, downtime, data moves or data loss; takes {duration}.");
+        let is_less_durable =
+            plan.steps.values().any(|step| step.effect.weakens == Some(Protection::Durability));
+        let risks = if is_less_durable {
+            "no restarts, downtime or data moves, but a later crash can cause data loss"
+        } else {
+            "no restarts, downtime, data moves or data loss"
+        };
+        let line = format!("{title}: {risks}; takes {duration}.");
         return paragraph(&line, "", "  ");
     }
     let lines = rows.iter().map(|row| {

@@ -32,8 +32,15 @@ fn other_holders<'a>(
     address: &str,
 ) -> Option<Vec<&'a str>> {
     let topology = cluster.topology?;
-    let map = topology.replicas.as_deref()?;
     let stuck = stuck_followers(input.observed, &cluster.database);
+    // KaiwuDB reports no placement. A range that is available without the member has other replicas.
+    if cluster.engine.info().rebalances_automatically {
+        let others = topology.members.keys().filter(|other| topology.running(other).is_ok());
+        let is_available =
+            topology.is_unreachable(address) && topology.leaderless.is_empty() && stuck.is_empty();
+        return is_available.then(|| others.map(|other| host(other)).collect());
+    }
+    let map = topology.replicas.as_deref()?;
     let mut peers = BTreeSet::new();
     for (index, id) in map.layout.groups().zip(&map.groups) {
         let mut holders = Vec::from_iter(

@@ -54,6 +54,7 @@ pub fn of_statement(
         }
         DatabaseCondition::ReplicasOn { .. }
         | DatabaseCondition::EmptyComputeNode { .. }
+        | DatabaseCondition::SplitSize { .. }
         | DatabaseCondition::Balanced { .. } => unknown_move,
         DatabaseCondition::DurabilitySet { database, is_sync: false }
             if topology.database_durability.get(database) == Some(&Durability::Sync) =>
@@ -73,7 +74,6 @@ pub fn of_statement(
         | DatabaseCondition::NoPlacementConstraint
         | DatabaseCondition::OptionsSet { .. }
         | DatabaseCondition::GroupCount { .. }
-        | DatabaseCondition::SplitSize { .. }
         | DatabaseCondition::SettingApplied { .. }
         | DatabaseCondition::PasswordSet => Effect::HARMLESS,
     };
@@ -90,6 +90,27 @@ pub fn of_restart(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>, address: &st
         cluster.topology.is_some_and(|topology| is_indispensable(cluster, pool, topology, address));
     let writes = if stops { WriteEffect::Stopped } else { WriteEffect::Interrupted };
     Effect::restart(writes, Reversibility::Reversible)
+}
+
+/// A database moves replicas when a restart tells a member its zone, or withdraws that information.
+pub fn moves_after_restart(pool: &PoolModel<'_>, pod: &LiveObject) -> MovedData {
+    let knows_zone = |pod: PodView<'_>| {
+        pod.main_container().and_then(|main| main.variable(ZONE_VARIABLE)).is_some()
+    };
+    if knows_zone(pod.as_pod()) == knows_zone(pool.template()) {
+        MovedData::None
+    } else {
+        MovedData::UnknownAmount
+    }
+}
+
+/// Returns the effect of starting members that were scaled away.
+pub fn of_returning_members(cluster: &ClusterModel<'_>) -> Effect {
+    if cluster.engine.info().rebalances_automatically {
+        Effect::data_move(cluster.declared.engine, MovedData::UnknownAmount)
+    } else {
+        Effect::HARMLESS
+    }
 }
 
 /// Returns the effect of removing a failed member, whose `replicas` the other members then rebuild.
@@ -113,21 +134,16 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
     if pool.members.iter().any(|member| member.pod.is_none()) {
         effect.reversibility = ReleaseChange::new(input, cluster, pool).of_new_pods();
     }
+    let has_pods =
+        cluster.topology.is_some() || cluster.members().any(|member| member.pod.is_some());
     // The database may have moved the replicas off a member that was down, and then moves them back.
-    let is_filled = |member: &MemberModel<'_>| {
-        member.pod.is_none() && (cluster.topology.is_some() || member.claims.is_empty())
-    };
-    let knows_zone = |pod: PodView<'_>| {
-        pod.main_container().and_then(|main| main.variable(ZONE_VARIABLE)).is_some()
-    };
-    let changes_locality = |member: &MemberModel<'_>| {
-        member.pod.is_some_and(|pod| knows_zone(pod.as_pod()) != knows_zone(pool.template()))
-    };
+    let is_filled =
+        |member: &MemberModel<'_>| member.pod.is_none() && (has_pods || member.claims.is_empty());
     let has_data = cluster.topology.is_some()
         || cluster.members().any(|member| member.claim_with_member_id().is_some());
     if cluster.engine.info().rebalances_automatically
         && has_data
-        && pool.members.iter().any(|member| is_filled(member) || changes_locality(member))
+        && pool.members.iter().any(is_filled)
     {
         effect.moves = MovedData::UnknownAmount;
     }

@@ -12,6 +12,7 @@ use tsinfra_model::plan::effect::Reversibility;
 use tsinfra_model::plan::impact::is_newer_image;
 use tsinfra_model::plan::upgrade::UpgradeProgress;
 use tsinfra_model::stack::Cluster;
+use tsinfra_model::stack::addresses::ResourceAddress;
 
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
@@ -85,7 +86,21 @@ pub fn upgrade_preparation(
 
 /// Returns whether all members of a cluster must restart at once.
 pub fn needs_full_restart(input: &PlanInput<'_>, cluster: &str) -> bool {
-    incompatible_versions(input, cluster).is_some() || is_down_after_expiry(input, cluster)
+    incompatible_versions(input, cluster).is_some()
+        || is_down_after_expiry(input, cluster)
+        || is_restart_forced(input, cluster)
+}
+
+/// Returns the `--consent` address for taking members down without the database's checks.
+pub fn degraded_consent(cluster: &ResourceAddress) -> String {
+    format!("{cluster}.degraded")
+}
+
+/// True if a database does not respond, and the user has confirmed that its members restart anyway.
+pub fn is_restart_forced(input: &PlanInput<'_>, cluster: &str) -> bool {
+    input.operation.converges()
+        && input.observed.topology(cluster).is_none()
+        && input.has_consent(degraded_consent(&input.stack.cluster_address(cluster)))
 }
 
 /// Returns the versions of the pods that an upgrade has not reached, if their image tags are

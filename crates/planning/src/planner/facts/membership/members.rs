@@ -7,13 +7,12 @@ use std::collections::BTreeSet;
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 use db_engine::engine::{Topology, TopologyMember, host};
-use tsinfra_model::k8s::object::{
-    ANNOTATION_DATABASE, ANNOTATION_MEMBER, FIELD_MANAGER, LABEL_DOMAIN, ObjectKey,
-};
+use tsinfra_model::k8s::object::{ANNOTATION_DATABASE, ANNOTATION_MEMBER, LABEL_DOMAIN, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::Cluster;
 
+use crate::desired::deferred;
 use crate::desired::{DesiredCluster, DesiredPool, members};
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
@@ -133,7 +132,7 @@ pub fn has_known_member_id(input: &PlanInput<'_>, cluster: &str, claim: &LiveObj
 /// Returns whether a StatefulSet's replica count was last set outside tsinfra. If so, members above
 /// that count were stopped without being decommissioned.
 pub fn was_scaled_externally(pool: &PoolModel<'_>) -> bool {
-    pool.live.is_some_and(|live| !live.owned_by(FIELD_MANAGER).contains(".spec.replicas"))
+    pool.live.is_some_and(deferred::was_scaled_externally)
 }
 
 /// Returns the configured maximum of region replicas per member of a pool, or `None` if the engine

@@ -32,8 +32,19 @@ impl ClusterStage {
     }
 }
 
+/// True if a pool's StatefulSet is missing or too small for members that the database has.
+pub fn lacks_members(pool: &PoolModel<'_>) -> bool {
+    if pool.topology.is_some() {
+        return members::has_stopped_members(pool);
+    }
+    let mut beyond =
+        pool.members.iter().filter(|member| i64::from(member.ordinal) >= pool.live_replicas());
+    members::was_scaled_externally(pool)
+        && beyond.any(|member| member.claim_with_member_id().is_some())
+}
+
 fn needs_restoring(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
-    if members::has_stopped_members(pool) || orphans::has_any(input, pool) {
+    if lacks_members(pool) || orphans::has_any(input, pool) {
         return true;
     }
     // Without a member list, only the PVCs show that a pool is not new.

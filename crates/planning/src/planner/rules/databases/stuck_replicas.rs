@@ -14,7 +14,7 @@ use super::replication::steps_of;
 use crate::model::cluster::ClusterModel;
 use crate::model::concerns;
 use crate::model::pool::PoolModel;
-use crate::planner::draft::PlanDraft;
+use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
@@ -27,11 +27,20 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
             continue;
         }
         let concern = concerns::of_replicas(cluster, input.observed);
-        let Some((concern, topology)) = concern.zip(cluster.topology) else { continue };
+        let Some((mut concern, topology)) = concern.zip(cluster.topology) else { continue };
         let stuck = stuck_followers(input.observed, &cluster.database);
         let mut steps = steps_of(input, draft, cluster).into_iter();
         let needed = steps
             .find_map(|(_, step)| stuck.iter().find(|follower| step.relies_on(follower, topology)));
+        // `restart` is refused while other changes are pending, and those wait for the replica.
+        let has_pending =
+            !input.operation.is_restart() || draft.steps.contains(&delete_id(&concern.object));
+        if needed.is_some()
+            && has_pending
+            && matches!(concern.command, Fix::Command(Subcommand::Restart(_)))
+        {
+            concern.command = Fix::delete(&concern.object);
+        }
         let help = concern.help(&input.basis.connection, &input.stack.namespace);
         if let Some(follower) = needed {
             let replica =
@@ -96,10 +105,21 @@ fn spare_member<'a>(
         .filter_map(|(pool, member)| Some((pool, member.address, member.entry?)))
         .filter(|(.., entry)| entry.regions_max.is_none_or(|max| entry.regions < max))
         .min_by_key(|(.., entry)| entry.regions);
-    spare.map(|(pool, address, _)| SpareMember { pool, address, holders }).ok_or_else(|| {
-        RefusalDraft::new(
-            format!("a replica on {} is stuck, and no other member can hold a copy while it is rebuilt", host(&follower.address)),
-            "increase `nodes` of a storage pool by 1, and run `tsinfra apply STACK`. Then repeat the repair. You can remove the new member afterwards",
-        ).with_fixes(cluster.storage_pools().take(1).flat_map(|pool| [Fix::Edit(StackChange::SetNodes { pool: pool.address.clone(), nodes: pool.replicas() + 1 }), Subcommand::Apply.into()]))
-    })
+    if let Some((pool, address, _)) = spare {
+        return Ok(SpareMember { pool, address, holders });
+    }
+    let reason = format!(
+        "a replica on {} is stuck, and no other member can hold a copy while it is rebuilt",
+        host(&follower.address)
+    );
+    let help = "increase `nodes` of a storage pool by 1, and run `tsinfra apply STACK`. Then repeat the repair. You can remove the new member afterwards";
+    let larger = cluster.storage_pools().next().map(|pool| {
+        let running = u32::try_from(pool.live_replicas()).unwrap_or(0);
+        Fix::Edit(StackChange::SetNodes {
+            pool: pool.address.clone(),
+            nodes: pool.replicas().max(running + 1),
+        })
+    });
+    Err(RefusalDraft::new(reason, help)
+        .with_fixes(larger.into_iter().chain([Subcommand::Apply.into()])))
 }

@@ -13,6 +13,7 @@ use tsinfra_model::wording::summarize_names;
 use crate::model::cluster::ClusterModel;
 use crate::planner::facts::membership::live_pools::LivePool;
 use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::retained_data::has_reserved_volume;
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::replacements::describe_outage;
@@ -121,7 +122,11 @@ pub fn check_start(input: &PlanInput<'_>, pool: &LivePool<'_>) -> Findings {
     let claims = pool.members.iter().flat_map(|member| names.claims(pool.key, member.ordinal));
     let is_missing = |claim: &ObjectKey| {
         names.template_of_claim(&pool.live.value, claim).is_some()
-            && input.observed.objects.get(claim).is_none_or(|live| live.is_terminating())
+            && input
+                .observed
+                .objects
+                .get(claim)
+                .map_or_else(|| !has_reserved_volume(input, claim), |live| live.is_terminating())
     };
     let missing: Vec<ObjectKey> = claims.filter(is_missing).collect();
     if missing.is_empty() {

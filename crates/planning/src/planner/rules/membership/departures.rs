@@ -74,6 +74,14 @@ pub fn refusal(
         }
         DepartureError::Engine(unsupported) => match stranded_help(input, shrinking) {
             Some(help) => RefusalDraft::new(unsupported.reason, help).with_fixes([keep_members]),
+            // Without a StatefulSet, nothing starts a missing pod.
+            None if shrinking.live.is_none() => {
+                let help = format!(
+                    "{}. To start missing members, {cancel_help} and apply",
+                    unsupported.help
+                );
+                RefusalDraft::new(unsupported.reason, help).with_fixes([cancel])
+            }
             None => unsupported.into(),
         },
         DepartureError::NeedsForce(pod, refused, forced) => {

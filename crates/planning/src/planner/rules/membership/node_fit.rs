@@ -3,7 +3,7 @@
 
 use tsinfra_model::k8s::scheduling::{NodeMismatch, zone_of_volume};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::fix::KubectlCall;
+use tsinfra_model::plan::fix::{Fix, KubectlCall};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Spread;
 
@@ -34,7 +34,14 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
             let (why, help) = explain(input, &layout, &layout.members[index]);
             let reason =
                 format!("{} could not start again after a restart. {why}", member.key.name);
-            found.block(set, Rule::Quorum, reason, help);
+            let placed = &layout.members[index];
+            let is_crowded = placed.volume_node().is_none()
+                && layout
+                    .nodes()
+                    .any(|node| placed.reaches(node) && layout.mismatch(node).is_none());
+            let zone = placed.volumes.iter().find_map(|volume| zone_of_volume(volume));
+            let fix = zone.filter(|_| is_crowded).map(|zone| Fix::AddNode(zone.to_string()));
+            found.block_with_fixes(set, Rule::Quorum, reason, help, fix);
             break;
         }
     }

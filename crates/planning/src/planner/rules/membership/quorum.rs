@@ -16,6 +16,7 @@ use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
+use crate::planner::facts::databases::versions::is_restart_forced;
 use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::stage::ClusterStage;
 use crate::planner::facts::membership::{members, orphans, quorum};
@@ -91,7 +92,9 @@ pub fn refuse_unsafe_restart(
     {
         return found;
     }
-    if ClusterStage::of(input, desired) == ClusterStage::Restore {
+    if ClusterStage::of(input, desired) == ClusterStage::Restore
+        || is_restart_forced(input, cluster)
+    {
         return found;
     }
     let mut down = quorum::not_ready(input, pool, live);

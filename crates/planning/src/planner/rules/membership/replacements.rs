@@ -46,9 +46,9 @@ pub fn refusal(
             "run `tsinfra apply STACK` to update the pod template, then replace the member",
         ),
         ReplacementError::VolumeSurvives => RefusalDraft::new(
-            "its volume is not tied to a node, so it survives a node failure",
+            "its volume is not tied to a Kubernetes node, so it survives a node failure",
             format!(
-                "if its node is Ready, run `tsinfra status STACK` to see what the pod is waiting \
+                "if its Kubernetes node is Ready, run `tsinfra status STACK` to see what the pod is waiting \
                  for. Otherwise, {FIX_RESCHEDULE}. Warning: deleting a PVC causes data loss of the \
                  rows that no other member has. {copy}. Only if the volume is permanently lost, check that \
                  `tsinfra status STACK` reports no lost quorum, and run `tsinfra backup STACK`. \
@@ -67,7 +67,11 @@ pub fn refusal(
             RefusalDraft::from(unsupported).with_fixes([larger])
         }
         ReplacementError::Engine(unsupported) => unsupported.into(),
-        ReplacementError::DataLoss(removal) => data_loss_refusal(&removal, None),
+        ReplacementError::DataLoss(removal) => {
+            let refusal = data_loss_refusal(&removal, None);
+            let copy = copies::describe(input, lost.cluster, &lost.address);
+            RefusalDraft { help: format!("{}. {copy}", refusal.help), ..refusal }
+        }
     }
 }
 

@@ -10,7 +10,9 @@ use tsinfra_model::wording::count;
 use crate::desired::{DesiredCluster, DesiredPool};
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::planner::facts::databases::versions::degraded_consent;
 use crate::planner::facts::membership::members;
+use crate::planner::findings::RefusalDraft;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 
@@ -144,7 +146,14 @@ pub fn defer_or_refuse(
     };
     let reason =
         format!("cannot determine a safe restart order while the database does not respond{why}");
-    let help = "restore access to the database, or revert the change in the stack";
-    found.block(&pool.stateful_set, Rule::Quorum, reason, help);
+    let consent = degraded_consent(&cluster.address);
+    let help = format!(
+        "restore access to the database, or revert the change in the stack. If the restart is the fix, confirm with --consent {consent}. The members then restart at once, which causes downtime"
+    );
+    found.refuse(
+        &pool.stateful_set,
+        Rule::Quorum,
+        RefusalDraft::new(reason, help).with_consents([consent]),
+    );
     found
 }

@@ -1,11 +1,12 @@
 //! Refuses changes to a cluster's identity, names, seed node, roles and fixed settings that no plan
 //! can perform.
 
+use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
 use db_engine::engine::{OutageCause, TopologyMember, host};
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKey};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::fix::Fix;
+use tsinfra_model::plan::fix::{Fix, StackChange};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{FieldChange, PlanPurpose};
 use tsinfra_model::wording::replica_count;
@@ -137,7 +138,10 @@ fn check_scale_out(found: &mut Findings, pool: &PoolModel<'_>) {
     if engine.check_scale_out(pool.declared.scale_out, &cluster.settings, None).is_err()
         || pool.members.iter().any(|member| member.pod.is_none() && member.entry.is_none())
     {
-        found.block(address, Rule::ScaleOut, unsupported.reason, unsupported.help);
+        let can_migrate =
+            engine.check_scale_out(ScaleOut::Migrate, &cluster.settings, pool.topology).is_ok();
+        let fix = can_migrate.then(|| StackChange::MigrateOnScaleOut(address.clone()));
+        found.block_with_fixes(address, Rule::ScaleOut, unsupported.reason, unsupported.help, fix);
     } else {
         found.note_for(
             [&pool.stateful_set],

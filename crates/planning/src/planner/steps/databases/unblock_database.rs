@@ -17,8 +17,10 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::model::replication::unrepaired;
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::databases::database;
-use crate::planner::facts::databases::versions::planned_upgrade;
+use crate::planner::facts::databases::versions::{
+    degraded_consent, is_restart_forced, planned_upgrade,
+};
+use crate::planner::facts::databases::{database, effects};
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::restart::handover;
@@ -81,6 +83,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
     let sets = cluster.sets();
     if plan.steps.all().len() == planned
         && topology.is_none()
+        && !is_restart_forced(input, cluster.name)
         && database::inventory_id(input, cluster.name).is_some()
         && input.observed.is_leader_hung(&cluster.database, sets)
         && let Some(pool) = cluster.seed_pool()
@@ -116,7 +119,14 @@ fn restore_members(
     let action = Action::Scale { object, uid, from, to };
     let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
     let until = waits::until_idle(cluster);
-    let step = Step::immediate(action, Effect::HARMLESS, title, *because, BTreeSet::new(), timeout);
+    let step = Step::immediate(
+        action,
+        effects::of_returning_members(cluster),
+        title,
+        *because,
+        BTreeSet::new(),
+        timeout,
+    );
     plan.add_step(StepName::Scale(&pool.stateful_set), Step { expects, until, ..step });
 }
 
@@ -155,7 +165,8 @@ fn restart_suspects(
         "The database of {address} does not respond, although most of its pods are ready. The \
          database can stop responding when a leader is elected while another member's DNS name \
          does not resolve. The leader then hangs until its process restarts. The next plan makes \
-         any other changes."
+         any other changes. If one of those changes is the fix, restart all changed members at once with \
+         --consent {}.", degraded_consent(address)
     ));
     let until = waits::until_idle(cluster);
     let title = format!("wait for the database of cluster `{}` to respond", address.name());

@@ -63,6 +63,9 @@ pub fn restart_all(
     }
     let because = if !is_whole_cluster {
         "the other members keep crashing, and get some of their settings from this pool"
+    } else if versions::is_restart_forced(input, cluster.name) {
+        plan.findings.use_consent(input, &versions::degraded_consent(&cluster.address));
+        "the database does not respond, so no order of restarts can be checked"
     } else if is_down_after_expiry(input, cluster.name) {
         "members with new certificates reject members with expired ones"
     } else {

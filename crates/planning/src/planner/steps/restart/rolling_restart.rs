@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use tsinfra_model::diagnosis::member::MemberCondition;
+use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::plan::effect::{Effect, WriteEffect};
@@ -149,6 +150,19 @@ impl<'a> RollingRestart<'a> {
             let once = "all StatefulSets have their members";
             return plan.findings.merge(rollout::defer_restarts(pool, ready.len(), once));
         }
+        // The repair of a stuck replica may need the new member.
+        let grows =
+            cluster.storage_pools().any(|pool| pool.live_replicas() < i64::from(pool.replicas()));
+        if grows
+            && !ready.is_empty()
+            && !stuck_followers(input.observed, &cluster.database).is_empty()
+        {
+            return plan.findings.merge(rollout::defer_restarts(
+                pool,
+                ready.len(),
+                "no replica is stuck",
+            ));
+        }
         let Some(topology) = cluster.topology else {
             if ready.is_empty() {
                 wait_rolled_out(plan, pool, pool.replicas(), NEW_TEMPLATE, before);
@@ -183,6 +197,7 @@ impl<'a> RollingRestart<'a> {
             before = handover::steps(input, plan, &member, before);
             let effect = Effect {
                 reversibility: release.of_restart(key, pod),
+                moves: effects::moves_after_restart(pool, pod),
                 ..effects::of_restart(cluster, pool, &address)
             };
             let mut step = restart_step(&member, effect, why, before);

@@ -1,0 +1,61 @@
+//! Refuses a selection that cannot be fulfilled without the pools that it omits.
+
+use db_engine::cluster::Role;
+use tsinfra_model::plan::fix::Subcommand;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::{Plan, PlanPurpose};
+
+use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
+use crate::planner::draft::delete_id;
+use crate::planner::facts::membership::retired_pools;
+use crate::planner::facts::objects::scope::PlanScope;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+
+pub fn check(input: &PlanInput<'_>, plan: &Plan, scope: &PlanScope<'_>) -> Findings {
+    let mut found = Findings::default();
+    if scope.selection.is_all() || plan.purpose != PlanPurpose::Apply || !plan.refusals.is_empty() {
+        return found;
+    }
+    for cluster in scope.clusters(input) {
+        let reason = if skips_control_members(plan, cluster) {
+            "the selection would upgrade other members before the control members"
+        } else if plan.steps.is_empty() && waits_for_other_pools(input, scope, cluster) {
+            "the selected pool can be removed only after the other pools are ready"
+        } else {
+            continue;
+        };
+        let command = Subcommand::ApplyTarget(cluster.address.to_string());
+        let help = format!("select the whole cluster with `{command}`");
+        found.block_with_fixes(&cluster.address, Rule::Unapplied, reason, help, [command]);
+    }
+    found
+}
+
+fn skips_control_members(plan: &Plan, cluster: &ClusterModel<'_>) -> bool {
+    let Some(upgrade) = plan.upgrades.iter().find(|upgrade| upgrade.cluster == cluster.name) else {
+        return false;
+    };
+    let behind = |is_control: bool| {
+        let pools =
+            cluster.pools.iter().filter(move |pool| (pool.role == Role::Control) == is_control);
+        pools
+            .flat_map(|pool| &pool.members)
+            .filter(|member| member.has_ready_pod() && upgrade.is_behind(&member.key.name))
+    };
+    let restarts = |member: &MemberModel<'_>| plan.steps.contains_key(&delete_id(&member.key));
+    behind(false).any(restarts) && !behind(true).all(restarts)
+}
+
+fn waits_for_other_pools(
+    input: &PlanInput<'_>,
+    scope: &PlanScope<'_>,
+    cluster: &ClusterModel<'_>,
+) -> bool {
+    let is_selected = |set| scope.selection.selects(set, &scope.owners);
+    let retired = retired_pools::pools(input, cluster);
+    retired.iter().any(|pool| is_selected(&pool.stateful_set))
+        && !cluster.sets().all(is_selected)
+        && retired_pools::is_deferred(input, cluster)
+}
