@@ -46,10 +46,7 @@ const CONSENTS: &[ConsentHelp] = &[
         &["destroy", "replace", "restore", "vacate"],
     ),
     only("backup.NAME.expire: apply `keep` although it is suspended", &["backup"]),
-    only(
-        "cluster.NAME.degraded: restart although the database does not respond",
-        &["plan", "apply", "restart"],
-    ),
+    apply("cluster.NAME.degraded: restart although the database does not respond", &[]),
     only("cluster.NAME.degraded: stop although the replicas cannot catch up", &["stop"]),
     apply("cluster.NAME.unclean-stop: move replicas after an unclean stop", MOVES),
     apply("cluster.NAME.same-node: place replicas on fewer nodes", MOVES),

@@ -45,7 +45,9 @@ pub fn force_remove_statement(
     }
     check_replicated(cluster)?;
     check_data_nodes_removable(cluster, topology)?;
-    if let Some(down) = other_data_node_down(topology, address) {
+    if member.regions > 0
+        && let Some(down) = other_data_node_down(topology, address)
+    {
         return Err(Unsupported::new(
             format!("{down} and may hold the only other replica of the failed member's data"),
             "recover the other member first, then plan again",

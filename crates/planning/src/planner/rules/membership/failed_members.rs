@@ -20,7 +20,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::dead_member::{
-    DeadMember, ReplacementStatus, is_skipped_by_scale_out, lost_members,
+    DeadMember, ReplacementStatus, is_skipped_by_scale_out, lost_members, member_being_replaced,
 };
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::differences::any_restarts_members;
@@ -277,7 +277,9 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
                 "run `tsinfra replace STACK {name}`. The pod then joins as a new member, and the \
                  lost replicas are re-created on the other members and stay there"
             );
-            if is_skipped_by_scale_out(input, &pool.stateful_set, lost.ordinal) {
+            // Members are replaced one at a time.
+            let is_next = member_being_replaced(input, lost.name).is_some();
+            if is_next || is_skipped_by_scale_out(input, &pool.stateful_set, lost.ordinal) {
                 found.note_remedy(
                     name,
                     MemberFix::Replace,

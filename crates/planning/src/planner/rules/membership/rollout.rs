@@ -132,6 +132,7 @@ pub fn defer_restarts(pool: &PoolModel<'_>, members: usize, once: &str) -> Findi
 /// Refuses to restart running members while the topology is unknown. Control members only wait for
 /// the next plan if the members that serve the topology are still starting.
 pub fn defer_or_refuse(
+    input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
     members: usize,
@@ -146,9 +147,13 @@ pub fn defer_or_refuse(
     };
     let reason =
         format!("cannot determine a safe restart order while the database does not respond{why}");
+    if input.operation.is_restart() {
+        let help = "restore access to the database. Run `tsinfra status STACK` for the cause";
+        return Findings::blocked(&pool.stateful_set, Rule::Quorum, reason, help);
+    }
     let consent = degraded_consent(&cluster.address);
     let help = format!(
-        "restore access to the database, or revert the change in the stack. If the restart is the fix, confirm with --consent {consent}. The members then restart at once, which causes downtime"
+        "restore access to the database, or revert the change in the stack. If the change is the fix, confirm with --consent {consent}. The members then restart at once, which causes downtime"
     );
     found.refuse(
         &pool.stateful_set,

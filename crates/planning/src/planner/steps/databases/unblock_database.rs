@@ -165,8 +165,9 @@ fn restart_suspects(
         "The database of {address} does not respond, although most of its pods are ready. The \
          database can stop responding when a leader is elected while another member's DNS name \
          does not resolve. The leader then hangs until its process restarts. The next plan makes \
-         any other changes. If one of those changes is the fix, restart all changed members at once with \
-         --consent {}.", degraded_consent(address)
+         any other changes. If one of those changes is the fix, apply it now with \
+         --consent {}.",
+        degraded_consent(address)
     ));
     let until = waits::until_idle(cluster);
     let title = format!("wait for the database of cluster `{}` to respond", address.name());

@@ -167,7 +167,7 @@ impl<'a> RollingRestart<'a> {
             if ready.is_empty() {
                 wait_rolled_out(plan, pool, pool.replicas(), NEW_TEMPLATE, before);
             } else {
-                plan.findings.merge(rollout::defer_or_refuse(cluster, pool, ready.len()));
+                plan.findings.merge(rollout::defer_or_refuse(input, cluster, pool, ready.len()));
             }
             return;
         };
