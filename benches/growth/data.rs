@@ -36,7 +36,7 @@ impl Site {
 
 fn backup(number: usize, cluster: usize) -> String {
     format!(
-        "[backup.b{number}]\ncluster = \"c{cluster}\"\nrepository = \"s3:https://s3.example/b{number}\"\nsecret = \"store\"\nschedule = \"0 2 * * *\"\ndrill = \"0 4 * * 0\"\n"
+        "[backup.b{number}]\ncluster = \"c{cluster}\"\nrepository = \"s3:https://s3.example/b{number}\"\nsecret = \"store\"\nschedule = \"*/5 * * * *\"\ndrill = \"0 4 * * 0\"\n"
     )
 }
 
@@ -61,13 +61,20 @@ fn backups(count: usize) -> f64 {
     Site::deploy(&(stacks::clusters(1, &[3], 0) + UNATTENDED + &backups)).fastest("plan")
 }
 
-/// Returns the cost of an unattended run that backs up every cluster, and of an idle one.
-fn unattended(clusters: usize) -> [f64; 2] {
+/// Returns the cost of an unattended run that backs up every cluster.
+fn unattended(clusters: usize) -> f64 {
     let backups: String = (0..clusters).map(|number| backup(number, number)).collect();
     let stack = stacks::clusters(clusters, &[3], 0) + UNATTENDED + &backups;
     let site =
         Site::deploy(&stack.replace("drill = \"0 4 * * 0\"\n", "").replace("\"drill\", ", ""));
-    [site.run("unattended"), site.fastest("unattended")]
+    let measure = |_| {
+        // The sandbox's clock advances, so the backups are due again.
+        site.run("sandbox fail repository");
+        site.run("sandbox recover");
+        site.run("unattended")
+    };
+    site.run("unattended");
+    (0..REPEATS).map(measure).fold(f64::INFINITY, f64::min)
 }
 
 pub(crate) fn print_table() {
@@ -85,6 +92,5 @@ pub(crate) fn print_table() {
     );
     print("`plan`: 100 and 1,000 backups with drills", backups(100), backups(1_000), 15);
     let [few, many] = [6, 60].map(unattended);
-    print("`unattended` with due backups: 6 and 60 clusters", few[0], many[0], 15);
-    print("Idle `unattended`: 6 and 60 clusters", few[1], many[1], 15);
+    print("`unattended` with due backups: 6 and 60 clusters", few, many, 15);
 }

@@ -1,7 +1,7 @@
 //! Builds RBAC rules from the permissions that each Kubernetes kind declares. `tsinfra rbac` prints
 //! the rules that a stack needs, and a test checks that docs/permissions.md lists them all.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
@@ -226,36 +226,54 @@ pub fn rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyR
 
 /// Returns the rules for the temporary stacks of scheduled drills.
 pub(super) fn drill_rules(stack: &Stack, namespaced: bool) -> Vec<PolicyRule> {
-    let drilled = stack.backups.values().filter(|backup| backup.drill.is_some());
-    let copies = drilled.flat_map(|backup| {
-        // The copy of a class with hand-made volumes is a local tier. Only the drill finds out.
-        let mut as_local = stack.clone();
-        for tier in as_local
-            .storage
-            .values_mut()
-            .filter(|tier| matches!(tier.kind, TierKind::CsiClass { .. }))
-        {
+    // Every copy clones the stack, so it gets one without the parts that grow with the backups.
+    let base = Stack { backups: BTreeMap::new(), clusters: BTreeMap::new(), ..stack.clone() };
+    // The copy of a class with hand-made volumes is a local tier. Only the drill finds out.
+    let mut as_local = base.clone();
+    for tier in as_local.storage.values_mut() {
+        if matches!(tier.kind, TierKind::CsiClass { .. }) {
             tier.kind = TierKind::Local(Vec::new());
         }
-        [stack, &as_local].map(|stack| {
-            scratch::stack(stack, backup, stack.clusters.get(&backup.cluster)?, BackupAt::Latest)
-                .ok()
-        })
-    });
-    let rules = copies.flatten().flat_map(|copy| {
-        let rules = own_rules(&copy, namespaced, AccessLevel::Full);
-        Vec::from_iter(rules.into_iter().flat_map(|rule| rule.limit_writes(&copy)))
-    });
-    let mut distinct: Vec<PolicyRule> = Vec::new();
-    for rule in rules {
-        if !distinct.iter().any(|kept| kept.covers(&rule)) {
-            distinct.push(PolicyRule {
-                why: vec!["run the temporary stack of a scheduled drill"],
-                ..rule
-            });
+    }
+    let mut variants = vec![base, as_local];
+    variants.dedup();
+    let mut rules = Vec::new();
+    for backup in stack.backups.values().filter(|backup| backup.drill.is_some()) {
+        let Some(cluster) = stack.clusters.get(&backup.cluster) else { continue };
+        for variant in &variants {
+            let Ok(copy) = scratch::stack(variant, backup, cluster, BackupAt::Latest) else {
+                continue;
+            };
+            let objects = objects_of_copy(&copy);
+            for mut rule in own_rules(&copy, namespaced, AccessLevel::Full) {
+                rule.why = vec!["run the temporary stack of a scheduled drill"];
+                rules.extend(rule.limit_writes(&objects));
+            }
         }
     }
-    distinct
+    distinct(rules)
+}
+
+/// Omits each rule that an earlier one covers.
+pub(super) fn distinct(rules: Vec<PolicyRule>) -> Vec<PolicyRule> {
+    let mut kept: Vec<PolicyRule> = Vec::new();
+    // Only a rule without names, or one that shares a name, can cover another.
+    let mut unnamed: Vec<usize> = Vec::new();
+    let mut by_name: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+    for rule in rules {
+        let named = rule.names.first().and_then(|name| by_name.get(name)).into_iter().flatten();
+        if unnamed.iter().chain(named).any(|index| kept[*index].covers(&rule)) {
+            continue;
+        }
+        if rule.names.is_empty() {
+            unnamed.push(kept.len());
+        }
+        for name in &rule.names {
+            by_name.entry(name.clone()).or_default().push(kept.len());
+        }
+        kept.push(rule);
+    }
+    kept
 }
 
 /// Returns the objects of a drill's copy whose names are known in advance.
@@ -313,10 +331,9 @@ impl PolicyRule {
 
     /// Limits the verbs that change or delete objects to the objects of a drill's copy, for the
     /// kinds whose names are known in advance.
-    fn limit_writes(self, copy: &Stack) -> Vec<Self> {
-        let own =
-            objects_of_copy(copy).into_iter().filter(|key| key.kind.plural() == self.resource);
-        let names: BTreeSet<String> = own.map(|key| key.name).collect();
+    fn limit_writes(self, objects: &BTreeSet<ObjectKey>) -> Vec<Self> {
+        let own = objects.iter().filter(|key| key.kind.plural() == self.resource);
+        let names: BTreeSet<String> = own.map(|key| key.name.clone()).collect();
         if names.is_empty() || !self.names.is_empty() {
             return vec![self];
         }

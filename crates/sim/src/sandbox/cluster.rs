@@ -250,7 +250,7 @@ impl SimCluster {
     /// Stores an object under a new `resourceVersion`.
     pub(super) fn replace(&mut self, key: &ObjectKey, mut object: LiveObject) {
         self.revision += 1;
-        self.idle_tracker.record_change(key.kind, self.revision);
+        self.idle_tracker.record_change(key.kind, &object.value, self.revision);
         let version = json!(self.revision.to_string());
         put(object.value_mut(), &["metadata", "resourceVersion"], version);
         self.objects.insert(key.clone(), Arc::new(object));
@@ -283,9 +283,9 @@ impl SimCluster {
     }
 
     pub(super) fn remove(&mut self, key: &ObjectKey) {
-        if self.objects.remove(key).is_some() {
+        if let Some(object) = self.objects.remove(key) {
             self.revision += 1;
-            self.idle_tracker.record_change(key.kind, self.revision);
+            self.idle_tracker.record_change(key.kind, &object.value, self.revision);
             if key.kind == Kind::Pod {
                 self.pods.remove(key);
             }

@@ -8,7 +8,7 @@ use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::k8s::rbac::RuleCondition;
 use tsinfra_model::stack::{Repair, Stack};
 
-use crate::desired::rbac::{AccessLevel, PolicyRule, drill_rules, is_met, own_rules};
+use crate::desired::rbac::{AccessLevel, PolicyRule, distinct, drill_rules, is_met, own_rules};
 
 const EXEC: &str = "pods/exec";
 
@@ -25,15 +25,12 @@ pub fn rules(stack: &Stack, namespaced: bool) -> Vec<PolicyRule> {
         });
     }
     all.extend(drill_rules(stack, namespaced));
-    let mut rules: Vec<PolicyRule> = Vec::new();
-    for mut rule in all {
+    for rule in &mut all {
         // The user may lack this optional permission, and then cannot grant it.
         rule.verbs.retain(|verb| (rule.resource, *verb) != ("pods", "patch"));
-        if !rule.verbs.is_empty() && !rules.iter().any(|kept| kept.covers(&rule)) {
-            rules.push(rule);
-        }
     }
-    rules
+    all.retain(|rule| !rule.verbs.is_empty());
+    distinct(all)
 }
 
 /// Every run reads the stack, and may take the lock and write the state, its heartbeat and Events.

@@ -1,6 +1,7 @@
 //! Tracks controllers that have no work, so that the simulation can skip them. A cache, not part of
 //! the simulation state.
 
+use serde_json::Value;
 use tsinfra_model::k8s::object::Kind;
 
 pub(crate) const CONTROLLER_COUNT: usize = 14;
@@ -10,6 +11,8 @@ pub(crate) const CONTROLLER_COUNT: usize = 14;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct IdleTracker {
     changed: [u64; Kind::ALL.len()],
+    /// The revision of the last change to a pod that no Job owns.
+    member_changed: u64,
     idle: [Option<u64>; CONTROLLER_COUNT],
     /// The revision at which all pods were last ready or finished, and none was terminating.
     pods_stable_at: Option<u64>,
@@ -26,7 +29,10 @@ pub(crate) struct IdleTracker {
 const QUIET_MS: u64 = 120_000;
 
 impl IdleTracker {
-    pub(crate) fn record_change(&mut self, kind: Kind, revision: u64) {
+    pub(crate) fn record_change(&mut self, kind: Kind, object: &Value, revision: u64) {
+        if kind == Kind::Pod && object["metadata"]["ownerReferences"][0]["kind"] != "Job" {
+            self.member_changed = revision;
+        }
         self.changed[kind as usize] = revision;
         if kind != Kind::Lease {
             self.quiet_since_ms = None;
@@ -100,6 +106,11 @@ impl IdleTracker {
     /// changed since.
     pub(crate) fn is_idle(&self, index: usize, reads: &[Kind]) -> bool {
         self.idle[index].is_some_and(|since| self.last_change(reads) <= since)
+    }
+
+    /// Like [`Self::is_idle`], for a controller that also reads all pods except those of Jobs.
+    pub(crate) fn is_idle_for_members(&self, index: usize, reads: &[Kind]) -> bool {
+        self.is_idle(index, reads) && self.idle[index] >= Some(self.member_changed)
     }
 }
 

@@ -65,11 +65,11 @@ const CONTROLLERS: [(WakeCondition, Controller); CONTROLLER_COUNT] = {
         Job, Namespace, Node, PersistentVolume as Volume, PersistentVolumeClaim as Claim, Pod,
         Service, StatefulSet, StorageClass,
     };
-    use WakeCondition::{Always, OnChange, OnChangeOrFault};
+    use WakeCondition::{Always, OnChange, OnChangeOrFault, OnMemberChange};
     [
         (OnChange(&Kind::ALL), empty_terminating_namespaces),
         (OnChange(&[StatefulSet, Job, Pod]), stateful_sets::collect_orphans),
-        (OnChange(&[Namespace, StatefulSet, Claim, Pod]), stateful_sets::run),
+        (OnMemberChange(&[Namespace, StatefulSet, Claim]), stateful_sets::run),
         // A Job's deadline depends on time.
         (Always, jobs::run),
         (OnChangeOrFault(&[Node, StorageClass, Volume, Claim, Pod]), scheduler::run),
@@ -79,8 +79,8 @@ const CONTROLLERS: [(WakeCondition, Controller); CONTROLLER_COUNT] = {
         (OnChangeOrFault(&[Volume, Claim]), volumes::reconcile_volumes),
         (OnChangeOrFault(&[StorageClass, Volume, Claim, Pod]), volumes::reconcile_claims),
         (OnChange(&[Service]), services::run),
-        (OnChange(&[Volume, Claim, Pod]), databases::drop_deleted_databases),
-        (OnChange(&[StatefulSet, Pod]), stateful_sets::update_status),
+        (OnMemberChange(&[Volume, Claim]), databases::drop_deleted_databases),
+        (OnMemberChange(&[StatefulSet]), stateful_sets::update_status),
         (OnChange(budgets::WATCHED), budgets::run),
     ]
 };
@@ -91,6 +91,8 @@ enum WakeCondition {
     /// The controller runs on every simulation step, because it depends on time.
     Always,
     OnChange(&'static [Kind]),
+    /// The controller also runs after a pod changes, unless a Job owns the pod.
+    OnMemberChange(&'static [Kind]),
     /// The controller runs after an object of these kinds changes, and also while a fault is
     /// active, because faults expire.
     OnChangeOrFault(&'static [Kind]),
@@ -111,6 +113,9 @@ pub(crate) fn tick(cluster: &mut SimCluster, ms: u64) {
     for (index, (wake_condition, run)) in CONTROLLERS.iter().enumerate() {
         let is_idle = match wake_condition {
             WakeCondition::Always => false,
+            WakeCondition::OnMemberChange(kinds) => {
+                cluster.idle_tracker.is_idle_for_members(index, kinds)
+            }
             WakeCondition::OnChangeOrFault(_) if has_faults => false,
             WakeCondition::OnChange(kinds) | WakeCondition::OnChangeOrFault(kinds) => {
                 cluster.idle_tracker.is_idle(index, kinds)
