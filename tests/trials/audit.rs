@@ -1,4 +1,5 @@
 //! Runs commands through the production `Reconciler`, and compares what tsinfra reports with the simulation's own record.
+#![expect(clippy::unwrap_used, reason = "a panic fails the history")]
 
 mod backups;
 mod dice;
@@ -19,9 +20,9 @@ use crate::panics::catch_panic;
 use crate::seed::seed;
 
 /// Histories that have found a bug. A change to the generator changes what these numbers mean.
-const REGRESSIONS: [u64; 23] = [
+const REGRESSIONS: &[u64] = &[
     721, 722, 774, 787, 817, 891, 976, 977, 1001, 1078, 1153, 1273, 1337, 1382, 1390, 1446, 1458,
-    1462, 1470, 1486, 1571, 1580, 1588,
+    1462, 1470, 1486, 1571, 1580, 1588, 2040, 2318, 2365, 2390, 2490, 2538,
 ];
 
 fn audit(seeds: impl IntoIterator<Item = u64>) {
@@ -43,7 +44,7 @@ fn audit(seeds: impl IntoIterator<Item = u64>) {
 #[test]
 #[ignore = ".ci/run fast"]
 fn fixed_histories_have_no_false_statement() {
-    audit((0..60).chain(REGRESSIONS));
+    audit((0..60).chain(REGRESSIONS.iter().copied()));
 }
 
 /// `TSINFRA_HISTORIES` is the number of histories. To repeat one, set it to 1, and `TSINFRA_SEED` to the history's number.

@@ -3,6 +3,7 @@
 use serde_json::json;
 use tsinfra::sandbox::SimCluster;
 
+use super::impact::is_ready;
 use super::site::{Audit, Command, Run, Site};
 use super::stacks::{self, NAMESPACE};
 
@@ -27,7 +28,19 @@ impl Site {
                 continue;
             };
             let mut replicas = before.replicas.values().chain(after.replicas.values());
-            let has_all = before.replicas.values().all(|replica| sources.contains(&replica.pod));
+            // The plan must name a member that is down, and warn that its rows can be missing.
+            let is_announced = |pod: &String| {
+                !is_ready(&applied.before, pod)
+                    && applied
+                        .plan
+                        .notes
+                        .iter()
+                        .any(|note| note.contains("is degraded") && note.contains(pod))
+            };
+            let has_all = before
+                .replicas
+                .values()
+                .all(|replica| sources.contains(&replica.pod) || is_announced(&replica.pod));
             if !has_all
                 && !replicas.any(|replica| replica.is_complete && sources.contains(&replica.pod))
             {

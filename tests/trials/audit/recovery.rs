@@ -160,7 +160,7 @@ impl Engineer<'_> {
         self.site.log.push(format!("$ kubectl {call:?}"));
         let sandbox = &self.site.sandbox;
         match call {
-            KubectlCall::Delete(key) => drop(sandbox.modify_cluster(|world| world.delete(key))),
+            KubectlCall::Delete(key) => sandbox.modify_cluster(|world| world.delete(key)),
             KubectlCall::Rebind(key) => {
                 let patch =
                     json!({ "spec": { "claimRef": { "uid": null, "resourceVersion": null } } });

@@ -21,9 +21,11 @@ impl RetainedVolume {
     /// Omits the members that work with their new volumes.
     pub fn find(observed: &Observed, cluster: &ClusterModel<'_>) -> Vec<Self> {
         let mut found = Vec::new();
-        for member in
-            cluster.members().filter(|member| !member.is_healthy() && member.has_replaced_volumes())
-        {
+        let ids = cluster.topology.zip(observed.stored_cluster_id(cluster.name));
+        let is_other_database = ids.is_some_and(|(topology, known)| topology.cluster_id != known);
+        for member in cluster.members().filter(|member| {
+            (!member.is_healthy() || is_other_database) && member.has_replaced_volumes()
+        }) {
             // An empty KaiwuDB member becomes ready only by joining as a new node, which then gets data.
             let may_have_joined =
                 cluster.topology.is_some() || member.pod_state() != Some(PodState::Starting);

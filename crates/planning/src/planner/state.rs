@@ -329,8 +329,10 @@ fn awaits_replacement(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     let lost =
         owner.and_then(|(set, ordinal)| DeadMember::from_pod(input, names::pod(&set, ordinal)));
     lost.is_some_and(|lost| match lost.cluster.topology {
-        Some(_) => lost.needs_replacement(input),
-        None => lost.member.has_replaced_volumes(),
+        Some(_) if !database::has_cluster_id_mismatch(input, lost.name) => {
+            lost.member.has_lost_volumes()
+        }
+        _ => lost.member.has_replaced_volumes(),
     })
 }
 

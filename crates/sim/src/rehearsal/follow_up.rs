@@ -46,7 +46,8 @@ async fn simulate(
     request: &ReconcileRequest<'_>,
     first: &Plan,
 ) -> Option<Vec<Plan>> {
-    if first.steps.len() > SIMULATED_STEPS_MAX {
+    // The copy knows too little about the members that a recovery brings back.
+    if first.steps.len() > SIMULATED_STEPS_MAX || !first.recovering.is_empty() {
         return None;
     }
     let stack = request.planning.stack;
