@@ -237,7 +237,7 @@ impl Simulated {
         self.inner().census()
     }
 
-    /// Like [`Self::census`], with the moves that KaiwuDB has made by itself since its last event.
+    /// Like [`Self::census`], with KaiwuDB's automatic moves since its last event.
     pub fn census_at(&self, now_ms: u64) -> Census {
         let Self::Kaiwudb(sim) = self else { return self.census() };
         sim.census_at(now_ms)

@@ -127,8 +127,8 @@ pub struct Plan {
     /// `NAME` of `[backup.NAME]`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub expiring_backups: BTreeMap<String, BTreeSet<String>>,
-    /// The fixes for members that will not recover automatically, by pod name. Plan files keep only
-    /// the text of these fixes.
+    /// The fixes for members that will not recover automatically, by pod name. Plan files keep
+    /// only the text of these fixes.
     #[serde(skip)]
     pub remedies: BTreeMap<String, Remedy>,
     /// The pod names of members that are down, and that no step restores or waits for.
@@ -241,8 +241,8 @@ pub struct Refusal {
     /// The addresses to pass to `--consent`, if the user can override the refusal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consents: Vec<String>,
-    /// The steps of the fix that `help` recommends, in order. Empty if the user must revert a change
-    /// or make a decision. Plan files keep only the text.
+    /// The steps of the fix that `help` recommends, in order. Empty if the user must revert a
+    /// change or make a decision. Plan files keep only the text.
     #[serde(skip)]
     pub fixes: Vec<Fix>,
 }

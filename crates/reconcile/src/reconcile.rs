@@ -249,8 +249,8 @@ impl Reconciler<'_> {
         Ok((plan, ReconcileEnd::Complete))
     }
 
-    /// Gets approval for one plan of a request, and applies it. Plans again only if the plan becomes
-    /// stale.
+    /// Gets approval for one plan of a request, and applies it. Plans again only if the plan
+    /// becomes stale.
     async fn apply_plan(&self, request: &ReconcileRequest<'_>, plan: &Plan) -> ReconcileEnd {
         let operation = &request.planning.operation;
         // A backup that has become stale starts over, which is the decision of its caller.

@@ -24,7 +24,7 @@ const ROUNDS_MAX: usize = 14;
 /// How often the fix for one refusal may lead to another refusal.
 const DEPTH_MAX: usize = 3;
 
-/// A user who does what tsinfra prints, and nothing else.
+/// A simulated user that follows only the printed advice.
 pub(super) struct Engineer<'a> {
     pub(super) site: &'a mut Site,
     /// The earlier versions of the stack file, oldest first.

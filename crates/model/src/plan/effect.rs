@@ -153,7 +153,7 @@ impl Effect {
         }
     }
 
-    /// True if a person who has approved `approved` has accepted every kind of harm in this effect.
+    /// True if `approved` includes every kind of harm in this effect.
     /// The amounts may differ, because clients keep writing.
     pub fn is_within(self, approved: Self) -> bool {
         self.restarts <= approved.restarts

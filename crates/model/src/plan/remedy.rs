@@ -32,7 +32,8 @@ impl MemberFix {
         }
     }
 
-    /// Returns the steps for the member with this pod name, or `None` if no single command is enough.
+    /// Returns the steps for the member with this pod name, or `None` if no single command is
+    /// enough.
     pub fn steps(&self, member: &str) -> Option<Vec<Fix>> {
         match self {
             Self::Replace => Some(vec![Subcommand::Replace(member.to_owned()).into()]),

@@ -252,7 +252,8 @@ impl Selection {
         (self.targets.is_empty() || named(&self.targets)) && !named(&self.excludes)
     }
 
-    /// Returns the current names of the clusters of which the selection includes a pool or a member.
+    /// Returns the current names of the clusters of which the selection includes a pool or a
+    /// member.
     pub fn clusters<'a>(&self, owners: &'a ObjectOwners) -> BTreeSet<&'a str> {
         let members = owners.iter().filter(|(key, _)| {
             matches!(key.kind, Kind::StatefulSet | Kind::Pod | Kind::PersistentVolumeClaim)

@@ -70,8 +70,8 @@ pub struct Step {
     #[serde(rename = "limit_seconds")]
     pub timeout_seconds: u64,
     pub effect: Effect,
-    /// The kind of repair that the step belongs to, if it repairs the stack as it was last applied.
-    /// Every other step counts as a change.
+    /// The kind of repair that the step belongs to, if it repairs the stack as it was last
+    /// applied. Every other step counts as a change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repair: Option<Repair>,
     /// The seconds for which the step is known to wait for pods that Kubernetes has to kill.
@@ -116,8 +116,8 @@ impl Step {
         step
     }
 
-    /// Returns the original name of the cluster whose database the step uses or waits for. Any other
-    /// step belongs to the cluster of its object, or else to the stack.
+    /// Returns the original name of the cluster whose database the step uses or waits for. Any
+    /// other step belongs to the cluster of its object, or else to the stack.
     pub fn database(&self) -> Option<&str> {
         match (&self.action, &self.until) {
             (Action::Backup(action), _) => Some(&action.database.cluster),

@@ -75,17 +75,23 @@ pub(super) fn next(
         } else if deployment.is_colocated(&impact) {
             let why = format!(
                 "{problem} Replicas or voters share a {domain}, and no apply can separate them \
-                 now. Make sure that the members run in at least three {domain}s, or {give_up}. Then check the plan's warnings:"
+                 now. Make sure that the members run in at least three {domain}s, or {give_up}. \
+                 Then check the plan's warnings:"
             );
             after_edits(why, vec![give_up], Subcommand::Plan)
         } else {
             let edits = more_replicas(survey, name, &impact);
             if edits.is_empty() {
-                let why = format!("{problem} Without one {domain}, {}. {}, or {give_up}. Then run:", impact.summary(deployment.terms), redundancy_fix(&deployment, &impact));
+                let why = format!(
+                    "{problem} Without one {domain}, {}. {}, or {give_up}. Then run:",
+                    impact.summary(deployment.terms),
+                    redundancy_fix(&deployment, &impact)
+                );
                 return Some(after_edits(why, vec![give_up], Subcommand::Apply));
             }
             let texts = Vec::from_iter(edits.iter().map(ToString::to_string)).join(", and ");
-            let why = format!("{problem} To replicate the databases that would stop, {texts}. Then run:");
+            let why =
+                format!("{problem} To replicate the databases that would stop, {texts}. Then run:");
             after_edits(why, edits, Subcommand::Apply)
         })
     })

@@ -26,7 +26,8 @@ impl RetainedVolume {
         for member in cluster.members().filter(|member| {
             (!member.is_healthy() || is_other_database) && member.has_replaced_volumes()
         }) {
-            // An empty KaiwuDB member becomes ready only by joining as a new node, which then gets data.
+            // An empty KaiwuDB member becomes ready only by joining as a new node, which then gets
+            // data.
             let may_have_joined =
                 cluster.topology.is_some() || member.pod_state() != Some(PodState::Starting);
             if cluster.engine.info().rebalances_automatically && may_have_joined {
@@ -68,8 +69,9 @@ impl RetainedVolume {
         let namespace = self.pod.namespace.as_deref().unwrap_or_default();
         let [rebind, claim, pod] = self.fixes().map(|fix| fix.render(connection, namespace));
         format!(
-            "The released {} still holds the data of {}. To start the member on that volume again, \
-             run `{rebind}`. Then delete its new PVC and its pod: `{claim} --wait=false` and `{pod}`.",
+            "The released {} still holds the data of {}. To start the member on that volume \
+             again, run `{rebind}`. Then delete its new PVC and its pod: `{claim} --wait=false` \
+             and `{pod}`.",
             self.volume, self.pod.name
         )
     }

@@ -17,8 +17,8 @@ use tsinfra_planning::survey::{self, PlanError};
 use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler};
 
 impl Reconciler<'_> {
-    /// Applies the moves that a completed restart has made necessary. Returns the last plan that ran,
-    /// and its end.
+    /// Applies the moves that a completed restart has made necessary. Returns the last plan that
+    /// ran, and its end.
     pub(super) async fn empty_compute_members(
         &self,
         request: &ReconcileRequest<'_>,

@@ -292,7 +292,8 @@ impl DrillRun<'_> {
         self.reconciler.read_repository(&original, request, &on_event).await
     }
 
-    /// Records that the drill of the backup `id` has failed, if that is evidence against the backup.
+    /// Records that the drill of the backup `id` has failed, if that is evidence against the
+    /// backup.
     async fn fail(self, end: ReconcileEnd, id: Option<String>) -> ReconcileEnd {
         let (world, backup) = (self.reconciler.world, self.drill.backup);
         if !discredits_backup(&end) {

@@ -53,8 +53,8 @@ pub enum NotifyError {
 #[derive(Clone, Copy)]
 pub struct UnattendedRun<'a> {
     /// Runs the plans. Its holder must start with
-    /// [`UNATTENDED_HOLDER`](tsinfra_model::lock::UNATTENDED_HOLDER), and its approver and limits are not
-    /// used.
+    /// [`UNATTENDED_HOLDER`](tsinfra_model::lock::UNATTENDED_HOLDER), and its approver and limits
+    /// are not used.
     pub reconciler: Reconciler<'a>,
     pub namespace: &'a str,
     pub stack: &'a str,

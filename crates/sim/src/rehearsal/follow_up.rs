@@ -16,7 +16,8 @@ use tsinfra_reconcile::reconcile::{
 
 use crate::rehearsal::forecast;
 
-/// The most steps that an estimate runs. Each step reads the whole database, so their cost is quadratic.
+/// The most steps that an estimate runs. Each step reads the whole database, so their cost is
+/// quadratic.
 const SIMULATED_STEPS_MAX: usize = 200;
 
 pub struct SimulatedFollowUps;

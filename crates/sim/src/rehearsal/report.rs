@@ -190,8 +190,8 @@ impl RehearsalText<'_> {
         });
         if unfinished > 0 {
             self.paragraph(&format!(
-                "{unfinished} of these trials were not checked to their end. Their fix is to declare \
-                 the removed pool again, which requires your previous stack file."
+                "{unfinished} of these trials were not checked to their end. Their fix is to \
+                 declare the removed pool again, which requires your previous stack file."
             ));
         }
         if fixed > 0 {

@@ -1,5 +1,5 @@
-//! The simulation's own record of what has happened to each database cluster. Audits compare it with
-//! what tsinfra has reported, so it uses neither the diagnosis nor the plan.
+//! The simulation's own record of what has happened to each database cluster. Audits compare it
+//! with what tsinfra has reported, so it uses neither the diagnosis nor the plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -66,11 +66,12 @@ pub struct SimCluster {
     /// The Nodes that the user has deleted, with their labels. No stack brings them back.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deleted_nodes: BTreeMap<String, Labels>,
-    /// In a copy of a real cluster: the real name of each pod template's revision, by its simulated name.
+    /// In a copy of a real cluster: the real name of each pod template's revision, by its
+    /// simulated name.
     #[serde(skip)]
     pub(super) observed_revisions: BTreeMap<String, String>,
-    /// A cache that records which simulated controllers have no work, so that a simulation step can
-    /// skip them.
+    /// A cache that records which simulated controllers have no work, so that a simulation step
+    /// can skip them.
     #[serde(skip)]
     pub(super) idle_tracker: IdleTracker,
     /// See [`Self::take_activity`].

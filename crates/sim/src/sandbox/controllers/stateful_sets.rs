@@ -45,8 +45,8 @@ fn template_revision(cluster: &SimCluster, key: &ObjectKey, stateful_set: &Value
     cluster.observed_revisions.get(&name).cloned().unwrap_or(name)
 }
 
-/// Keeps the revision names of copied StatefulSets. Kubernetes hashes a template differently, so any
-/// change to such a StatefulSet would otherwise make its pods look outdated.
+/// Keeps the revision names of copied StatefulSets. Kubernetes hashes a template differently, so
+/// any change to such a StatefulSet would otherwise make its pods look outdated.
 pub(crate) fn keep_observed_revisions(cluster: &mut SimCluster) {
     let names = cluster
         .of_kind(Kind::StatefulSet)

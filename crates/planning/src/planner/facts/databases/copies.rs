@@ -10,7 +10,8 @@ use crate::model::cluster::ClusterModel;
 use crate::model::upgrade::backups;
 use crate::planner::input::PlanInput;
 
-/// Names the other copy of the data on the member at `address`, as a sentence without its full stop.
+/// Names the other copy of the data on the member at `address`, as a sentence without its full
+/// stop.
 pub fn describe(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, address: &str) -> String {
     if let Some(peers) = other_holders(input, cluster, address) {
         return format!("Each of its replicas has a running peer, on {}", summarize_names(&peers));
@@ -33,7 +34,8 @@ fn other_holders<'a>(
 ) -> Option<Vec<&'a str>> {
     let topology = cluster.topology?;
     let stuck = stuck_followers(input.observed, &cluster.database);
-    // KaiwuDB reports no placement. A range that is available without the member has other replicas.
+    // KaiwuDB reports no placement. A range that is available without the member has other
+    // replicas.
     if cluster.engine.info().rebalances_automatically {
         let others = topology.members.keys().filter(|other| topology.running(other).is_ok());
         let is_available =

@@ -92,7 +92,7 @@ pub fn of_restart(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>, address: &st
     Effect::restart(writes, Reversibility::Reversible)
 }
 
-/// A database moves replicas when a restart tells a member its zone, or withdraws that information.
+/// A database moves replicas when a restart adds or removes a member's zone locality.
 pub fn moves_after_restart(pool: &PoolModel<'_>, pod: &LiveObject) -> MovedData {
     let knows_zone = |pod: PodView<'_>| {
         pod.main_container().and_then(|main| main.variable(ZONE_VARIABLE)).is_some()
@@ -136,7 +136,8 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
     }
     let has_pods =
         cluster.topology.is_some() || cluster.members().any(|member| member.pod.is_some());
-    // The database may have moved the replicas off a member that was down, and then moves them back.
+    // The database may have moved the replicas off a member that was down, and then moves them
+    // back.
     let is_filled =
         |member: &MemberModel<'_>| member.pod.is_none() && (has_pods || member.claims.is_empty());
     let has_data = cluster.topology.is_some()

@@ -49,8 +49,12 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
             "the Secret does not exist, and the running members trust only certificates signed by \
              the CA key that it contained",
             format!(
-                "restore the Secret from a backup. If you have no backup, run `{kubectl}` and apply again. Deleting the StatefulSets causes \
-                 downtime until all members have restarted on their volumes with new certificates", kubectl = input.kubectl(KubectlCall::Other(format!("delete statefulset {}", sets.join(" "))))),
+                "restore the Secret from a backup. If you have no backup, run `{kubectl}` and \
+                 apply again. Deleting the StatefulSets causes downtime until all members have \
+                 restarted on their volumes with new certificates",
+                kubectl = input
+                    .kubectl(KubectlCall::Other(format!("delete statefulset {}", sets.join(" "))))
+            ),
         ),
         _ => {}
     }

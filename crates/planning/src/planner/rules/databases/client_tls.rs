@@ -57,8 +57,9 @@ fn check_secret(
         };
         let sets: Vec<&str> = cluster.sets().filter(mounts).map(|set| set.name.as_str()).collect();
         let help = format!(
-            "restore the Secret from a backup. If you have no backup, run `{kubectl}` and apply again. Deleting the StatefulSets causes downtime, and \
-             clients then need the new `ca.crt`",
+            "restore the Secret from a backup. If you have no backup, run `{kubectl}` and apply \
+             again. Deleting the StatefulSets causes downtime, and clients then need the new \
+             `ca.crt`",
             kubectl =
                 input.kubectl(KubectlCall::Other(format!("delete statefulset {}", sets.join(" "))))
         );

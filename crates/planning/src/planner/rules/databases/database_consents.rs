@@ -128,8 +128,8 @@ pub fn warn_weaker_durability(draft: &PlanDraft) -> Findings {
             && let Some(object) = step.action.object()
         {
             let text = format!(
-                "Warning: risk of data loss. After this plan, the members of `{}` acknowledge writes \
-                 before they are on disk, so a crash or a power cut can lose those rows.",
+                "Warning: risk of data loss. After this plan, the members of `{}` acknowledge \
+                 writes before they are on disk, so a crash or a power cut can lose those rows.",
                 object.name
             );
             found.note_for([object], text);

@@ -42,7 +42,8 @@ pub fn check(
         return Findings::default();
     }
     let reason = format!(
-        "not enough free space: the new replicas need {}, but the members that can take them have {}",
+        "not enough free space: the new replicas need {}, but the members that can take them have \
+         {}",
         bytes(needed),
         bytes(room)
     );

@@ -84,7 +84,9 @@ pub fn check_key(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings 
                     cluster.sets(),
                     format!(
                         "Warning: `restore` has no effect on {address}, because the cluster has a \
-                         StatefulSet or a PVC. Remove the key. To return to a backup, declare a second cluster with that key, and keep this one until the restore is verified."
+                         StatefulSet or a PVC. Remove the key. To return to a backup, declare a \
+                         second cluster with that key, and keep this one until the restore is \
+                         verified."
                     ),
                 );
             }

@@ -1,4 +1,5 @@
-//! Refuses steps that count a stuck replica as a copy, and checks that such a replica can be rebuilt.
+//! Refuses steps that count a stuck replica as a copy, and checks that such a replica can be
+//! rebuilt.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +47,8 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
             let replica =
                 follower.describe(cluster.engine.info().terms.group, FollowerCondition::Stuck);
             let reason = format!(
-                "{replica}, so writes would stop while this plan takes another of its replicas away"
+                "{replica}, so writes would stop while this plan takes another of its replicas \
+                 away"
             );
             found.block_with_fixes(
                 &cluster.address,
@@ -94,7 +96,8 @@ fn spare_member<'a>(
     let Some(holders) = holders.filter(|_| is_alone) else {
         return Err(RefusalDraft::new(
             format!("{term} {group} can be rebuilt only while its other replicas are current"),
-            "recover all members, and wait for running moves to finish. If a second replica is lost or stuck, restore the database from a backup",
+            "recover all members, and wait for running moves to finish. If a second replica is \
+             lost or stuck, restore the database from a backup",
         ));
     };
     let members = cluster
@@ -112,7 +115,8 @@ fn spare_member<'a>(
         "a replica on {} is stuck, and no other member can hold a copy while it is rebuilt",
         host(&follower.address)
     );
-    let help = "increase `nodes` of a storage pool by 1, and run `tsinfra apply STACK`. Then repeat the repair. You can remove the new member afterwards";
+    let help = "increase `nodes` of a storage pool by 1, and run `tsinfra apply STACK`. Then \
+                repeat the repair. You can remove the new member afterwards";
     let larger = cluster.storage_pools().next().map(|pool| {
         let running = u32::try_from(pool.live_replicas()).unwrap_or(0);
         Fix::Edit(StackChange::SetNodes {

@@ -142,8 +142,14 @@ pub fn check_start(input: &PlanInput<'_>, pool: &LivePool<'_>) -> Findings {
             lost_claims::join_names(&missing)
         ),
         format!(
-            "{restore}. If the data is lost, run `{kubectl}`, then run `tsinfra plan STACK` for the recovery \
-             options", kubectl = input.kubectl(KubectlCall::Other(format!("label statefulset -l {LABEL_CLUSTER}={} {LABEL_STOPPED}-", pool.cluster.name)))),
-lost_claims::rebind_calls(input, &missing));
+            "{restore}. If the data is lost, run `{kubectl}`, then run `tsinfra plan STACK` for \
+             the recovery options",
+            kubectl = input.kubectl(KubectlCall::Other(format!(
+                "label statefulset -l {LABEL_CLUSTER}={} {LABEL_STOPPED}-",
+                pool.cluster.name
+            )))
+        ),
+        lost_claims::rebind_calls(input, &missing),
+    );
     found
 }

@@ -82,8 +82,8 @@ fn capacity_refusal(
         let help = match consents.as_slice() {
             [] => help.to_owned(),
             consents => format!(
-                "{help}. Alternatively, if the data on the released volumes is no longer needed (no other copy is known), \
-                 wipe and reuse those volumes on one node with {}",
+                "{help}. Alternatively, if the data on the released volumes is no longer needed \
+                 (no other copy is known), wipe and reuse those volumes on one node with {}",
                 consent_flags(consents)
             ),
         };

@@ -48,11 +48,12 @@ pub fn refusal(
         ReplacementError::VolumeSurvives => RefusalDraft::new(
             "its volume is not tied to a Kubernetes node, so it survives a node failure",
             format!(
-                "if its Kubernetes node is Ready, run `tsinfra status STACK` to see what the pod is waiting \
-                 for. Otherwise, {FIX_RESCHEDULE}. Warning: deleting a PVC causes data loss of the \
-                 rows that no other member has. {copy}. Only if the volume is permanently lost, check that \
-                 `tsinfra status STACK` reports no lost quorum, and run `tsinfra backup STACK`. \
-                 Then delete the member's PVCs and its pod, and replace the member",
+                "if its Kubernetes node is Ready, run `tsinfra status STACK` to see what the pod \
+                 is waiting for. Otherwise, {FIX_RESCHEDULE}. Warning: deleting a PVC causes data \
+                 loss of the rows that no other member has. {copy}. Only if the volume is \
+                 permanently lost, check that `tsinfra status STACK` reports no lost quorum, and \
+                 run `tsinfra backup STACK`. Then delete the member's PVCs and its pod, and \
+                 replace the member",
                 copy = copies::describe(input, lost.cluster, &lost.address)
             ),
         ),

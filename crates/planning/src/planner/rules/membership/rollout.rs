@@ -117,7 +117,8 @@ pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findi
     found
 }
 
-/// Leaves the restart of a pool's running members to the next plan. `once` is what must happen first.
+/// Leaves the restart of a pool's running members to the next plan. `once` is what must happen
+/// first.
 pub fn defer_restarts(pool: &PoolModel<'_>, members: usize, once: &str) -> Findings {
     let mut found = Findings::default();
     let members = count(members, pool.title);
@@ -153,7 +154,9 @@ pub fn defer_or_refuse(
     }
     let consent = degraded_consent(&cluster.address);
     let help = format!(
-        "restore access to the database, or revert the change in the stack. If the change is the fix, confirm with --consent {consent}. The members then restart at once, which causes downtime"
+        "restore access to the database, or revert the change in the stack. If the change is the \
+         fix, confirm with --consent {consent}. The members then restart at once, which causes \
+         downtime"
     );
     found.refuse(
         &pool.stateful_set,

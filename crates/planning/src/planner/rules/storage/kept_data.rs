@@ -185,9 +185,11 @@ fn refuse_undeclared_pools(
             ),
             format!(
                 "put [{address}] back into the stack, or delete the pool's PVCs if you do not \
-                 need their data (no other copy is known). To rename the pool, apply it under its old name first, then add \
-                 a [[moved]] block"
-            ), [StackChange::RestorePool(address.clone())]);
+                 need their data (no other copy is known). To rename the pool, apply it under its \
+                 old name first, then add a [[moved]] block"
+            ),
+            [StackChange::RestorePool(address.clone())],
+        );
     }
 }
 

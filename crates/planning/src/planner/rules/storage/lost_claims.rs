@@ -183,10 +183,12 @@ pub fn leftover_data_refusal(input: &PlanInput<'_>, claims: &[ObjectKey]) -> Ref
     RefusalDraft::new(
         reason,
         format!(
-            "{restore_help}. If the data is no longer needed (no other copy is known), {discard_help}{new_cluster_help}"
+            "{restore_help}. If the data is no longer needed (no other copy is known), \
+             {discard_help}{new_cluster_help}"
         ),
     )
-    .with_consents(consents).with_fixes(rebind_calls(input, claims))
+    .with_consents(consents)
+    .with_fixes(rebind_calls(input, claims))
 }
 
 /// Returns instructions for rebinding deleted PVCs, if any of their volumes remain. `pvc_names`

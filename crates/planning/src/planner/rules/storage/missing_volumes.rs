@@ -130,7 +130,8 @@ fn refuse_new_volumes(
                  on its old volume",
                 lost_claims::join_names(&claims)
             ),
-            "to keep the old volume, rebind it before you add volumes. To give the member a new volume, keep this change and use `tsinfra replace` instead of `apply`",
+            "to keep the old volume, rebind it before you add volumes. To give the member a new \
+             volume, keep this change and use `tsinfra replace` instead of `apply`",
         );
     }
 }

@@ -58,7 +58,8 @@ fn recycling_help(input: &PlanInput<'_>, tier: &Tier, released: &[&ObjectKey]) -
             };
             format!(
                 "add volumes to the tier. Alternatively, if the data on a released volume is no \
-                 longer needed (no other copy is known), wipe and reuse the volume with {} (or {manual_help}){others}",
+                 longer needed (no other copy is known), wipe and reuse the volume with {} (or \
+                 {manual_help}){others}",
                 wipeable.join(" or ")
             )
         }

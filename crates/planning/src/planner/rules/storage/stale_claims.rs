@@ -51,7 +51,8 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
                     pool.title
                 ),
                 "if the PVC holds this pool's data, adopt it with `tsinfra adopt STACK`. \
-                 Otherwise, rename the pool, or delete the PVC if you do not need its data (no other copy is known)",
+                 Otherwise, rename the pool, or delete the PVC if you do not need its data (no \
+                 other copy is known)",
             );
         } else if let (Some(owner), Some(other)) =
             (claim.label(LABEL_CLUSTER), claim.label(LABEL_POOL))
@@ -66,7 +67,8 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
                      same PVC names",
                     pool.title
                 ),
-                "rename the pool, or delete the PVC if you do not need its data (no other copy is known)",
+                "rename the pool, or delete the PVC if you do not need its data (no other copy is \
+                 known)",
             );
         }
     }
@@ -116,7 +118,8 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
             None if members::was_scaled_externally(pool) && is_own_or_new(claim) => {}
             // Any member may hold the majority of a range. A decommissioned one that starts again
             // stays decommissioned.
-            None if driver(pool.cluster.engine).info().rebalances_automatically && members::has_known_member_id(input, cluster, claim) => {}
+            None if driver(pool.cluster.engine).info().rebalances_automatically
+                && members::has_known_member_id(input, cluster, claim) => {}
             Some(false) => found.block_with_fixes(
                 key,
                 Rule::StaleClaim,
@@ -125,7 +128,10 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
                      is named after is not in the database",
                     pool.title
                 ),
-                "delete the PVC if you do not need its data (no other copy is known), then plan again", [Fix::delete(key)]),
+                "delete the PVC if you do not need its data (no other copy is known), then plan \
+                 again",
+                [Fix::delete(key)],
+            ),
             None => found.block(
                 key,
                 Rule::StaleClaim,
@@ -236,9 +242,11 @@ pub fn refuse_dropped_member(pool: &DesiredPool, pod: &ObjectKey, claim: &Object
             pool.title, claim.name
         ),
         format!(
-            "if you do not need that data (no other copy is known), delete {claim} and then {pod}. The pod then starts \
-             empty, as a new {}",
+            "if you do not need that data (no other copy is known), delete {claim} and then \
+             {pod}. The pod then starts empty, as a new {}",
             pool.title
-        ), [Fix::delete(claim), Fix::delete(pod)]);
+        ),
+        [Fix::delete(claim), Fix::delete(pod)],
+    );
     found
 }

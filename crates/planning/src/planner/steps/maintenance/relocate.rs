@@ -20,6 +20,7 @@ use crate::planner::rules::maintenance::relocation;
 use crate::planner::rules::storage::reclaim;
 use crate::planner::steps::replace::lost_volumes;
 use crate::planner::steps::replace::lost_volumes::must_delete;
+use crate::planner::steps::scale_in::drain::DrainConditions;
 use crate::planner::steps::scale_in::drain::drain;
 use crate::planner::steps::storage::label_claims;
 use crate::planner::steps::teardown::remove::{delete_step, deletion, keep, set_label};
@@ -81,8 +82,9 @@ impl<'a> Relocation<'a> {
         let timeout = durations::drain_seconds(members::pool_bytes(input, pool));
         let ready = vec![Expect::Ready { object: pool.stateful_set.clone() }];
 
+        let conditions = DrainConditions { timeout_seconds: timeout, is_emptied, ready };
         if let Some(drained) =
-            drain(input, plan, &self.shrinking, &self.departing, timeout, is_emptied, ready, &after)
+            drain(input, plan, &self.shrinking, &self.departing, conditions, &after)
         {
             after = [drained].into();
         }

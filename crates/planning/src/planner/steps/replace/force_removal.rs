@@ -106,10 +106,17 @@ pub fn force_removal(
         let marked = mark_claims(plan, work, &sent_label, &before);
         before = if marked.is_empty() { before } else { marked };
     } else if let Some((claim, _)) = work.claims.last() {
-        plan.findings.note_remedy(&pod.name, MemberFix::ResendRemoval((*claim).clone()), format!(
-            "An earlier run started removing {}. If the member's replica count does not decrease, \
-             the database has abandoned the removal. In that case, run `{kubectl}`, then repeat this command.",
-            pod.name, kubectl = input.kubectl(KubectlCall::MarkFailed((*claim).clone()))));
+        plan.findings.note_remedy(
+            &pod.name,
+            MemberFix::ResendRemoval((*claim).clone()),
+            format!(
+                "An earlier run started removing {}. If the member's replica count does not \
+                 decrease, the database has abandoned the removal. In that case, run `{kubectl}`, \
+                 then repeat this command.",
+                pod.name,
+                kubectl = input.kubectl(KubectlCall::MarkFailed((*claim).clone()))
+            ),
+        );
     }
     let timeout = durations::drain_seconds(lost.pool.declared.data.size.bytes());
     let title = format!("wait until the database no longer lists {} {}", lost.pool.title, pod.name);

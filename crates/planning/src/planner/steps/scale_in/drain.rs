@@ -57,7 +57,8 @@ pub fn remove_one_at_a_time(
     let is_drained_first = |member: &DepartingMember| member.is_lost && is_in_set(member);
     let drain = |plan: &mut PlanDraft, member: &DepartingMember, after: &BTreeSet<StepId>| {
         let ready = ready_preconditions(shrinking, &departing, member.ordinal);
-        drain(input, plan, shrinking, member, timeout, is_emptied, ready, after)
+        let conditions = DrainConditions { timeout_seconds: timeout, is_emptied, ready };
+        drain(input, plan, shrinking, member, conditions, after)
     };
     for member in departing.iter().filter(|member| is_drained_first(member)) {
         before.extend(drain(plan, member, &before));
@@ -149,18 +150,24 @@ fn ready_preconditions(
     others.into_iter().map(|other| ready(shrinking.pod(other))).collect()
 }
 
+pub struct DrainConditions {
+    pub timeout_seconds: u64,
+    /// True if earlier steps move the member's replicas.
+    pub is_emptied: bool,
+    pub ready: Vec<Expect>,
+}
+
 /// Adds the step that drains and decommissions a member, if the database lists it and the step is
-/// not planned yet. `is_emptied` is whether earlier steps move the member's replicas.
+/// not planned yet.
 pub fn drain(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
     member: &DepartingMember,
-    timeout_seconds: u64,
-    is_emptied: bool,
-    ready: Vec<Expect>,
+    conditions: DrainConditions,
     after: &BTreeSet<StepId>,
 ) -> Option<StepId> {
+    let DrainConditions { timeout_seconds, is_emptied, ready } = conditions;
     let ListedMember { id, regions, down_status, removal } = member.listed.as_ref()?;
     let (pod, address) = (&member.pod, &member.address);
     let (cluster_name, database) = (shrinking.cluster.name, &shrinking.cluster.database);

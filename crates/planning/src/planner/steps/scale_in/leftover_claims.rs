@@ -19,6 +19,7 @@ use crate::planner::facts::storage::claims;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{departures, forced_removals};
+use crate::planner::steps::scale_in::drain::DrainConditions;
 use crate::planner::steps::scale_in::drain::drain;
 use crate::planner::steps::teardown::{purge_data, purge_volume};
 use crate::planner::timeouts::STOP_TIMEOUT_SECONDS_MIN;
@@ -124,7 +125,9 @@ fn remove_leftover_member(
     };
     let precondition = shrinking.expect_removed(&departing);
     let timeout = shrinking.drain_seconds(input);
-    let drained = drain(input, plan, &shrinking, &departing, timeout, false, Vec::new(), &stopped);
+    let conditions =
+        DrainConditions { timeout_seconds: timeout, is_emptied: false, ready: Vec::new() };
+    let drained = drain(input, plan, &shrinking, &departing, conditions, &stopped);
     stopped.extend(drained);
     Some((precondition, stopped))
 }
