@@ -264,3 +264,16 @@ fn rejected_login_is_not_an_outage() {
         "{status}"
     );
 }
+
+#[test]
+fn drill_without_a_node_is_no_evidence_against_the_backup() {
+    let folder = deployed("iotdb", "csi");
+    in_sandbox(folder.path(), "backup --auto-approve", 0);
+    for node in 1..=3 {
+        in_sandbox(folder.path(), &format!("sandbox cordon worker-{node}"), 0);
+    }
+    let drill = unwrap_lines(&in_sandbox(folder.path(), "drill --auto-approve", 5));
+    assert!(drill.contains("not done after 15m"), "{drill}");
+    let status = unwrap_lines(&in_sandbox(folder.path(), "status", 0));
+    assert!(!status.contains("may not restore"), "{status}");
+}

@@ -19,7 +19,6 @@ use tsinfra::rehearsal::trial::Executor;
 use tsinfra::sandbox::{Sandbox, SimCluster};
 use tsinfra::stack::Stack;
 use tsinfra::world::World;
-use tsinfra::world::World as _;
 use worlds::{BuggyWorld, WorldBug};
 
 use super::rows::loaded;

@@ -18,7 +18,8 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
         .iter()
         .filter(|cluster| cluster.topology.is_none() && !is_stopped(survey, cluster.name));
     for cluster in down {
-        for pool in &cluster.pools {
+        // A new StatefulSet starts all members that have PVCs.
+        for pool in cluster.pools.iter().filter(|pool| pool.live.is_some()) {
             let Some(last) = last_stopped_member(survey, pool) else { continue };
             let change = StackChange::SetNodes { pool: pool.address.clone(), nodes: last + 1 };
             let why = format!(

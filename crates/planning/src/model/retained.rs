@@ -15,6 +15,8 @@ pub struct RetainedVolume {
     /// The new, empty PVC.
     claim: ObjectKey,
     volume: ObjectKey,
+    /// True if a second database runs on the new volume, and clients may have written to it.
+    is_other_database: bool,
 }
 
 impl RetainedVolume {
@@ -49,6 +51,7 @@ impl RetainedVolume {
                         pod: member.key.clone(),
                         claim: storage.key.clone(),
                         volume: volume.clone(),
+                        is_other_database,
                     });
                 }
             }
@@ -68,10 +71,15 @@ impl RetainedVolume {
     pub fn describe(&self, connection: &Connection) -> String {
         let namespace = self.pod.namespace.as_deref().unwrap_or_default();
         let [rebind, claim, pod] = self.fixes().map(|fix| fix.render(connection, namespace));
+        let warning = if self.is_other_database {
+            "Warning: data loss of the rows written to the new volume, which have no other copy. "
+        } else {
+            ""
+        };
         format!(
             "The released {} still holds the data of {}. To start the member on that volume \
-             again, run `{rebind}`. Then delete its new PVC and its pod: `{claim} --wait=false` \
-             and `{pod}`.",
+             again, run `{rebind}`. {warning}Then delete its new PVC and its pod: `{claim} \
+             --wait=false` and `{pod}`.",
             self.volume, self.pod.name
         )
     }

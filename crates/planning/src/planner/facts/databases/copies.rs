@@ -34,13 +34,19 @@ fn other_holders<'a>(
 ) -> Option<Vec<&'a str>> {
     let topology = cluster.topology?;
     let stuck = stuck_followers(input.observed, &cluster.database);
-    // KaiwuDB reports no placement. A range that is available without the member has other
-    // replicas.
+    // KaiwuDB's topology has no placement, so every other member must be running.
     if cluster.engine.info().rebalances_automatically {
-        let others = topology.members.keys().filter(|other| topology.running(other).is_ok());
-        let is_available =
-            topology.is_unreachable(address) && topology.leaderless.is_empty() && stuck.is_empty();
-        return is_available.then(|| others.map(|other| host(other)).collect());
+        let others = Vec::from_iter(topology.members.keys().filter(|other| *other != address));
+        let are_running = others.iter().all(|other| topology.running(other).is_ok());
+        let mut counts = topology
+            .databases
+            .values()
+            .map(|database| database.replicas)
+            .chain([topology.default_replicas]);
+        let is_replicated = others.len() > 1 && !counts.any(|replicas| replicas == 1);
+        let is_available = are_running && topology.leaderless.is_empty() && stuck.is_empty();
+        return (is_replicated && is_available)
+            .then(|| others.into_iter().map(|other| host(other)).collect());
     }
     let map = topology.replicas.as_deref()?;
     let mut peers = BTreeSet::new();

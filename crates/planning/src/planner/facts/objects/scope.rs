@@ -50,6 +50,9 @@ impl<'a> PlanScope<'a> {
         plan: &Plan,
         refusal: &Refusal,
     ) -> bool {
+        if self.selection.targets.is_empty() {
+            return false;
+        }
         let tier = match refusal.address.parse() {
             Ok(Address::ObjectOwner(ResourceAddress::Tier(name))) => Some(name),
             Ok(Address::Object(key)) if key.kind == Kind::StorageClass => {
@@ -57,7 +60,7 @@ impl<'a> PlanScope<'a> {
             }
             _ => None,
         };
-        let Some(tier) = tier.filter(|_| !self.selection.targets.is_empty()) else { return false };
+        let Some(tier) = tier else { return false };
         let mut objects =
             self.owners.iter().filter(|(_, owner)| owner.tier.as_ref() == Some(&tier));
         let is_changed = objects.any(|(key, _)| {
