@@ -69,6 +69,7 @@ pub(super) async fn check_lag(
         )));
     }
     let reports = metrics.replication_reports(database, &pods);
+    tracker.note_processes(reports.values().map(|report| report.process.clone()).collect());
     let required = match replicas.selector {
         GroupSelector::Restart(address) => Some(address.as_str()),
         _ => None,
