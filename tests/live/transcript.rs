@@ -57,7 +57,8 @@ fn without_target(text: &str, target: &str) -> String {
             [("Note: ", "      "), ("Warning: ", "      "), ("      help: ", "            ")];
         let Some((first, rest)) = prefixes.into_iter().find(|(first, _)| line.starts_with(first))
         else {
-            let _ = writeln!(shown, "{}", line.strip_suffix(&format!(" {target}")).unwrap_or(line));
+            let line = line.strip_suffix(&format!(" {target}")).unwrap_or(line);
+            let _ = writeln!(shown, "{}", line.replace(&format!("kubectl {target}"), "kubectl"));
             continue;
         };
         let mut paragraph = vec![line];

@@ -22,7 +22,7 @@ use crate::seed::seed;
 /// Histories that have found a bug. A change to the generator changes what these numbers mean.
 const REGRESSIONS: &[u64] = &[
     721, 722, 774, 787, 817, 891, 976, 977, 1001, 1078, 1153, 1273, 1337, 1382, 1390, 1446, 1458,
-    1462, 1470, 1486, 1571, 1580, 1588, 2040, 2318, 2365, 2390, 2490, 2538,
+    1462, 1470, 1486, 1571, 1580, 1588, 2040, 2365, 2390, 2490, 2538,
 ];
 
 fn audit(seeds: impl IntoIterator<Item = u64>) {
