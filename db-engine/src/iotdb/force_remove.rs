@@ -45,7 +45,7 @@ pub fn force_remove_statement(
     }
     check_replicated(cluster)?;
     check_data_nodes_removable(cluster, topology)?;
-    if let Some(down) = other_data_node_down(topology, address) {
+    if let Some(down) = other_data_node_down(cluster, topology, address) {
         return Err(Unsupported::new(
             format!("{down} and may hold the only other replica of the failed member's data"),
             "recover the other member first, then plan again",
@@ -59,11 +59,14 @@ pub fn force_remove_statement(
 ///
 /// A ConfigNode may be down, for example one on the same Kubernetes node. ConfigNodes hold no
 /// regions, and the database's response proves that they have a quorum.
-fn other_data_node_down(topology: &Topology, lost: &str) -> Option<String> {
-    let is_empty = topology.members.get(lost).is_some_and(|member| member.regions == 0);
+fn other_data_node_down(cluster: &ClusterSpec, topology: &Topology, lost: &str) -> Option<String> {
+    let is_empty_compute = |address: &str| {
+        cluster.compute_members.iter().any(|compute| compute == address)
+            && topology.members.get(address).is_some_and(|member| member.regions == 0)
+    };
     let mut others = topology.members.iter().filter(|(address, other)| {
         // Two compute members can fail together without any risk to data.
-        if is_empty && other.regions == 0 {
+        if is_empty_compute(lost) && is_empty_compute(address) {
             return false;
         }
         *address != lost && other.kind == "DataNode" && other.state != MemberState::Running
