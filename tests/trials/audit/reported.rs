@@ -284,3 +284,15 @@ fn refused_replacement_names_the_other_copies() {
         );
     }
 }
+
+#[test]
+fn approved_rollout_covers_a_member_that_has_recovered() {
+    let mut site = Site::loaded(plain("iotdb", &["east"]));
+    site.document["cluster"]["east"]["pool"]["data"]["resources"]["memory"] = json!("8Gi");
+    let healthy = site.checkup().plan.unwrap();
+    site.sandbox.modify_cluster(|world| {
+        world.crash(&ObjectKey::namespaced(Kind::Pod, NAMESPACE, "east-data-2"), WEEK)
+    });
+    site.pass(30);
+    assert_eq!(healthy.first_unapproved(&site.checkup().plan.unwrap()), None);
+}

@@ -8,7 +8,7 @@ use db_engine::database_change::DatabaseCondition;
 use super::step::{Step, StepId, Until};
 use super::{Change, ChangeOperation, FieldConflict, Plan};
 use crate::k8s::object::ObjectKey;
-use crate::plan::effect::Risk;
+use crate::plan::effect::{RestartEffect, Risk, WriteEffect};
 
 impl Plan {
     /// Describes the first thing that a new plan does and the `approved` plan does not, such as
@@ -112,7 +112,18 @@ fn is_step_approved(
     if step.clears_stall(id) {
         return true;
     }
-    let is_known = approved.steps.get(id).is_some_and(|known| step.effect.is_within(known.effect));
+    let is_known = approved.steps.get(id).is_some_and(|known| {
+        let mut accepted = known.effect;
+        // A member that has recovered since restarts like the other running members.
+        let interrupts = |other: &Step| other.effect.writes != WriteEffect::Continue;
+        if accepted.restarts == RestartEffect::Member
+            && accepted.writes == WriteEffect::Continue
+            && approved.steps.values().any(interrupts)
+        {
+            accepted.writes = WriteEffect::Interrupted;
+        }
+        step.effect.is_within(accepted)
+    });
     let is_approved_removal =
         matches!(&step.until, Until::MemberRemoved { address, .. } if departing.contains(address));
     is_known || is_approved_removal && step.risk() <= Risk::Moves
