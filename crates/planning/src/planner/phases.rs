@@ -316,8 +316,8 @@ fn shared_idle_wait<'a>(
     is_shared.then(|| StepName::Idle(name, ALL_POOLS).into())
 }
 
-/// Plans the rest of an interrupted apply in a cluster whose pools do not change. Pools that share
-/// a quorum restart in turn.
+/// Plans the rest of an interrupted apply in a cluster whose pools do not change. The pools restart
+/// in turn.
 fn finish_interrupted(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -331,8 +331,10 @@ fn finish_interrupted(
         let shared = shared_idle_wait(input, cluster.name, restarts[index + 1..].iter());
         plan.steps.reserve(reserved.iter().cloned().chain(shared).collect());
         let earlier = restarts[..index].iter().filter(|other| other.can_run());
-        let peers =
-            earlier.filter(|other| pool_order::are_peers(cluster, restart.pool, other.pool));
+        // The control members can be observed only through running members.
+        let is_running = restart.pool.members.iter().all(|member| member.has_ready_pod());
+        let peers = earlier
+            .filter(|other| is_running || pool_order::are_peers(cluster, restart.pool, other.pool));
         let ready = peers.map(|peer| ready_id(&peer.pool.stateful_set).if_planned());
         restart.steps(input, plan, ready.chain([login_id(cluster.name)]).collect());
     }
