@@ -61,8 +61,6 @@ pub struct CatchUp {
     marks: BTreeMap<(i64, String, String), Mark>,
     marked_at: Option<Duration>,
     renewals: u32,
-    /// The processes that were running when the marks were set.
-    processes: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -74,13 +72,6 @@ struct Mark {
 }
 
 impl CatchUp {
-    /// Discards the marks if a member has restarted. That member has missed later rows.
-    pub fn note_processes(&mut self, processes: Vec<String>) {
-        if self.processes != processes {
-            *self = Self { processes, ..Self::default() };
-        }
-    }
-
     /// Decides whether replicas have caught up, from replication metrics read at `now`. Any
     /// monotonic clock works.
     pub fn evaluate(
@@ -121,8 +112,7 @@ impl CatchUp {
         if is_fresh || self.renewals >= MAX_RENEWALS {
             return false;
         }
-        let processes = std::mem::take(&mut self.processes);
-        *self = Self { renewals: self.renewals + 1, processes, ..Self::default() };
+        *self = Self { renewals: self.renewals + 1, ..Self::default() };
         true
     }
 

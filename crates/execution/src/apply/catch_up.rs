@@ -56,6 +56,14 @@ pub(super) async fn check_lag(
     if groups.is_empty() {
         return Ok(None);
     }
+    // No lag is measured for a member that is down, but a move deletes the replica that would send
+    // that member its rows.
+    if let GroupSelector::Move(group) = replicas.selector
+        && let Some(data) = topology.data_groups.get(&group)
+        && let Some(down) = data.holders.iter().find(|holder| topology.is_unreachable(holder))
+    {
+        return Ok(Some(format!("{} has a replica of region {group}, and is down", host(down))));
+    }
     let pods = holders(database, topology, groups.iter().copied());
     let mut scope = ReadScope::default();
     scope.add_metrics(database, pods.clone());
@@ -69,7 +77,6 @@ pub(super) async fn check_lag(
         )));
     }
     let reports = metrics.replication_reports(database, &pods);
-    tracker.note_processes(reports.values().map(|report| report.process.clone()).collect());
     let required = match replicas.selector {
         GroupSelector::Restart(address) => Some(address.as_str()),
         _ => None,
