@@ -10,3 +10,4 @@ pub mod volume;
 pub mod member;
 mod leader;
 pub mod replica;
+mod seed;

@@ -115,6 +115,11 @@ pub async fn observe(
     }
     observed.inherited_names = Some(stack.names.clone()).filter(|names| names != observed.names());
     observed.time = world.now();
+    for cluster in stack.clusters.values() {
+        for pool in cluster.pools.values() {
+            observed.discount_empty_seed(cluster, &stack.stateful_set(&cluster.name, &pool.name));
+        }
+    }
     let desired = desired::build(&stack, &observed);
     Ok(StackSurvey { stack, naming, desired, observed })
 }

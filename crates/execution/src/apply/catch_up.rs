@@ -95,7 +95,7 @@ pub(super) async fn check_lag(
              run `{kubectl}`. Queries can miss rows until the pod has \
              restarted",
             BLOCKED.as_secs() / 60,
-            kubectl = KubectlCall::Other(format!("delete pod {sender}"))
+            kubectl = KubectlCall::delete_pod(&database.namespace, &sender)
                 .render(&context.plan.basis.connection, &database.namespace)
         ))),
     }

@@ -114,8 +114,13 @@ fn is_step_approved(
     }
     let is_known = approved.steps.get(id).is_some_and(|known| {
         let mut accepted = known.effect;
-        // A member that has recovered since restarts like the other running members.
-        let interrupts = |other: &Step| other.effect.writes != WriteEffect::Continue;
+        // A member that has recovered since restarts like the running members of its cluster.
+        let cluster_of = |step: &Step| Some(approved.cluster_of(step.action.object()?));
+        let interrupts = |other: &Step| {
+            other.effect.restarts == RestartEffect::Member
+                && other.effect.writes != WriteEffect::Continue
+                && cluster_of(other) == cluster_of(known)
+        };
         if accepted.restarts == RestartEffect::Member
             && accepted.writes == WriteEffect::Continue
             && approved.steps.values().any(interrupts)

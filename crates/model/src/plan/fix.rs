@@ -28,10 +28,8 @@ pub enum Fix {
 pub enum Subcommand {
     Apply,
     ApplyTarget(String),
-    Refresh,
     Plan,
     PlanDestroy,
-    Destroy,
     Adopt,
     Status,
     /// Holds an address or a member's name, or is empty for the whole stack.
@@ -39,7 +37,6 @@ pub enum Subcommand {
     Replace(String),
     Repair,
     Start(String),
-    Stop(String),
     /// Holds the `NAME` of `[backup.NAME]`, or is empty for all backups.
     Backup(String),
     Drill(String),
@@ -137,17 +134,14 @@ impl Subcommand {
         match self {
             Self::Apply => line("apply", ""),
             Self::ApplyTarget(address) => line("apply", &format!("--target {address}")),
-            Self::Refresh => line("apply", "--refresh-only"),
             Self::Plan => line("plan", ""),
             Self::PlanDestroy => line("plan", "--destroy"),
-            Self::Destroy => line("destroy", ""),
             Self::Adopt => line("adopt", ""),
             Self::Status => line("status", ""),
             Self::Restart(address) => line("restart", address),
             Self::Replace(member) => line("replace", member),
             Self::Repair => line("repair", ""),
             Self::Start(address) => line("start", address),
-            Self::Stop(address) => line("stop", address),
             Self::Backup(name) => line("backup", name),
             Self::Drill(name) => line("drill", name),
             Self::CleanUpDrill(name) => line("drill", &format!("{name} --clean-up")),
@@ -167,6 +161,10 @@ impl fmt::Display for Subcommand {
 }
 
 impl KubectlCall {
+    pub fn delete_pod(namespace: &str, name: &str) -> Self {
+        Self::Delete(ObjectKey::namespaced(Kind::Pod, namespace, name))
+    }
+
     pub fn render(self, connection: &Connection, namespace: &str) -> String {
         Fix::Kubectl(self).render(connection, namespace)
     }

@@ -350,7 +350,7 @@ const SINGLE_OBJECT_RULES: [Rule; 4] =
 
 /// Returns the cluster, pool or object that a refusal concerns, or `None` if it concerns no known
 /// cluster.
-fn refusal_subject(entry: &Refusal, owners: &ObjectOwners) -> Option<Address> {
+pub fn refusal_subject(entry: &Refusal, owners: &ObjectOwners) -> Option<Address> {
     // The address of a database or of a consent starts with that of its cluster.
     let mut prefixes =
         std::iter::successors(Some(entry.address.as_str()), |text| Some(text.rsplit_once('.')?.0));

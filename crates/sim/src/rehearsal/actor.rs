@@ -125,6 +125,11 @@ pub(super) struct ActorRun {
 impl ActorRun {
     /// Returns why the apply did not complete, or `None` if it completed or never started.
     pub(super) fn failure(&self) -> Option<String> {
+        if let Some(refusal) = self.plan.refusals.first()
+            && self.plans[0].refusals.is_empty()
+        {
+            return Some(format!("a follow-up plan is refused: {}", refusal.reason));
+        }
         let outcome = self.outcome.as_ref().filter(|outcome| !outcome.is_complete(&self.plan))?;
         Some(outcome.reasons(&self.plan).join("; "))
     }

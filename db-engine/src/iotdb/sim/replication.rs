@@ -145,7 +145,7 @@ impl IotdbSim {
         only_on_node.filter(can_be_saved).map(|gap| gap.rows).sum()
     }
 
-    /// Returns the value counts of a replica. Each permanent gap has its own bucket.
+    /// Returns the value counts of a replica. Each permanent or stalled gap has its own bucket.
     fn count_values(&self, node: i64, region: &str) -> Answer {
         let mut regions = self.regions.0.iter().enumerate();
         let found = regions.find(|(index, found)| {
@@ -156,7 +156,8 @@ impl IotdbSim {
             let values = if gap.missing_on.contains(&node) { 0 } else { gap.rows };
             vec![json!(bucket), json!(values), json!(values), json!(0), json!(0)]
         };
-        let rows = gaps.filter(|gap| gap.backlog.is_none()).enumerate().map(row).collect();
+        let lasting = gaps.filter(|gap| gap.backlog.is_none_or(|backlog| backlog.is_stalled));
+        let rows = lasting.enumerate().map(row).collect();
         Answer::ResultTable(counts::COUNTS.table(rows))
     }
 

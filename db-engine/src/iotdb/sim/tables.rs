@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::member::{IotdbNode, MemberKind, status};
+use super::member::{IotdbNode, MemberKind, RUNNING, status};
 use super::{IotdbSim, regions};
 use crate::iotdb::queries;
 use crate::statement::{QuerySpec, ResultTable, SqlDialect};
@@ -118,7 +118,7 @@ fn version_columns(sim: &IotdbSim, version: &str) -> IotdbRow {
 
 fn cluster(sim: &IotdbSim, now_ms: u64) -> Vec<IotdbRow> {
     let row = |(&id, node): (&i64, &IotdbNode)| {
-        let mut row = node_columns(id, node, now_ms);
+        let mut row = node_columns(sim, id, node, now_ms);
         row.extend(version_columns(sim, sim.version_of(Some(node))));
         row
     };
@@ -143,7 +143,7 @@ fn cluster_details(sim: &IotdbSim, now_ms: u64) -> Vec<IotdbRow> {
                 ports.data.to_string(),
             ],
         };
-        let mut row = node_columns(id, node, now_ms);
+        let mut row = node_columns(sim, id, node, now_ms);
         row.extend(extra_ports.map(Value::String));
         row.extend(version_columns(sim, sim.version_of(Some(node))));
         row
@@ -151,12 +151,22 @@ fn cluster_details(sim: &IotdbSim, now_ms: u64) -> Vec<IotdbRow> {
     sim.nodes.iter().map(row).collect()
 }
 
+/// Heartbeats check only the address, so the seed node of a second cluster responds to them in
+/// place of the lost ConfigNode (observed with 2.0.12).
+fn listed_status(sim: &IotdbSim, id: i64, node: &IotdbNode, now_ms: u64) -> &'static str {
+    let second = sim.second_cluster.as_ref().filter(|_| node.kind == MemberKind::ConfigNode);
+    match second.and_then(|second| second.nodes.find_by_address(&node.address)) {
+        Some((_, successor)) if successor.up => RUNNING,
+        _ => status(id, node, now_ms),
+    }
+}
+
 /// Returns the first five columns of `SHOW CLUSTER` and `SHOW CLUSTER DETAILS`.
-fn node_columns(id: i64, node: &IotdbNode, now_ms: u64) -> IotdbRow {
+fn node_columns(sim: &IotdbSim, id: i64, node: &IotdbNode, now_ms: u64) -> IotdbRow {
     vec![
         json!(id),
         json!(node.kind.name()),
-        json!(status(id, node, now_ms)),
+        json!(listed_status(sim, id, node, now_ms)),
         json!(node.address),
         json!(node.ports.internal),
     ]
@@ -166,7 +176,7 @@ fn data_nodes(sim: &IotdbSim, now_ms: u64) -> Vec<IotdbRow> {
     let row = |((&id, node), (schema, data)): ((&i64, &IotdbNode), (u64, u64))| {
         vec![
             json!(id),
-            json!(status(id, node, now_ms)),
+            json!(listed_status(sim, id, node, now_ms)),
             json!(node.address),
             json!(node.ports.rpc),
             json!(data),
@@ -183,7 +193,7 @@ fn config_nodes(sim: &IotdbSim, now_ms: u64) -> Vec<IotdbRow> {
     let row = |(id, node): (i64, &IotdbNode)| {
         vec![
             json!(id),
-            json!(status(id, node, now_ms)),
+            json!(listed_status(sim, id, node, now_ms)),
             json!(node.address),
             json!(node.ports.internal),
             json!(if Some(id) == leader { "Leader" } else { "Follower" }),

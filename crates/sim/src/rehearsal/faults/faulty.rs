@@ -181,7 +181,6 @@ impl<'a> FaultyWorld<'a> {
     /// Prepares the monitor for the next plan of a command. Returns the monitor's copy of the plan.
     pub fn start_part(&self, plan: &Plan) -> Arc<Plan> {
         let plan = &Arc::new(plan.clone());
-        self.monitor.take();
         self.monitor.borrow_mut().start_plan(plan);
         self.context.monitor.borrow_mut().read_stall_warning(&self.holder, plan);
         self.max_polls.set(MAX_POLLS.max(POLLS_PER_STEP * plan.steps.len()));

@@ -51,7 +51,12 @@ pub(crate) struct RequestContext<'a> {
 }
 
 impl ActorMonitor {
+    /// Keeps the unconfirmed writes and the last restarts of the command's earlier plans.
     pub(crate) fn start_plan(&mut self, plan: &Arc<Plan>) {
+        self.has_started = false;
+        self.is_in_doubt = false;
+        // An earlier plan may have deleted a database that this plan creates again.
+        self.cluster_ids.clear();
         let known =
             plan.basis.databases.iter().map(|(name, database)| (name, &database.cluster_id));
         // A cluster whose PVCs were deleted bootstraps again, so its ID in the state no longer

@@ -152,7 +152,7 @@ impl<'a> DeadMember<'a> {
 
     /// True if the seed node has started on a new volume, and so has bootstrapped a second cluster.
     /// Its replacement must discard that volume too.
-    fn is_empty_seed(&self, input: &PlanInput<'_>) -> bool {
+    pub fn is_empty_seed(&self, input: &PlanInput<'_>) -> bool {
         self.member.has_lost_volumes()
             && seed::can_rejoin_via_peer(input, self.pool.cluster, &self.address)
     }

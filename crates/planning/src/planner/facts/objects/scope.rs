@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::Kind;
-use tsinfra_model::plan::selection::{Address, ObjectOwners, Selection};
+use tsinfra_model::plan::selection::{Address, ObjectOwners, Selection, refusal_subject};
 use tsinfra_model::plan::{Plan, Refusal};
 use tsinfra_model::stack::addresses::ResourceAddress;
 
@@ -81,7 +81,7 @@ impl<'a> PlanScope<'a> {
 
 /// The current name of the cluster that a refusal concerns.
 pub fn cluster_of(refusal: &Refusal, parts: &ObjectOwners) -> Option<String> {
-    match refusal.address.parse().ok()? {
+    match refusal_subject(refusal, parts)? {
         Address::ObjectOwner(ResourceAddress::Cluster(name) | ResourceAddress::Pool(name, _)) => {
             Some(name)
         }

@@ -11,6 +11,7 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::summarize_names;
 
 use crate::model::cluster::ClusterModel;
+use crate::planner::facts::databases::versions::degraded_consent;
 use crate::planner::facts::membership::live_pools::LivePool;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::retained_data::has_reserved_volume;
@@ -98,7 +99,7 @@ pub fn why_degraded(
 /// Requires consent to stop a cluster whose replicas cannot catch up first (safety rule 16).
 pub fn require_consent(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, why: &str) -> Findings {
     let (mut found, address) = (Findings::default(), &cluster.address);
-    let consent = format!("{address}.degraded");
+    let consent = degraded_consent(address);
     let problem = format!(
         "{why}, so tsinfra cannot wait for the replicas to catch up. Some rows may be on only one \
          volume until the cluster runs again"

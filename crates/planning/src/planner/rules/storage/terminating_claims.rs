@@ -37,7 +37,7 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
                 "Kubernetes cannot cancel the deletion. Back up the member's data, revert this \
                  change, and run `{kubectl}`. Then follow the advice from \
                  `tsinfra status STACK`, and make the change again",
-                kubectl = input.kubectl(KubectlCall::Other(format!("delete pod {pod}")))
+                kubectl = input.kubectl(KubectlCall::delete_pod(&input.stack.namespace, &pod))
             ),
         );
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::engine::{Topology, host};
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 use tsinfra_model::stack::Repair;
 
@@ -31,12 +32,17 @@ pub fn steps(
     cluster: &ClusterModel<'_>,
 ) -> Option<Vec<StepId>> {
     let engine = cluster.engine.info().replication?;
-    let Lag { stalled, stalled_senders, .. } =
+    let Lag { stalled, mut stalled_senders, unmetered, .. } =
         lag(input.observed, &cluster.database).unwrap_or_default();
 
     let is_lowered = cluster.state.is_some_and(|state| state.is_wal_size_lowered);
     let topology = cluster.topology?;
-    if stalled.is_empty() && !(is_lowered && topology.all_running()) {
+    // Without metrics, a stall shows only as missing rows, which lead the user to a repair.
+    if matches!(input.operation, Operation::Repair { .. }) {
+        let members = unmetered.iter().filter_map(|name| topology.on_host(name));
+        stalled_senders.extend(members.map(|(address, _)| address.clone()));
+    }
+    if stalled_senders.is_empty() && !(is_lowered && topology.all_running()) {
         return None;
     }
     let pool = cluster.storage_pools().next()?;
@@ -45,8 +51,11 @@ pub fn steps(
     }
     let members = recipients(topology, &stalled_senders, is_lowered);
     let mut ids: Vec<StepId> = Vec::new();
-    let phases =
-        if stalled.is_empty() { &[Phase::Restore][..] } else { &[Phase::Lower, Phase::Restore] };
+    let phases = if stalled_senders.is_empty() {
+        &[Phase::Restore][..]
+    } else {
+        &[Phase::Lower, Phase::Restore]
+    };
     for phase in phases {
         for member in &members {
             let [lower, restore] = engine.clear_stall(&cluster.declared.settings, *member);

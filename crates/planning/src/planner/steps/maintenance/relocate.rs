@@ -23,7 +23,7 @@ use crate::planner::steps::replace::lost_volumes::must_delete;
 use crate::planner::steps::scale_in::drain::DrainConditions;
 use crate::planner::steps::scale_in::drain::drain;
 use crate::planner::steps::storage::label_claims;
-use crate::planner::steps::teardown::remove::{delete_step, deletion, keep, set_label};
+use crate::planner::steps::teardown::remove::{delete_step, deletion, keep, removal_label_step};
 use crate::planner::steps::waits;
 use crate::planner::timeouts::{
     API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN,
@@ -159,15 +159,7 @@ fn mark(
     if live.label(LABEL_FORCE_REMOVED) == Some(VACATING) {
         return None;
     }
-    let action = set_label(claim, live, LABEL_FORCE_REMOVED, Some(VACATING));
     let title = format!("label {claim} to record that its member is moving");
-    let step = Step::immediate(
-        action,
-        Effect::HARMLESS,
-        title,
-        BECAUSE,
-        after.clone(),
-        API_TIMEOUT_SECONDS,
-    );
+    let step = removal_label_step(claim, live, Some(VACATING), title, BECAUSE, after.clone());
     Some(plan.add_step(StepName::MarkFailed(claim), step))
 }

@@ -95,7 +95,7 @@ pub fn note_unreachable_voter(input: &PlanInput<'_>, plan: &mut PlanDraft, pool:
              the leader {leader} may keep using the pod's old address for 15 minutes or longer. \
              To fix this, run `{kubectl}`.",
             pod.name,
-            kubectl = input.kubectl(KubectlCall::Other(format!("delete pod {leader}")))
+            kubectl = input.kubectl(KubectlCall::delete_pod(&input.stack.namespace, leader))
         ));
     }
 }

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::LABEL_FORCE_REMOVED;
-use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
@@ -15,7 +14,7 @@ use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementWork
 use crate::planner::facts::membership::durations;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::forced_removals;
-use crate::planner::steps::teardown::remove::set_label;
+use crate::planner::steps::teardown::remove::removal_label_step;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 pub const BECAUSE: &str = "the member has failed";
@@ -55,15 +54,7 @@ pub fn mark_claims(
                 format!("label {claim} to record that the force-removal has started"),
             ),
         };
-        let action = set_label(claim, live, LABEL_FORCE_REMOVED, Some(value));
-        let step = Step::immediate(
-            action,
-            Effect::HARMLESS,
-            title,
-            BECAUSE,
-            after.clone(),
-            API_TIMEOUT_SECONDS,
-        );
+        let step = removal_label_step(claim, live, Some(value), title, BECAUSE, after.clone());
         marked.insert(plan.add_step(name, step));
     }
     marked
@@ -95,7 +86,12 @@ pub fn force_removal(
         let (member_title, text) = (lost.pool.title, &removal.statement.text);
         let title =
             format!("force-remove failed {member_title} {} ({consequence}): `{text}`", pod.name);
-        let expects = vec![Expect::MemberLost { object, cluster, address, id: *id }];
+        // The database lists an empty seed node as running.
+        let expects = if lost.is_empty_seed(input) {
+            vec![Expect::OthersRunning { object, cluster, address, id: *id }]
+        } else {
+            vec![Expect::MemberLost { object, cluster, address, id: *id }]
+        };
         let effect = effects::of_forced_removal(
             lost.cluster.declared.engine,
             *regions,

@@ -34,7 +34,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{failed_members, replacements};
 use crate::planner::steps::replace::force_removal::{force_removal, mark_claims};
 use crate::planner::steps::replace::lost_volumes::{delete_claims_and_pod, must_delete};
-use crate::planner::steps::teardown::remove::set_label;
+use crate::planner::steps::teardown::remove::removal_label_step;
 use crate::planner::steps::{repairs, stateful_set, waits};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
 
@@ -159,17 +159,9 @@ pub fn unmark_recovered_claims(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         });
         let ours = ownership::is_managed(input.stack, input.observed, claim, live);
         if is_alive && ours && !live.is_terminating() {
-            let action = set_label(claim, live, LABEL_FORCE_REMOVED, None);
             let title = format!("remove label {LABEL_FORCE_REMOVED} from {claim}");
             let because = "its member is running";
-            let step = Step::immediate(
-                action,
-                Effect::HARMLESS,
-                title,
-                because,
-                BTreeSet::new(),
-                API_TIMEOUT_SECONDS,
-            );
+            let step = removal_label_step(claim, live, None, title, because, BTreeSet::new());
             plan.add_step(StepName::UnmarkFailed(claim), step);
         }
     }

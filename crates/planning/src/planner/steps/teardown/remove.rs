@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tsinfra_model::k8s::object::LABEL_FORCE_REMOVED;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::effect::Effect;
@@ -10,6 +11,7 @@ use tsinfra_model::plan::{Change, ChangeOperation};
 
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::storage::directories::VolumeDirectory;
+use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 use crate::planner::timeouts::{STOP_TIMEOUT_SECONDS_MIN, VOLUME_DELETE_TIMEOUT_SECONDS};
 
 /// The completion condition of a deletion. Controllers delay the deletion of PVCs, volumes and
@@ -62,6 +64,19 @@ pub fn expect_same(key: &ObjectKey, live: &LiveObject) -> Expect {
 pub fn set_label(key: &ObjectKey, live: &LiveObject, name: &str, value: Option<&str>) -> Action {
     let labels = [(name.to_owned(), value.map(str::to_owned))].into();
     Action::Relabel { object: key.clone(), uid: live.uid().to_owned(), labels }
+}
+
+/// Returns the step that sets or removes the force-removal label of a PVC.
+pub fn removal_label_step(
+    claim: &ObjectKey,
+    live: &LiveObject,
+    value: Option<&str>,
+    title: String,
+    because: &str,
+    after: BTreeSet<StepId>,
+) -> Step {
+    let action = set_label(claim, live, LABEL_FORCE_REMOVED, value);
+    Step::immediate(action, Effect::HARMLESS, title, because, after, API_TIMEOUT_SECONDS)
 }
 
 pub fn delete_step(
