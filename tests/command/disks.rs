@@ -128,3 +128,13 @@ fn max_size_hides_only_a_volume_that_can_still_be_expanded_in_time() {
         assert_eq!(why.contains("93% full") && why.contains("`size = "), is_short, "{why}");
     }
 }
+
+#[test]
+fn advised_member_count_relieves_every_zone() {
+    let folder = folder();
+    let dir = folder.path();
+    apply(dir, &STACK.replace("[cluster.db]", "[cluster.db]\nspread = \"zone\""));
+    succeed(dir, "load --databases 1 --groups 21 --size 657Mi");
+    let text = unwrap_lines(&succeed(dir, "status"));
+    assert!(text.contains("nodes = 9"), "{text}");
+}

@@ -220,7 +220,7 @@ fn inventory_tracks_deleted_data() {
 }
 
 /// One saved plan of each format, all for the same scale-in.
-const PLANS: [&str; 8] = [
+const PLANS: [&str; 9] = [
     "leave",
     "leave-1.10",
     "leave-1.11",
@@ -229,6 +229,7 @@ const PLANS: [&str; 8] = [
     "leave-1.15",
     "leave-1.17",
     "leave-1.20",
+    "leave-1.21",
 ];
 
 /// Replaces every title, reason, summary and note of a saved plan. Returns how many there were.
@@ -311,4 +312,13 @@ fn assert_json_subset(expected: &Value, actual: &Value, pointer: &str) {
         }
         _ => assert_eq!(expected, actual, "{pointer}"),
     }
+}
+
+/// State 1.16 and history 1.3, after an upgrade that did not finish.
+#[test]
+fn state_with_a_started_upgrade_opens() {
+    let folder = with_sandbox("upgrading.json");
+    let history = run(folder.path(), &["history", &released("upgrading.toml")]);
+    assert_eq!(out(&history).matches(" apply").count(), 2, "{}{}", out(&history), err(&history));
+    assert_converges(&folder, "upgrading.toml");
 }

@@ -114,7 +114,9 @@ impl InventoryItem {
     /// True if the PVC with this UID replaces one that was deleted outside tsinfra.
     pub fn is_recreated_as(&self, uid: &str) -> bool {
         if self.recreated {
-            !self.is_deleting && !self.released
+            // A replacement that has yet to delete the PVC can fail.
+            let is_replaced = self.is_deleting && self.uid != uid;
+            !is_replaced && !self.released
         } else {
             self.is_expected() && self.uid != uid
         }

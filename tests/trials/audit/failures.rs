@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use db_engine::process::FollowerFault;
+use db_engine::simulated::Simulated;
 use serde_json::json;
 use tsinfra::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra::names;
@@ -108,5 +109,16 @@ pub(super) fn destroys_data(world: &SimCluster, wiped: &[String]) -> bool {
             .values()
             .map(|group| Vec::from_iter(group.replicas.values().map(|replica| &replica.pod)));
         groups.any(loses_majority) || loses_majority(census.voters.iter().collect())
+    })
+}
+
+/// True if a TDengine vgroup has both a wiped and a stuck replica. Its last replica is no majority.
+pub(super) fn leaves_one_vnode(world: &SimCluster, wiped: &[String]) -> bool {
+    let databases =
+        world.databases.values().filter(|database| matches!(database, Simulated::Tdengine(_)));
+    databases.flat_map(|database| database.census().groups.into_values()).any(|group| {
+        let (lost, kept): (Vec<_>, Vec<_>) =
+            group.replicas.values().partition(|replica| wiped.contains(&replica.pod));
+        !lost.is_empty() && kept.iter().any(|replica| !replica.is_complete)
     })
 }

@@ -64,7 +64,7 @@ fn rounds(dice: &mut Dice, site: &mut Site) -> Audit {
         site.pass(400);
     }
     site.audit_tolerance()?;
-    if has_lost_data {
+    if has_lost_data || failures::leaves_one_vnode(&site.sandbox.snapshot(), &wiped) {
         return Ok(());
     }
     Engineer { site, versions }.recover()

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::effect::Protection;
 use tsinfra::plan::fix::{Fix, StackChange};
-use tsinfra::sandbox::DatabaseFault;
+use tsinfra::plan::rule::Rule;
+use tsinfra::sandbox::{DatabaseFault, SimCluster};
 
 use super::failures::{WEEK, scale};
 use super::recovery::Engineer;
@@ -48,6 +49,13 @@ impl Site {
     fn follow_advice(&mut self) {
         let result = Engineer { site: self, versions: Vec::new() }.recover();
         result.unwrap_or_else(|finding| panic!("{}", self.report(&finding)));
+    }
+
+    fn crash(&self, pod: &str) {
+        self.sandbox.modify_cluster(|world| {
+            world.crash(&ObjectKey::namespaced(Kind::Pod, NAMESPACE, pod), WEEK)
+        });
+        self.pass(120);
     }
 
     fn scale(&self, set: &str, replicas: u32) {
@@ -295,4 +303,56 @@ fn approved_rollout_covers_a_member_that_has_recovered() {
     });
     site.pass(30);
     assert_eq!(healthy.first_unapproved(&site.checkup().plan.unwrap()), None);
+}
+
+#[test]
+fn failed_pull_does_not_hide_that_a_member_has_run_the_new_version() {
+    let original = plain("kaiwudb", &["east"]);
+    let mut site = Site::loaded(original.clone());
+    site.crash("east-data-2");
+    site.document["cluster"]["east"]["version"] = json!("3.2.1");
+    assert!(!site.attempt(Command::Apply, &[]).is_success);
+    site.sandbox.modify_cluster(SimCluster::clear_faults);
+    site.pass(600);
+    site.document["cluster"]["east"]["image"] = json!({ "tag": "3.2.1-does-not-exist" });
+    assert!(!site.attempt(Command::Apply, &[]).is_success);
+    let refusals = site.refusals(&Command::Apply, &original).unwrap();
+    assert!(refusals.iter().any(|refusal| refusal.rule == Rule::Downgrade), "{refusals:?}");
+}
+
+#[test]
+fn setting_reaches_the_config_node_while_the_only_data_node_is_down() {
+    let mut document = plain("iotdb", &["east"]);
+    document["cluster"]["east"]["pool"] =
+        json!({ "config": pool("control", 1, "kept"), "data": pool("mixed", 1, "kept") });
+    document["cluster"]["east"]["iotdb"]["schema_replication"] = json!(1);
+    document["cluster"]["east"]["iotdb"]["data_replication"] = json!(1);
+    let mut site = Site::loaded(document);
+    site.crash("east-data-0");
+    site.document["cluster"]["east"]["settings"] = json!({ "read_consistency_level": "weak" });
+    let run = site.attempt(Command::Apply, &[]);
+    let starts = &run.applied[0].activity["mill/east"].starts;
+    assert!(starts.iter().any(|pod| pod == "east-config-0"), "{}", site.report("no restart"));
+}
+
+#[test]
+fn restore_key_of_a_running_cluster_advises_a_second_cluster() {
+    let mut site = Site::loaded(plain("tdengine", &["east"]));
+    site.document["cluster"]["east"]["restore"] =
+        json!({ "from": "backup.east", "at": "2025-06-01" });
+    let plan = site.checkup().plan.unwrap();
+    let text = format!("{:?} {:?}", plan.notes, plan.refusals);
+    assert!(text.contains("second cluster") && !text.contains("delete those"), "{text}");
+}
+
+#[test]
+fn new_config_nodes_need_a_database_that_responds() {
+    let mut site = Site::loaded(plain("iotdb", &["east"]));
+    site.sandbox.modify_cluster(|world| {
+        world.fail_database("mill/east", DatabaseFault::Unresponsive, WEEK)
+    });
+    site.document["cluster"]["east"]["pool"] =
+        json!({ "fresh": pool("control", 3, "kept"), "data": pool("mixed", 3, "kept") });
+    let run = site.attempt(Command::Target("cluster.east.pool.data".to_owned()), &[]);
+    assert!(run.refusals.iter().any(|refusal| refusal.rule == Rule::Founder), "{:?}", run.refusals);
 }

@@ -13,8 +13,8 @@ use super::cluster::ClusterModel;
 pub struct RetainedVolume {
     pub pod: ObjectKey,
     /// The new, empty PVC.
-    claim: ObjectKey,
-    volume: ObjectKey,
+    pub claim: ObjectKey,
+    pub volume: ObjectKey,
     /// True if a second database runs on the new volume, and clients may have written to it.
     is_other_database: bool,
 }

@@ -9,8 +9,8 @@ use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
 use tsinfra_model::inventory::{
     BackupRecord, Inventory, InventoryItem, RestoreRecord, UpgradeRecord,
 };
+use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, ObjectKey};
-use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::selection::ObjectOwners;
 use tsinfra_model::plan::snapshot::ObjectSnapshot;
@@ -23,7 +23,6 @@ use crate::model::cluster::ClusterModel;
 use crate::model::{replication, upgrade};
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::facts::databases::{database, versions};
-use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::deleted_members;
 use crate::planner::facts::membership::members::online_settings;
 use crate::planner::facts::objects::ownership::{self, is_managed_or_labeled};
@@ -298,7 +297,7 @@ pub fn current(input: &PlanInput<'_>) -> Inventory {
 }
 
 /// Updates the object list in the saved state: removes deleted objects and adds live ones. A PVC
-/// deleted outside tsinfra stays listed while its volume holds data, because nothing else shows
+/// deleted outside tsinfra stays listed, because nothing else shows
 /// that the PVC's member is not new.
 fn refresh_items(
     input: &PlanInput<'_>,
@@ -306,11 +305,17 @@ fn refresh_items(
 ) -> BTreeMap<ObjectKey, InventoryItem> {
     entries.retain(|key, item| match input.observed.objects.get(key) {
         Some(live) => !item.released || still_has_stack_label(input, live, item),
+        None if input.purpose() == PlanPurpose::Apply => {
+            retained_data::is_lost_claim(input, key, item)
+        }
         None => retained_data::stays_in_state(input, key, item),
     });
     for (key, live) in ownership::owned(input) {
         let item = entries.entry(key.clone()).or_default();
-        let may_lack_data = item.is_recreated_as(live.uid()) && awaits_replacement(input, key);
+        // A PVC gets the member ID only after its member has joined.
+        let may_lack_data = key.kind == Kind::PersistentVolumeClaim
+            && !input.stack.names.is_log_claim(key)
+            && live.annotation(ANNOTATION_MEMBER).is_none();
         item.update_claim(live.uid(), live.is_terminating(), may_lack_data);
 
         if let Some(object) = input.desired.objects.get(key)
@@ -320,20 +325,6 @@ fn refresh_items(
         }
     }
     entries
-}
-
-/// True if a PVC's member has new, empty volumes, and its database may still expect the old ones.
-/// A planned replacement can fail, and a database that does not respond proves nothing.
-fn awaits_replacement(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
-    let owner = input.stack.names.owner_of_claim(claim);
-    let lost =
-        owner.and_then(|(set, ordinal)| DeadMember::from_pod(input, names::pod(&set, ordinal)));
-    lost.is_some_and(|lost| match lost.cluster.topology {
-        Some(_) if !database::has_cluster_id_mismatch(input, lost.name) => {
-            lost.member.has_lost_volumes()
-        }
-        _ => lost.member.has_replaced_volumes(),
-    })
 }
 
 /// True if an object that `forget` released still has the stack's label. The saved state then

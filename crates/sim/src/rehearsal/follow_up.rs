@@ -62,9 +62,9 @@ async fn simulate(
     let approve = |plan: &Plan| {
         let is_expected = !plans.borrow().is_empty() || writes(plan).eq(writes(first));
         plans.borrow_mut().push(plan.clone());
-        // The last plan's impact is known without running it.
+        // Even a plan that defers nothing can leave replicas to separate or to rebalance.
         let steps: usize = plans.borrow().iter().map(|plan: &Plan| plan.steps.len()).sum();
-        is_expected && plan.follow_up.is_some() && steps <= SIMULATED_STEPS_MAX
+        is_expected && steps <= SIMULATED_STEPS_MAX
     };
     let reconciler = Reconciler {
         world: &copy,

@@ -493,7 +493,7 @@ fn queryable_pods<'a>(
     })
 }
 
-/// Drops the databases that have neither a pod nor a PVC left. A database is set aside while
+/// Drops the databases that have no StatefulSet, pod or PVC left. A database is set aside while
 /// volumes of its namespace remain, and returns when its volumes are rebound.
 pub(super) fn drop_deleted_databases(cluster: &mut SimCluster) {
     if cluster.databases.is_empty() && cluster.stranded_databases.is_empty() {
@@ -512,6 +512,11 @@ pub(super) fn drop_deleted_databases(cluster: &mut SimCluster) {
                 remaining.insert(member.database);
             }
         }
+    }
+    // A StatefulSet re-creates its only member, whose old volume can return later.
+    for (key, set) in cluster.of_kind(Kind::StatefulSet) {
+        let namespace = key.namespace.as_deref().unwrap_or_default();
+        remaining.extend(cluster_label(set).map(|name| database_key(namespace, name)));
     }
     for name in cluster.databases.clone().keys().filter(|name| !remaining.contains(*name)) {
         let database = cluster.databases.remove(name);

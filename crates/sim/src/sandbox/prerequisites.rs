@@ -93,6 +93,9 @@ impl Prerequisites {
             let required = MIN_NODES.max(nodes_needed(&pool));
             prerequisites.node_groups.push((pool.pod.node_selector, required));
         }
+        if !stack.jobs.node_selector.is_empty() {
+            prerequisites.node_groups.push((stack.jobs.node_selector.clone(), 1));
+        }
         let restored = stack
             .clusters
             .values()

@@ -32,6 +32,9 @@ impl PodFixture {
             {
                 panic!("{arguments:?}: {finding}:\n{}", run.text);
             }
+            if !run.unwrapped().contains("wait on a dead connection") {
+                return run;
+            }
             let sender = pod_in(&run, &format!("-n {} delete pod ", self.name));
             let Some(sender) = sender.filter(|it| restarted.insert(it.clone())) else { return run };
             print_uncaptured(&run.text);

@@ -9,8 +9,7 @@ use crate::sandbox::api_server::selectors::matches_selector;
 use crate::sandbox::cluster::SimCluster;
 use crate::sandbox::values::{at, is_ready};
 
-/// The kinds whose changes affect a budget's status.
-pub(crate) const WATCHED: &[Kind] = &[Kind::PodDisruptionBudget, Kind::Pod];
+pub(crate) const WATCHED: &[Kind] = &[Kind::PodDisruptionBudget];
 
 pub(crate) fn run(cluster: &mut SimCluster) {
     // Index pods by cluster, so that a budget for one cluster need not scan all pods.

@@ -79,9 +79,9 @@ const CONTROLLERS: [(WakeCondition, Controller); CONTROLLER_COUNT] = {
         (OnChangeOrFault(&[Volume, Claim]), volumes::reconcile_volumes),
         (OnChangeOrFault(&[StorageClass, Volume, Claim, Pod]), volumes::reconcile_claims),
         (OnChange(&[Service]), services::run),
-        (OnMemberChange(&[Volume, Claim]), databases::drop_deleted_databases),
+        (OnMemberChange(&[StatefulSet, Volume, Claim]), databases::drop_deleted_databases),
         (OnMemberChange(&[StatefulSet]), stateful_sets::update_status),
-        (OnChange(budgets::WATCHED), budgets::run),
+        (OnMemberChange(budgets::WATCHED), budgets::run),
     ]
 };
 

@@ -46,6 +46,16 @@ pub(crate) fn find_bindings(
             }
             continue;
         }
+        // The PV controller binds a reserved volume at once, whatever the binding mode.
+        if let Some(key) = free.reserved.get(&claim_key)
+            && let Some(volume) = cluster.get(key).filter(|volume| satisfies(volume, claim))
+        {
+            if !is_reachable_from(volume, node) {
+                return Err("node(s) didn't match PersistentVolume's node affinity");
+            }
+            bindings.push(ClaimBinding { claim: claim_key, volume: Some(key.clone()) });
+            continue;
+        }
         if resizer::exceeds_limit(cluster, claim) {
             return Err("node(s) did not have enough free storage");
         }
@@ -150,26 +160,30 @@ fn find_volume(
     reserved: &[&ObjectKey],
 ) -> Option<ObjectKey> {
     let claim = cluster.get(claim_key)?;
+    let volumes =
+        free.candidates(claim, node).into_iter().filter_map(|key| Some((key, cluster.get(key)?)));
+    let candidates = volumes.filter(|(key, volume)| {
+        !reserved.contains(key)
+            && is_free_for(volume, claim_key)
+            && satisfies(volume, claim)
+            && node.is_none_or(|node| is_reachable_from(volume, node))
+    });
+    let best = candidates.min_by_key(|(key, volume)| (capacity(volume), *key));
+    best.map(|(key, _)| key.clone())
+}
+
+fn satisfies(volume: &Value, claim: &Value) -> bool {
     let requested_size = parse_milli(text(claim, "/spec/resources/requests/storage"));
     let same = |volume: &Value, field: &str| {
         let pointer = format!("/spec/{field}");
         text(volume, &pointer) == text(claim, &pointer)
     };
     let modes = list(claim, "/spec/accessModes");
-    let volumes =
-        free.candidates(claim, node).into_iter().filter_map(|key| Some((key, cluster.get(key)?)));
-    let candidates = volumes.filter(|(key, volume)| {
-        !reserved.contains(key)
-            && !is_terminating(volume)
-            && is_free_for(volume, claim_key)
-            && same(volume, "storageClassName")
-            && same(volume, "volumeMode")
-            && capacity(volume) >= requested_size
-            && modes.iter().all(|mode| list(volume, "/spec/accessModes").contains(mode))
-            && node.is_none_or(|node| is_reachable_from(volume, node))
-    });
-    let best = candidates.min_by_key(|(key, volume)| (capacity(volume), *key));
-    best.map(|(key, _)| key.clone())
+    !is_terminating(volume)
+        && same(volume, "storageClassName")
+        && same(volume, "volumeMode")
+        && capacity(volume) >= requested_size
+        && modes.iter().all(|mode| list(volume, "/spec/accessModes").contains(mode))
 }
 
 /// Returns whether a volume is unbound, and either unreserved or reserved for this PVC.
@@ -391,16 +405,29 @@ const ANY_HOST: &str = "";
 
 /// The volumes that were unbound when a controller's pass began, by StorageClass and host. The
 /// index avoids comparing a PVC with the volumes of every node.
-pub(crate) struct FreeVolumes(BTreeMap<String, BTreeMap<String, Vec<ObjectKey>>>);
+pub(crate) struct FreeVolumes {
+    by_class: BTreeMap<String, BTreeMap<String, Vec<ObjectKey>>>,
+    /// The volumes whose `claimRef` names a PVC, by that PVC.
+    reserved: BTreeMap<ObjectKey, ObjectKey>,
+}
 
 impl FreeVolumes {
     pub(crate) fn new(cluster: &SimCluster) -> Self {
-        let mut free = Self(BTreeMap::new());
+        let mut free = Self { by_class: BTreeMap::new(), reserved: BTreeMap::new() };
         for (key, volume) in
             cluster.of_kind(Kind::PersistentVolume).filter(|(_, volume)| is_free(volume))
         {
+            let owner = at(volume, "/spec/claimRef");
+            if owner.is_object() && text(owner, "/uid").is_empty() {
+                let claim = ObjectKey::namespaced(
+                    Kind::PersistentVolumeClaim,
+                    text(owner, "/namespace"),
+                    text(owner, "/name"),
+                );
+                free.reserved.insert(claim, key.clone());
+            }
             let by_host =
-                free.0.entry(text(volume, "/spec/storageClassName").to_owned()).or_default();
+                free.by_class.entry(text(volume, "/spec/storageClassName").to_owned()).or_default();
             by_host
                 .entry(pinned_host(volume).unwrap_or(ANY_HOST).to_owned())
                 .or_default()
@@ -412,7 +439,7 @@ impl FreeVolumes {
     /// Returns the hosts with free volumes of a PVC's StorageClass. `None` if over `max`, or if a
     /// volume has no fixed host.
     pub(crate) fn candidate_hosts(&self, claim: &Value, max: usize) -> Option<Vec<&str>> {
-        let hosts = self.0.get(text(claim, "/spec/storageClassName"))?;
+        let hosts = self.by_class.get(text(claim, "/spec/storageClassName"))?;
         let are_few = hosts.len() <= max && !hosts.contains_key(ANY_HOST);
         are_few.then(|| hosts.keys().map(String::as_str).collect())
     }
@@ -420,7 +447,7 @@ impl FreeVolumes {
     /// Returns the volumes of a PVC's StorageClass that `node` may be able to use, or all of them
     /// if `node` is `None`.
     pub(crate) fn candidates(&self, claim: &Value, node: Option<&Value>) -> Vec<&ObjectKey> {
-        let Some(hosts) = self.0.get(text(claim, "/spec/storageClassName")) else {
+        let Some(hosts) = self.by_class.get(text(claim, "/spec/storageClassName")) else {
             return Vec::new();
         };
         let Some(node) = node else { return hosts.values().flatten().collect() };

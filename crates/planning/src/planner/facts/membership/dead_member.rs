@@ -150,6 +150,14 @@ impl<'a> DeadMember<'a> {
             || seed::empty_members_wait(input, self.pool)
     }
 
+    /// True if the user has confirmed the loss of all PVCs of a member that cannot rejoin without them.
+    fn gets_new_volumes(&self, input: &PlanInput<'_>) -> bool {
+        self.member.entry.is_some()
+            && self.member.claims.is_empty()
+            && !self.cluster.engine.info().rebalances_automatically
+            && self.member.storage.iter().any(|volume| input.has_consent(&volume.key))
+    }
+
     /// True if the seed node has started on a new volume, and so has bootstrapped a second cluster.
     /// Its replacement must discard that volume too.
     pub fn is_empty_seed(&self, input: &PlanInput<'_>) -> bool {
@@ -314,7 +322,8 @@ pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: 
     };
     let lost = || DeadMember::from_pod(input, names::pod(set, ordinal));
     input.model.pool(set).filter(only_grows).is_some()
-        && lost().is_some_and(|member| member.has_new_volumes(input))
+        && lost()
+            .is_some_and(|member| member.has_new_volumes(input) || member.gets_new_volumes(input))
 }
 
 /// The addresses of a pool's members whose nodes are down, or that wait for their replacement on

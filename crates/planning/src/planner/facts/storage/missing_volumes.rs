@@ -12,6 +12,8 @@ use tsinfra_model::observed::LiveObject;
 
 use crate::desired::DesiredPool;
 use crate::planner::facts::membership::dead_member;
+use crate::planner::facts::membership::dead_member::DeadMember;
+use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::retained_data;
 use crate::planner::input::PlanInput;
@@ -19,8 +21,9 @@ use crate::planner::input::PlanInput;
 /// True if a member needs a PVC that is missing or empty, and the plan does not replace that
 /// member.
 pub fn is_missing(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
-    incomplete_member(input, claim)
-        .is_some_and(|member| member.missing.contains(claim) && !member.is_replaced(input))
+    incomplete_member(input, claim).is_some_and(|member| {
+        member.missing.contains(claim) && !member.is_replaced(input) && !member.starts_empty(input)
+    })
 }
 
 /// Returns whether a running member's PVC was re-created, so that it may lack the original data.
@@ -153,6 +156,26 @@ impl IncompleteMember {
     pub fn is_replaced(&self, input: &PlanInput<'_>) -> bool {
         let mut claims = self.kept.iter().chain(&self.missing);
         claims.any(|claim| dead_member::is_force_removed(input, claim))
+    }
+
+    /// True if the member has neither a pod nor a PVC, so that it cannot be replaced before its
+    /// StatefulSet has started it on new volumes.
+    pub fn can_start_empty(&self, input: &PlanInput<'_>) -> bool {
+        let is_absent = |key: &ObjectKey| !input.observed.objects.contains_key(key);
+        let lost = DeadMember::from_pod(input, self.pod.clone());
+        !self.is_only_in_inventory
+            && self.kept.is_empty()
+            && is_absent(&self.pod)
+            && self.missing.iter().all(is_absent)
+            && !dead_member::may_be_lost(input, &self.pod)
+            && lost.is_some_and(|lost| {
+                !seed::can_rejoin_via_peer(input, lost.pool.cluster, &lost.address)
+            })
+    }
+
+    /// True if the user has confirmed that the member's PVCs are lost.
+    pub fn starts_empty(&self, input: &PlanInput<'_>) -> bool {
+        self.missing.iter().all(|claim| input.has_consent(claim)) && self.can_start_empty(input)
     }
 
     /// Returns a predicate that accepts a volume manifest if the volume is on the same node as the

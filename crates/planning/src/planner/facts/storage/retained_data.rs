@@ -38,7 +38,12 @@ pub fn has_leftover_data(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32
 /// not start without the data on the remaining volume. False if nothing else of the cluster
 /// remains: the cluster then counts as deleted, and the next cluster with that name is new.
 pub fn stays_in_state(input: &PlanInput<'_>, claim: &ObjectKey, item: &InventoryItem) -> bool {
-    if leftover_volume(input, claim, item).is_none() {
+    leftover_volume(input, claim, item).is_some() && is_lost_claim(input, claim, item)
+}
+
+/// True if a PVC that was deleted outside tsinfra belongs to a member of a remaining cluster.
+pub fn is_lost_claim(input: &PlanInput<'_>, claim: &ObjectKey, item: &InventoryItem) -> bool {
+    if !item.is_expected() || input.stack.names.is_log_claim(claim) {
         return false;
     }
     let pool = input.stack.names.set_of_claim(claim).and_then(|set| input.desired.pool_of(&set));

@@ -174,6 +174,10 @@ pub fn refuse_concurrent_changes(
 ) -> Findings {
     let mut found = Findings::default();
     let is_disruptive = |pool: &&PoolModel<'_>| {
+        // A new pool has no member to restart.
+        if pool.live.is_none() && pool.members.iter().all(|member| member.entry.is_none()) {
+            return false;
+        }
         changes.get(&pool.stateful_set).is_some_and(|change| {
             // The successor needs its own pool's new size, so the replacement applies that first.
             let is_needed = pool.stateful_set == lost.pool.stateful_set
@@ -287,7 +291,9 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
                 );
                 continue;
             }
-            let refusal = RefusalDraft::new(reason, help).with_remedy(name, MemberFix::Replace);
+            let refusal = RefusalDraft::new(reason, help)
+                .with_remedy(name, MemberFix::Replace)
+                .with_fixes([Subcommand::Replace(name.clone())]);
             found.refuse(&pool.address, Rule::Replace, refusal);
         }
     }

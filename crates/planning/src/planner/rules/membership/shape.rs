@@ -15,7 +15,8 @@ use crate::desired::{DesiredCluster, labels, members, seed};
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
-use crate::planner::facts::membership::seed::seeds_are_stopped;
+use crate::planner::facts::membership::missing_seed::has_other_voters;
+use crate::planner::facts::membership::seed::{seeds_are_stopped, uses_temporary_seed};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::removals;
@@ -97,6 +98,7 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
     for cluster in &input.model.clusters {
         found.merge(refuse_seed_change(input, cluster));
         check_seed_pool(input, &mut found, cluster);
+        check_new_voter_pool(input, &mut found, cluster);
         let service = ObjectKey::namespaced(Kind::Service, &input.stack.namespace, cluster.name);
         let is_relevant = input.observed.objects.contains_key(&service)
             || cluster.pools.iter().all(|pool| pool.live.is_none());
@@ -227,6 +229,27 @@ fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluste
                 "keep the pool under its old name. If you only renamed the pool, add a [[moved]] \
                  block from {old} to {new}"
             ),
+        );
+    }
+}
+
+/// Refuses a new pool of voters that has no running voter of the old pool to join through.
+fn check_new_voter_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
+    let Some(pool) = cluster.seed_pool() else { return };
+    let is_new = pool.live.is_none() && pool.members.iter().all(|member| member.claims.is_empty());
+    if cluster.engine.info().seed_variable.is_some()
+        && is_new
+        && has_other_voters(input, cluster.name, None)
+        && !uses_temporary_seed(input, pool)
+    {
+        found.block(
+            &cluster.address,
+            Rule::Founder,
+            format!(
+                "{} would bootstrap a second cluster, because the database reports no running {} to join through",
+                pool.address, pool.title
+            ),
+            "revert the change, and recover the database first (see `tsinfra status STACK`)",
         );
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::views::StorageClassView;
-use tsinfra_model::plan::fix::KubectlCall;
+use tsinfra_model::plan::fix::{KubectlCall, StackChange};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::{count, summarize_names};
@@ -21,7 +21,7 @@ use crate::planner::input::PlanInput;
 /// Refuses to add `spread`, or new members, to a pool that cannot be spread. An unchanged pool is
 /// never refused, so that an outage does not block other changes.
 pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
-    let mut found = Findings::default();
+    let mut found = check_old_node_spread(input, pool);
     let Some(spread) = pool.cluster.spread else { return found };
     let (set, key) = (&pool.stateful_set, format!("`spread = \"{}\"`", spread.as_str()));
     let layout = PoolLayout::new(input.observed, &pool.cluster.name, set, pool.manifest);
@@ -76,6 +76,31 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
                  that name the default locality, such as `+region=NODE1`, no longer match any \
                  member."
             ),
+        );
+    }
+    found
+}
+
+/// New members start before the old pods restart, and the anti-affinity of those pods still applies.
+fn check_old_node_spread(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let set = &pool.stateful_set;
+    let is_lifted =
+        pool.cluster.spread != Some(Spread::Node) && is_applied(input.observed, set, Spread::Node);
+    if !is_lifted {
+        return found;
+    }
+    let layout = PoolLayout::new(input.observed, &pool.cluster.name, set, pool.manifest);
+    let existing = layout.members.iter().filter(|member| !member.is_new()).count();
+    let nodes = u32::try_from(existing).unwrap_or(u32::MAX);
+    let grows = nodes < pool.replicas() && pool.live_replicas() < i64::from(pool.replicas());
+    if grows && layout.nodes().next().is_some() && too_few_nodes(&layout).is_some() {
+        found.block_with_fixes(
+            &pool.address,
+            Rule::Spread,
+            "the new members would stay Pending, because the running pods keep `spread = \"node\"` until they restart",
+            format!("set nodes = {nodes}, and apply the change of `spread` first"),
+            [StackChange::SetNodes { pool: pool.address.clone(), nodes }],
         );
     }
     found

@@ -6,6 +6,7 @@ use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, LABEL_FORCE_REMOVED, ObjectK
 use tsinfra_model::names;
 use tsinfra_model::plan::fix::{Fix, KubectlCall};
 use tsinfra_model::plan::remedy::MemberFix;
+use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
@@ -43,6 +44,16 @@ pub fn missing_claim_refusal(member: &IncompleteMember, input: &PlanInput<'_>) -
     let restore_help = rebind_help(input, missing, &missing_names).unwrap_or_else(|| {
         format!("restore {missing_names} and rebind each PVC to its original volume")
     });
+    if member.can_start_empty(input) {
+        let consents = Vec::from_iter(missing.iter().map(ToString::to_string));
+        let help = format!(
+            "{restore_help}. If the volume is lost, start the member empty with {}",
+            consent_flags(&consents)
+        );
+        return RefusalDraft::new(reason, help)
+            .with_consents(consents)
+            .with_fixes(rebind_calls(input, missing));
+    }
     let exists = input.observed.objects.contains_key(pod) || has_none;
     let can_replace = !exists || dead_member::may_be_lost(input, pod);
     let alternative = if !can_replace {
@@ -231,6 +242,27 @@ pub fn note_retained_volumes(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) 
     let mut found = Findings::default();
     for volume in RetainedVolume::find(input.observed, cluster) {
         found.note_for(cluster.sets(), volume.describe(&input.basis.connection));
+        found.merge(refuse_larger_claim(input, &volume).unwrap_or_default());
     }
     found
+}
+
+/// Kubernetes binds no volume that is smaller than the PVC's request, even if it is reserved.
+fn refuse_larger_claim(input: &PlanInput<'_>, retained: &RetainedVolume) -> Option<Findings> {
+    let (pool, _) = input.model.member(&retained.pod)?;
+    let content = input.stack.names.content_of_claim(&retained.claim)?;
+    let (_, storage) = pool.declared.storage().find(|(other, _)| *other == content)?;
+    let request = input.observed.objects.get(&retained.claim)?.as_claim().request()?;
+    if storage.size <= request.parse().ok()? || input.is_declared_lost(&retained.pod) {
+        return None;
+    }
+    Some(Findings::blocked(
+        &pool.address,
+        Rule::KeptClaims,
+        format!(
+            "with a larger `size`, {} could no longer bind {}, which holds its data",
+            retained.pod.name, retained.volume
+        ),
+        "revert `size` until the member runs again",
+    ))
 }

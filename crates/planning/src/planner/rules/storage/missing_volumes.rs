@@ -32,8 +32,19 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
             pool.topology.is_some_and(|topology| !topology.lists_host(&member.pod.name));
         pool.live.is_none() && member.is_force_removed && is_removed
     };
-    let incomplete: Vec<IncompleteMember> =
-        all.filter(|member| !member.is_replaced(input) && !awaits_set(member)).collect();
+    let (empty, incomplete): (Vec<IncompleteMember>, Vec<IncompleteMember>) = all
+        .filter(|member| !member.is_replaced(input) && !awaits_set(member))
+        .partition(|member| member.starts_empty(input));
+    for member in empty {
+        found.used_consents.extend(member.missing.iter().map(ToString::to_string));
+        found.note_for(
+            [&pool.stateful_set],
+            format!(
+                "{} starts on empty volumes. After this apply, follow the advice of `tsinfra status STACK`.",
+                member.pod.name
+            ),
+        );
+    }
     check_pool(input, &mut found, pool, &incomplete);
     check_orphan_volumes(input, &mut found, pool);
     found

@@ -7,7 +7,7 @@ use tsinfra_model::k8s::object::{
 };
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::fix::Fix;
+use tsinfra_model::plan::fix::{Fix, StackChange};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::summarize_names;
 
@@ -16,6 +16,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::{deleted_members, members, missing_seed, orphans};
+use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::{claims, missing_volumes};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
@@ -178,7 +179,20 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
         .map(|(key, _)| key.clone())
         .collect();
     let title = cluster.seed_pool().map_or("member", |pool| pool.title);
-    if bootstraps && !old.is_empty() {
+    if !bootstraps || old.is_empty() {
+        check_missing_seed_claim(input, found, cluster);
+    } else if let Some(pool) = undeclared_pool_with_data(input, cluster) {
+        let restore = StackChange::RestorePool(input.stack.pool_address(cluster.name, pool));
+        found.block_with_fixes(
+            &cluster.address,
+            Rule::StaleClaim,
+            format!(
+                "new {title}s would bootstrap a new cluster, but the undeclared pool `{pool}` still holds data of the old cluster"
+            ),
+            format!("do not delete any PVC, and {restore}. If you only renamed the pool, add a [[moved]] block"),
+            [restore],
+        );
+    } else {
         found.block_with_fixes(
             &cluster.address,
             Rule::StaleClaim,
@@ -193,9 +207,17 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
             ),
             old.iter().map(Fix::delete),
         );
-    } else {
-        check_missing_seed_claim(input, found, cluster);
     }
+}
+
+fn undeclared_pool_with_data<'a>(
+    input: &PlanInput<'a>,
+    cluster: &ClusterModel<'_>,
+) -> Option<&'a str> {
+    ownership::owned_by_cluster(input, cluster.name)
+        .filter(|(_, live)| live.annotation(ANNOTATION_DATABASE).is_some())
+        .filter_map(|(_, claim)| claim.label(LABEL_POOL))
+        .find(|pool| !cluster.declared.pools.contains_key(*pool))
 }
 
 /// Refuses to start the first ConfigNode without its PVC, because it would bootstrap a new cluster

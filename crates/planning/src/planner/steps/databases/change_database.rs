@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::database_change::{DatabaseChange, DatabaseCondition, SPLIT};
+use db_engine::engine::Topology;
 use db_engine::engine::{Login, host};
 use db_engine::statement::HIDDEN;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -200,5 +201,23 @@ fn password_change(
         member: None,
         statement: Some(statement),
         condition: DatabaseCondition::PasswordSet,
+    })
+}
+
+/// Returns a database of the cluster `name` whose replica count the plan changes.
+pub fn with_new_replica_count<'a>(
+    plan: &'a PlanDraft,
+    name: &str,
+    topology: &Topology,
+) -> Option<&'a String> {
+    plan.steps.about([name]).into_iter().find_map(|(_, step)| match &step.until {
+        Until::Database {
+            cluster,
+            fact: DatabaseCondition::DatabaseReady { database, replicas, .. },
+        } if cluster == name => {
+            let seen = topology.databases.get(database)?;
+            (seen.replicas != *replicas).then_some(database)
+        }
+        _ => None,
     })
 }

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::ScaleOut;
-use db_engine::database_change::DatabaseCondition;
 use db_engine::engine::{GroupMove, Topology, host};
 use db_engine::placement::fill::{PlacementOutcome, fill};
 use db_engine::placement::layout::{Layout, MoveRole};
@@ -196,17 +195,7 @@ pub fn move_blocker(
             status: status.to_owned(),
         });
     }
-    let altered = plan.steps.about([name]).into_iter().find_map(|(_, step)| match &step.until {
-        Until::Database {
-            cluster,
-            fact: DatabaseCondition::DatabaseReady { database, replicas, .. },
-        } if cluster == name => {
-            let seen = topology.databases.get(database)?;
-            (seen.replicas != *replicas).then_some(database)
-        }
-        _ => None,
-    });
-    if let Some(database) = altered {
+    if let Some(database) = change_database::with_new_replica_count(plan, name, topology) {
         return Some(MoveBlocker::ReplicaCount { database: database.clone() });
     }
     // Assume that a new member has the lowest limit of the others, until it joins and reports its

@@ -76,8 +76,11 @@ pub fn force_removal(
     let sent_label = format!("{SENT_PREFIX}{id}");
     let is_sent =
         work.claims.iter().any(|(_, claim)| claim.label(LABEL_FORCE_REMOVED) == Some(&sent_label));
+    let timeout = durations::drain_seconds(lost.pool.declared.data.size.bytes());
+    let until =
+        Until::MemberRemoved { cluster: cluster_name.clone(), address: address.clone(), id: *id };
     if !is_sent {
-        let (object, cluster, address) = (pod.clone(), cluster_name.clone(), address.clone());
+        let (object, cluster, address) = (pod.clone(), cluster_name, address);
         let action = Action::Execute {
             member: pod.clone(),
             database: lost.cluster.database.clone(),
@@ -86,19 +89,21 @@ pub fn force_removal(
         let (member_title, text) = (lost.pool.title, &removal.statement.text);
         let title =
             format!("force-remove failed {member_title} {} ({consequence}): `{text}`", pod.name);
-        // The database lists an empty seed node as running.
-        let expects = if lost.is_empty_seed(input) {
-            vec![Expect::OthersRunning { object, cluster, address, id: *id }]
-        } else {
-            vec![Expect::MemberLost { object, cluster, address, id: *id }]
-        };
         let effect = effects::of_forced_removal(
             lost.cluster.declared.engine,
             *regions,
             removal.is_data_loss(),
         );
         let base = Step::immediate(action, effect, title, BECAUSE, before, API_TIMEOUT_SECONDS);
-        before = [plan.add_step(StepName::ForceRemove(&pod), Step { expects, ..base })].into();
+        let step = if lost.is_empty_seed(input) {
+            // The database lists this member as running until the removal ends. A separate wait
+            // would take that for a rollback.
+            let expects = vec![Expect::OthersRunning { object, cluster, address, id: *id }];
+            Step { expects, until: until.clone(), timeout_seconds: timeout, ..base }
+        } else {
+            Step { expects: vec![Expect::MemberLost { object, cluster, address, id: *id }], ..base }
+        };
+        before = [plan.add_step(StepName::ForceRemove(&pod), step)].into();
         let marked = mark_claims(plan, work, &sent_label, &before);
         before = if marked.is_empty() { before } else { marked };
     } else if let Some((claim, _)) = work.claims.last() {
@@ -114,9 +119,7 @@ pub fn force_removal(
             ),
         );
     }
-    let timeout = durations::drain_seconds(lost.pool.declared.data.size.bytes());
     let title = format!("wait until the database no longer lists {} {}", lost.pool.title, pod.name);
-    let until = Until::MemberRemoved { cluster: cluster_name, address, id: *id };
     let because = "it counts as a member until the removal completes";
     let step = Step::waiting(title, because, before, until, timeout);
     [plan.add_step(StepName::ForceRemoved(&pod), step)].into()

@@ -21,6 +21,7 @@ use crate::planner::facts::membership::{durations, removal};
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{forced_removals, removals};
+use crate::planner::steps::databases::change_database::with_new_replica_count;
 use crate::planner::steps::scale_in::empty_members;
 use crate::planner::steps::teardown::{purge_data, remove};
 use crate::planner::steps::waits;
@@ -233,7 +234,12 @@ pub fn drain(
     {
         effects::of_forced_removal(database.engine, *regions, forced.is_data_loss())
     } else if *regions > 0 && !is_emptied {
-        let held = sizes::reported(input, cluster_name, None);
+        // The database decides which members gain or lose the replicas of a new count.
+        let altered = shrinking
+            .cluster
+            .topology
+            .and_then(|topology| with_new_replica_count(plan, cluster_name, topology));
+        let held = sizes::reported(input, cluster_name, None).filter(|_| altered.is_none());
         let bytes = held.and_then(|held| held.get(address.as_str()).copied());
         Effect::data_move(database.engine, MovedData::from_size(bytes))
     } else {
