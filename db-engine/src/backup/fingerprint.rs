@@ -28,6 +28,9 @@ pub enum FingerprintMethod {
     Decoded,
     /// One digest for each table, whose checksum covers every value with its timestamp.
     Checksums,
+    /// Like [`Self::Checksums`], with the MD5 of each row. KaiwuDB's earlier sum of CRCs missed
+    /// changes to regular rows.
+    RowHashes,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

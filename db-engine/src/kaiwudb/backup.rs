@@ -14,6 +14,7 @@ mod digests;
 mod checksums;
 mod transfer;
 
+use self::checksums::RowHash;
 use crate::backup::windows::RangeSize;
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, Fingerprint,
@@ -85,11 +86,19 @@ impl Backups for KwdbBackups {
         range: TimeRange,
         answers: &Answers,
     ) -> QueryResult<Fingerprint> {
-        if method == FingerprintMethod::Checksums {
-            checksums::fingerprint(database, range, answers)
-        } else {
-            digests::fingerprint(database, range, answers)
+        match method {
+            FingerprintMethod::RowHashes => {
+                checksums::fingerprint(RowHash::Md5, database, range, answers)
+            }
+            FingerprintMethod::Checksums => {
+                checksums::fingerprint(RowHash::Crc, database, range, answers)
+            }
+            _ => digests::fingerprint(database, range, answers),
         }
+    }
+
+    fn fingerprint_method(&self) -> FingerprintMethod {
+        FingerprintMethod::RowHashes
     }
 
     fn remove_ttls(&self, database: &mut DatabaseDefinition) {

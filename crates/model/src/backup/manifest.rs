@@ -20,7 +20,7 @@ use crate::sealed::Format;
 
 /// A manifest with a later major version is rejected. Unknown fields of a later minor version are
 /// ignored.
-pub const MANIFEST_FORMAT: Format = Format { major: 3, minor: 0 };
+pub const MANIFEST_FORMAT: Format = Format { major: 4, minor: 0 };
 
 /// The limit for an uncompressed manifest. A series takes about 700 bytes, including its
 /// fingerprints.

@@ -37,7 +37,16 @@ pub(super) fn size(
     Ok(gather(database.tables.iter().map(size))?.into_iter().sum())
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowHash {
+    /// Only verifies the backups of manifest format 3. A CRC is linear, so the same edit to regular
+    /// rows can leave the sum unchanged.
+    Crc,
+    Md5,
+}
+
 pub(super) fn fingerprint(
+    hash: RowHash,
     database: &DatabaseDefinition,
     range: TimeRange,
     answers: &Answers,
@@ -53,26 +62,33 @@ pub(super) fn fingerprint(
             "{ALL_DIGITS}; SELECT coalesce(sum({}{}), 0), {}, {} FROM {}{filter}",
             table.columns.len() - stable().count(),
             String::from_iter(values),
-            sum_of_hashes(stable()),
-            sum_of_hashes(columns().filter(|column| tags.all.contains(&column.name))),
+            sum_of_hashes(hash, stable()),
+            sum_of_hashes(hash, columns().filter(|column| tags.all.contains(&column.name))),
             qualify(&database.name, &table.name)
         );
         let [count, sum, tag_sum] = read(&query, answers)?;
         let layout = columns().map(|column| format!("{} {:?},", column.name, column.kind));
-        let revision =
-            Some(fnv1a(format!("{} {sum} {tag_sum}", String::from_iter(layout)).bytes()));
+        let revision = (hash == RowHash::Md5)
+            .then(|| fnv1a(format!("md5 {} {sum} {tag_sum}", String::from_iter(layout)).bytes()));
         let digest = SeriesDigest { count, checksum: Some(sum), revision, ..Default::default() };
         Ok((count > 0).then(|| (table.name.clone(), digest)))
     };
     Ok(gather(database.tables.iter().map(digest))?.into_iter().flatten().collect())
 }
 
-fn sum_of_hashes<'a>(columns: impl Iterator<Item = &'a ColumnShape>) -> String {
-    let texts = columns.map(|column| format!(r", coalesce({}::STRING, '\N')", quote(&column.name)));
-    match String::from_iter(texts).as_str() {
-        "" => "0".to_owned(),
-        row => format!(r"coalesce(sum(crc32c(concat_ws(e'\x1f'{row}))) % {}, 0)", i64::MAX),
+fn sum_of_hashes<'a>(hash: RowHash, columns: impl Iterator<Item = &'a ColumnShape>) -> String {
+    let texts = String::from_iter(columns.map(|column| match hash {
+        RowHash::Crc => format!(r", coalesce({}::STRING, '\N')", quote(&column.name)),
+        RowHash::Md5 => format!(", ({0} IS NULL)::STRING, {0}::STRING", quote(&column.name)),
+    }));
+    if texts.is_empty() {
+        return "0".to_owned();
     }
+    let mut row = format!(r"concat_ws(e'\x1f'{texts})");
+    if hash == RowHash::Md5 {
+        row = format!("md5({row})");
+    }
+    format!("coalesce(sum(crc32c({row})) % {}, 0)", i64::MAX)
 }
 
 /// The names of the tags of a time-series table.
