@@ -46,6 +46,15 @@ impl Backups for TdengineBackups {
     /// options, files and output (`docs/en/12-operations-and-tooling/04-tools/03-taosdump.md` at
     /// bceb5cef).
     fn check_release(&self, version: &str) -> Result<(), Unsupported> {
+        // `MD5` is from 3.3.0.0, and `REPLACE` from 3.3.3.0 (`source/libs/function/src/builtins.c`).
+        if releases::is_at_least(version, "3.0.0.0") && !releases::is_at_least(version, "3.3.3.0") {
+            return Err(Unsupported::new(
+                format!(
+                    "tsinfra cannot back up TDengine {version} or restore into it, because that needs SQL functions of 3.3.3.0"
+                ),
+                "use taosdump until the cluster runs 3.3.3.0 or a later 3.3 release",
+            ));
+        }
         if !releases::is_at_least(version, "3.4.0.0") {
             return Ok(());
         }

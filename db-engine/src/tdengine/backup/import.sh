@@ -5,7 +5,7 @@
 
 source=$2 target=$3 wanted=$4
 
-# The import adds no files to the staging directory, and taosd rejects writes before the volume is full.
+# The import copies at most one file of its slice, and taosd rejects writes before the volume is full.
 guard() { :; }
 
 load_dump() {
@@ -31,18 +31,23 @@ load_csv() {
   if [ "$2" = tags ]; then
     sql "CREATE TABLE IF NOT EXISTS USING $table (${fields[2]}) FILE '$file'"
   else
-    sql "INSERT INTO $table (${fields[2]}) FILE '$file'"
+    # The header has truncated expressions. An open quote in it swallows the rows, and later releases reject the line.
+    tail -n +2 "$file" > "$result" || exit
+    sql "INSERT INTO $table (${fields[2]}) FILE '$result'"
     [ "$rows" = "$expected" ] || fail "taos imported only $rows of $expected rows into $table"
   fi
 }
 
 mapfile -t contents < "$unit/contents" || fail "$unit is not a complete export"
 # The child tables must exist before their rows, and the CSV rows correct the rows of the dump.
+# Each file loads in a subshell, so that its failure does not keep the other files out.
+status=0
 for kind in dump tags rows; do
   for name in "${contents[@]}"; do
     case $kind/$name in
-      dump/dump.rows) load_dump;;
-      tags/*.load | rows/*.load) load_csv "$unit/$name" $kind;;
+      dump/dump.rows) (load_dump) || status=1;;
+      tags/*.load | rows/*.load) (load_csv "$unit/$name" $kind) || status=1;;
     esac
   done
 done
+exit $status
