@@ -39,6 +39,8 @@ pub struct Workload {
     pub init_container: Option<InitContainer>,
     /// The preStop command, for images that do not forward the stop signal.
     pub pre_stop: Option<Vec<String>>,
+    /// True if the container's process 1 would leave the ended scripts of a backup as zombies.
+    pub needs_reaper: bool,
     /// The container's user and group id. `None` uses the image's default, which needs `root` and a
     /// writable root file system.
     pub user_id: Option<i64>,

@@ -140,6 +140,7 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         init_container: Some(prepare(&kind, memory, records_stops)),
         // The start script execs the JVM, which receives the signal directly.
         pre_stop: None,
+        needs_reaper: false,
         user_id: Some(USER_ID),
         grace_seconds: GRACE_SECONDS,
         client_ports: if pool.role.serves_clients() { vec!["client"] } else { Vec::new() },

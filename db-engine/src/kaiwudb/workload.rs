@@ -78,6 +78,7 @@ pub fn workload(
         certificates: is_secured.then_some(program.certificates),
         init_container: None,
         pre_stop: dialect.variant.is_default().then(|| renew_leases(program, cluster)),
+        needs_reaper: dialect.variant.is_default(),
         user_id: None,
         grace_seconds: GRACE_SECONDS,
         client_ports: if pool.role.serves_clients() { vec!["client", "http"] } else { Vec::new() },

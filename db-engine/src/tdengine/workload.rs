@@ -75,6 +75,7 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         certificates: None,
         init_container: None,
         pre_stop: None,
+        needs_reaper: false,
         user_id: None,
         grace_seconds: GRACE_SECONDS,
         client_ports: if pool.role.serves_clients() {

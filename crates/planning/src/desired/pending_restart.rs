@@ -25,7 +25,7 @@ use super::model::{Desired, PoolInput};
 
 /// The current revision of tsinfra's pod templates. Raise it with any change that alters the
 /// template of an unchanged stack.
-const REVISION: &str = "6";
+const REVISION: &str = "7";
 
 /// The container fields that only tsinfra and `pod.patch` determine. A changed patch also changes
 /// an annotation.
@@ -38,6 +38,9 @@ const REVISED_FIELDS: [&str; 7] = [
     "livenessProbe",
     "volumeMounts",
 ];
+
+const REVISED_POD_FIELDS: [&str; 2] =
+    [".spec.securityContext.sysctls", ".spec.shareProcessNamespace"];
 
 /// Annotates a StatefulSet's manifest with tsinfra's template version, and the revisions of pods
 /// whose restart is deferred.
@@ -111,7 +114,7 @@ fn is_outdated_orphan(manifest: &Value, cluster: &Cluster, pod: &LiveObject) -> 
 /// True if a pod template differs at `path` because tsinfra was upgraded, not because the stack was
 /// edited.
 fn is_revised(cluster: &Cluster, wanted: &Value, live: &Value, path: &str) -> bool {
-    if path.starts_with(".spec.securityContext.sysctls") {
+    if REVISED_POD_FIELDS.iter().any(|field| path.starts_with(field)) {
         return true;
     }
     let lists = [".spec.containers[name=", ".spec.initContainers[name="];

@@ -65,6 +65,10 @@ pub fn template(
             "labelSelector": { "matchLabels": names.selector },
         }],
     });
+    if workload.needs_reaper {
+        // The pause container becomes process 1, and reaps orphans.
+        spec["shareProcessNamespace"] = json!(true);
+    }
     // `json!` copies its arguments, so large values are moved in afterwards.
     spec["containers"] = vec![container(cluster, pool, &names, workload)].into();
     spec["volumes"] = volumes(stack, cluster, workload).into();
