@@ -1,6 +1,7 @@
 //! The API server client: kubeconfigs, credentials, TLS, retries and the request log.
 
 pub(crate) mod retries;
+pub(crate) mod outage;
 pub(crate) mod builder;
 pub(crate) mod connect;
 pub(crate) mod redact;

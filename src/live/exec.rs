@@ -1,6 +1,7 @@
 //! Runs commands in containers, like `kubectl exec`: to restart a process without deleting its pod,
 //! or to query a database through its CLI.
 
+mod command_line;
 pub(super) mod detached;
 
 use std::time::Duration;
@@ -13,9 +14,10 @@ use kube::api::AttachParams;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
+use self::command_line::CommandLine;
 use crate::k8s::object::ObjectKey;
 use crate::live::client::errors::{ApiError, RequestAttributes};
-use crate::live::client::request::{ApiClient, request_attributes};
+use crate::live::client::request::{ApiClient, is_transient, request_attributes};
 use crate::observed::usage::{VolumeMount, VolumeUsage};
 use crate::world::WriteError;
 
@@ -25,6 +27,9 @@ pub(crate) enum ExecError {
     /// The API server or the container runtime did not start the command, with this explanation.
     #[error("{0}")]
     NotStarted(String),
+    /// The API server or the kubelet is unavailable, with this explanation.
+    #[error("{0}")]
+    Unavailable(String),
     #[error("no response within {}s", .0.as_secs())]
     Timeout(Duration),
     #[error("reading the command's output: {0}")]
@@ -137,12 +142,16 @@ pub(super) async fn run_argv(
     argv: &[String],
     input: &str,
 ) -> Result<CommandOutput, ExecError> {
+    let CommandLine { argv, input } = CommandLine::new(argv, input);
     let pods: Api<Pod> = Api::namespaced(api.client.clone(), namespace);
     let params = AttachParams::default().container(container).stdin(!input.is_empty());
     let mut process = pods.exec(pod, argv, &params).await.map_err(|error| {
         let attributes = RequestAttributes::for_pod_stream("pods/exec", Some(namespace));
         let api_error = ApiError::from_kube(&api.server, &error);
         let message = api_error.explain(&attributes);
+        if is_transient(&api_error) {
+            return ExecError::Unavailable(message);
+        }
         // Remove the pod's name, so that the same error from several pods is reported once.
         ExecError::NotStarted(if api_error.is_permission_denied() {
             message.replace(&format!(" \"{pod}\""), "")

@@ -7,6 +7,7 @@
 
 pub mod summary;
 pub mod catalog;
+pub mod pins;
 pub mod retention;
 pub mod cache;
 pub mod manifest;

@@ -30,7 +30,8 @@ use crate::planner::facts::objects::{differences, parts};
 use crate::planner::findings::NoteObjects;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{
-    backup_changes, database_consents, releases, replication, setting_changes, stuck_replicas,
+    backup_changes, database_consents, releases, replication, running_backups, setting_changes,
+    stuck_replicas,
 };
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{
@@ -179,6 +180,7 @@ fn plan_request(input: &PlanInput<'_>, scope: &PlanScope<'_>) -> Plan {
 /// Runs the rules that need the complete list of steps.
 fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
     draft.findings.merge(replication::check(input, draft));
+    draft.findings.merge(running_backups::warn(input, draft));
     draft.findings.merge(stuck_replicas::check(input, draft));
     if input.operation.converges() {
         draft.findings.merge(restarts::refuse_other_changes(input, draft));

@@ -303,7 +303,7 @@ impl ApiClient {
     }
 }
 
-fn is_transient(error: &ApiError) -> bool {
+pub(crate) fn is_transient(error: &ApiError) -> bool {
     match error {
         // Credential and certificate errors are permanent.
         ApiError::Transport(transport) => transport.is_transient,

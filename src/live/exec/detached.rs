@@ -4,19 +4,18 @@
 use std::time::Duration;
 
 use db_engine::engine::CommandOutput;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::{ExecError, ExecTarget, run_argv};
+use crate::k8s::object::{Kind, ObjectKey};
+use crate::k8s::views::PodView;
+use crate::live::client::outage::OutageBudget;
 use crate::live::client::request::ApiClient;
 
 pub(in crate::live) const SCRIPT: &str = include_str!("detached.sh");
 
 /// The timeout of one request. The script waits for up to 5 s, and a part of the output has 4 MiB.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The consecutive failed polls that end a command, and the pause after each.
-const FAILURES_MAX: u32 = 4;
-const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 const PART_BYTES: u64 = 4 << 20;
 
@@ -44,16 +43,8 @@ impl DetachedCommand<'_> {
             [vec!["start".to_owned(), self.input.len().to_string()], self.argv.clone()].concat();
         let input = format!("{}\n{}\n{}", self.login.0, self.login.1, self.input);
         let mut response = self.request(api, &task, &start, &input).await?;
-        let mut failures = 0;
         while response.stdout.starts_with("running") {
-            match self.request(api, &task, &["wait".to_owned()], "").await {
-                Ok(next) => (response, failures) = (next, 0),
-                Err(why) if failures + 1 >= FAILURES_MAX => return Err(why),
-                Err(_) => {
-                    failures += 1;
-                    sleep(RETRY_PAUSE).await;
-                }
-            }
+            response = self.request(api, &task, &["wait".to_owned()], "").await?;
         }
         let (head, output) = response.stdout.split_once('\n').unwrap_or_default();
         let mut words = head.split_whitespace();
@@ -76,6 +67,7 @@ impl DetachedCommand<'_> {
         Ok(CommandOutput { exit_code, stdout, stderr: response.stderr })
     }
 
+    /// Every verb of the script can be repeated.
     async fn request(
         &self,
         api: &ApiClient,
@@ -85,12 +77,32 @@ impl DetachedCommand<'_> {
     ) -> Result<CommandOutput, ExecError> {
         let argv = ["sh", "-c", SCRIPT, "tsinfra", self.directory, task].map(str::to_owned);
         let limit = REQUEST_TIMEOUT + Duration::from_secs((input.len() / INPUT_RATE_MIN) as u64);
-        let output = request(api, self.target, &[&argv, arguments].concat(), input, limit).await?;
-        if output.exit_code == 0 {
-            Ok(output)
-        } else {
-            Err(ExecError::ScriptFailed(crate::backup::worker::cause(&output.stderr)))
+        let argv = [&argv, arguments].concat();
+        let mut budget = OutageBudget::default();
+        loop {
+            let started = Instant::now();
+            let error = match request(api, self.target, &argv, input, limit).await {
+                Ok(output) if output.exit_code == 0 => return Ok(output),
+                Ok(output) => {
+                    return Err(ExecError::ScriptFailed(crate::backup::worker::cause(
+                        &output.stderr,
+                    )));
+                }
+                // An API server that has just started denies requests for a moment.
+                Err(error @ ExecError::NotStarted(_)) if !budget.has_failed() => return Err(error),
+                Err(error) => error,
+            };
+            if self.has_container_ended(api).await || !budget.allows_retry(started.elapsed()).await
+            {
+                return Err(error);
+            }
         }
+    }
+
+    async fn has_container_ended(&self, api: &ApiClient) -> bool {
+        let key = ObjectKey::namespaced(Kind::Pod, self.target.namespace, self.target.pod);
+        let Ok(pod) = api.find(&key).await else { return false };
+        pod.is_none_or(|pod| PodView(&pod).started_at().is_none())
     }
 }
 

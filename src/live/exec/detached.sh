@@ -4,6 +4,7 @@
 #   wait                    prints `running`, or the exit code and the output's size followed by the end of the errors
 #   output N                prints the Nth 4 MiB of the output
 #   remove
+# Each verb can be repeated, because its response can be lost. A result therefore stays for 5 minutes.
 base=$1
 task=$1/tasks/$2
 verb=$3
@@ -11,11 +12,17 @@ shift 3
 
 if [ "$verb" = start ]; then
     mkdir -p "$task" && cd "$base" || exit
-    IFS= read -r TSINFRA_USER && IFS= read -r TSINFRA_PASSWORD && head -c "$1" >"$task/input" && : >"$task/alive" || exit
+    IFS= read -r TSINFRA_USER && IFS= read -r TSINFRA_PASSWORD && head -c "$1" >"$task/input$$" || exit
+    # A broken connection ends the input early.
+    [ "$(wc -c <"$task/input$$")" -eq "$1" ] || exit
     export TSINFRA_USER TSINFRA_PASSWORD
     shift
+    find tasks -name code -mmin +5 2>/dev/null | while read -r code; do rm -rf "${code%/*}"; done
+fi
+
+if [ "$verb" = start ] && mkdir "$task/alive" 2>/dev/null; then
     (
-        setsid "$@" <"$task/input" >"$task/output" 2>"$task/errors" &
+        setsid "$@" <"$task/input$$" >"$task/output" 2>"$task/errors" &
         command=$!
         while sleep 1 && kill -0 "$command"; do
             [ -d "$task" ] || kill -TERM "-$command"
@@ -35,7 +42,7 @@ start | wait)
         echo "$(cat "$task/code") $size"
         tail -c 4000 "$task/errors" >&2
         # Most outputs are short, and need no further request.
-        [ "$size" -gt 4194304 ] || { cat "$task/output" && rm -rf "$task"; }
+        [ "$size" -gt 4194304 ] || cat "$task/output"
     elif [ -e "$task/alive" ] && [ -z "$(find "$task/alive" -mmin +1)" ]; then
         echo running
     else
@@ -43,6 +50,6 @@ start | wait)
         exit 1
     fi
     ;;
-output) dd if="$task/output" bs=4194304 skip="$1" count=1 2>/dev/null ;;
+output) touch -c "$task/code" && dd if="$task/output" bs=4194304 skip="$1" count=1 2>/dev/null ;;
 remove) rm -rf "$task" ;;
 esac

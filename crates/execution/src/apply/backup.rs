@@ -155,7 +155,7 @@ impl Handover<'_> {
             }
             *listing = Listing::begin(run).await?;
             jobs::create_all(run, &listing.site, placement, workers).await?;
-            jobs::await_pods(run, workers, heartbeats).await?;
+            run.despite_outage(async || jobs::await_pods(run, workers, heartbeats).await).await?;
         }
         let run = TaskRun { workers, ..run };
         if let BackupTask::Open { create, .. } = task {
@@ -221,7 +221,7 @@ impl Handover<'_> {
         // The cleanup also runs after Ctrl-C.
         let context = &StepContext { stop: &AtomicBool::new(false), ..*context };
         let run = TaskRun { context, action: self.action, workers: &self.workers };
-        let saved = self.listing.save(run).await;
-        jobs::stop(run).await.and(saved)
+        let saved = run.despite_outage(async || self.listing.save(run).await).await;
+        run.despite_outage(async || jobs::stop(run).await).await.and(saved)
     }
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::summary::{BackupFlag, BackupSeries, BackupSummary, site};
 use super::{format_time, retention};
 use crate::inventory::Inventory;
-use crate::inventory::record::owner_reference;
+use crate::inventory::record::{owner_reference, reference_to};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::observed::{LiveObject, Observed};
 use crate::stack::{BackupSpec, Repository, Retention, Stack};
@@ -60,12 +60,14 @@ impl BackupCache {
         }
     }
 
-    /// Returns the ConfigMap. The stack's `state` owns it, so Kubernetes deletes the two together.
+    /// Returns the ConfigMap. The stack's `state` and a StatefulSet of the cluster own it, so it
+    /// survives the loss of either, but not a destroy.
     pub fn manifest(
         &self,
         key: &ObjectKey,
         repository: &Repository,
         state: Option<&LiveObject>,
+        set: Option<&LiveObject>,
     ) -> Value {
         let mut bytes = 0;
         let fitting = self.backups.iter().rev().take_while(|backup| {
@@ -79,8 +81,10 @@ impl BackupCache {
             "metadata": { "name": key.name, "namespace": key.namespace },
             "data": { REPOSITORY: repository.title(), ENTRIES: json!(newest).to_string() },
         });
-        if let Some(state) = state {
-            manifest["metadata"]["ownerReferences"] = json!([owner_reference(&state.value)]);
+        let mut owners = Vec::from_iter(state.map(|state| owner_reference(&state.value)));
+        owners.extend(set.map(|set| reference_to(Kind::StatefulSet, &set.value)));
+        if !owners.is_empty() {
+            manifest["metadata"]["ownerReferences"] = json!(owners);
         }
         if let Some(problem) = &self.problem {
             manifest["data"][PROBLEM] = json!(json!(problem).to_string());
@@ -164,7 +168,9 @@ impl KnownBackups {
             problem = Some(format!("the repository's {} was deleted", backup.repository.title()));
             backups.clear();
         }
-        let cluster_id = observed.stored_cluster_id(&backup.cluster).unwrap_or_default();
+        let reported_id = observed.topology(&backup.cluster).map(|topology| &*topology.cluster_id);
+        let cluster_id =
+            observed.stored_cluster_id(&backup.cluster).or(reported_id).unwrap_or_default();
         let series = BackupSeries::new(
             &stack.name,
             &backup.name,

@@ -4,6 +4,8 @@
 //! none of the stack's labels: it matches no Service, and an apply does not treat it as a leftover.
 //! It ends if tsinfra ends.
 
+use std::time::Duration;
+
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -12,7 +14,7 @@ use crate::k8s::fields::hex;
 use crate::k8s::job::JobBuilder;
 use crate::k8s::object::{ANNOTATION_CONTAINER, Kind, LABEL_HOSTNAME, ObjectKey};
 use crate::k8s::views::PodView;
-use crate::observed::LiveObject;
+use crate::observed::{LiveObject, Observed};
 use crate::stack::{JobNode, JobOptions, Repository, is_within};
 
 /// The label of the Jobs and their pods. Its value is the stack's name.
@@ -20,6 +22,10 @@ pub const LABEL_BACKUP: &str = "tsinfra.dev/backup-of";
 
 /// The longest time that a Job runs, and so the longest time that one backup or restore can take.
 pub const DEADLINE_SECONDS: u64 = 7 * 86_400;
+
+/// How long a Job runs without a heartbeat, and so how long tsinfra waits for an unreachable API
+/// server.
+pub const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 const VOLUME_MOUNT: &str = "/volume";
 
@@ -32,6 +38,16 @@ const IDENTITY_FIELDS: [&str; 4] = ["runAsUser", "runAsGroup", "runAsNonRoot", "
 pub fn key(namespace: &str, subject: &str) -> ObjectKey {
     let hash = hex(&Sha256::digest(format!("{namespace}/{subject}")));
     ObjectKey::namespaced(Kind::Job, namespace, crate::names::backup_job_name(subject, &hash[..6]))
+}
+
+/// Returns the pods of a cluster's members beside which a Job is running.
+pub fn busy_members<'a>(observed: &'a Observed, cluster: &str) -> Vec<&'a ObjectKey> {
+    let has_job = |member: &&ObjectKey| {
+        let job = key(member.namespace.as_deref().unwrap_or_default(), &member.name);
+        observed.pods_of(&job).any(|(_, pod)| pod.pod_state().serves())
+    };
+    let keys = observed.objects.of_cluster(cluster).map(|(key, _)| key);
+    keys.filter(|key| key.kind == Kind::Pod).filter(has_job).collect()
 }
 
 /// What all Jobs of one backup or restore share.
@@ -96,8 +112,12 @@ fn build(job: &ObjectKey, setting: JobSetting<'_>, inherited: &Value, node: JobN
         && inherited["securityContext"]["runAsNonRoot"] != true;
     // As root, restic sets the owner of each restored file.
     let capabilities: &[&str] = if is_root { &["CHOWN", "DAC_OVERRIDE", "FOWNER"] } else { &[] };
+    let mut options = repository.options.clone();
+    if needs_virtual_hosts(&repository.location) {
+        options.entry("s3.bucket-lookup".to_owned()).or_insert_with(|| "dns".to_owned());
+    }
     let options: Vec<String> =
-        repository.options.iter().map(|(name, value)| format!("-o {name}={value}")).collect();
+        options.iter().map(|(name, value)| format!("-o {name}={value}")).collect();
     let mut mounts = vec![
         json!({ "name": "tmp", "mountPath": "/tmp" }),
         json!({ "name": "secret", "mountPath": "/secret" }),
@@ -154,6 +174,17 @@ fn build(job: &ObjectKey, setting: JobSetting<'_>, inherited: &Value, node: JobN
         json!(CONTAINER);
     setting.options.apply(&mut manifest, node);
     manifest
+}
+
+/// True for the regional endpoints of Huawei OBS, Tencent COS and Alibaba OSS, which reject
+/// path-style requests. A host name that starts with a bucket needs no option.
+fn needs_virtual_hosts(location: &str) -> bool {
+    let Some(address) = location.strip_prefix("s3:") else { return false };
+    let address = address.split_once("//").map_or(address, |(_, rest)| rest);
+    let host = address.split(['/', ':']).next().unwrap_or_default();
+    let endpoints =
+        [("obs.", ".myhuaweicloud.com"), ("cos.", ".myqcloud.com"), ("oss-", ".aliyuncs.com")];
+    endpoints.iter().any(|(start, end)| host.starts_with(start) && host.ends_with(end))
 }
 
 /// Kubernetes expands `$(NAME)` in a value, and `$$` stands for `$`.

@@ -158,9 +158,11 @@ pub fn is_damage(output: &CommandOutput) -> bool {
     // Each store has its own words for a missing or truncated pack.
     let pack_signs = ["no such file", "not exist", "not found", "too short"];
     let is_pack_lost = |line: &str| {
-        line.to_lowercase()
-            .split_once("<data/")
-            .is_some_and(|(_, why)| pack_signs.iter().any(|sign| why.contains(sign)))
+        let line = line.to_lowercase();
+        let Some((_, why)) = line.split_once("<data/") else { return false };
+        let is_other_subject =
+            ["access key", "bucket does not"].iter().any(|word| why.contains(word));
+        !is_other_subject && pack_signs.iter().any(|sign| why.contains(sign))
     };
     let errors = output.stderr.replace("\\u003c", "<");
     output.exit_code == DAMAGED

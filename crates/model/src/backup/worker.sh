@@ -19,9 +19,28 @@ clean() {
 stage() {
     [ -z "${STAGING-}" ] || mkdir -p "$STAGING/files" "$STAGING/marks"
 }
+# Opens the repository. `unlock` removes only the locks of processes that have ended. restic would retry for 15 minutes.
+open_with() {
+    status=0
+    RESTIC_PASSWORD=$1 timeout 30 $restic unlock || status=$?
+    case $status in 0 | 10 | 12) return "$status" ;; esac
+    # The store may be readable, but refuse to delete a lock.
+    RESTIC_PASSWORD=$1 timeout 10 $restic cat config --no-lock >/dev/null || return "$status"
+    echo --no-lock >"$tmp/read-option"
+}
+# Runs a command that only reads. Its lock keeps a prune out, unless the store refuses to create or to delete locks.
+read_only() {
+    if [ ! -e "$tmp/read-option" ]; then
+        status=0
+        timeout 20 restic ${OPTIONS-} cat config >/dev/null 2>"$tmp/probe" || status=$?
+        if [ "$status" != 11 ] && grep -q lock "$tmp/probe"; then echo --no-lock; fi >"$tmp/read-option"
+    fi
+    option=$(cat "$tmp/read-option")
+    $restic $option "$@"
+}
 stored() {
-    $restic list index --quiet
-    $restic list snapshots --quiet
+    read_only list index --quiet
+    read_only list snapshots --quiet
     # BusyBox misreads an empty file of patterns.
     echo end
 }
@@ -45,13 +64,16 @@ heartbeat)
     until [ -e "$tmp/heartbeat" ]; do sleep 0.1; done
     touch "$tmp/heartbeat"
     echo "$(tail -n 1 "$tmp/progress" 2>/dev/null)"
-    find "$tmp/tasks" -name errors -exec tail -n 1 {} + 2>/dev/null || true
+    # Only a running command whose last message announces a retry has an unresolved error.
+    find "$tmp/tasks" -name errors 2>/dev/null | while read -r errors; do
+        [ -e "${errors%/*}/code" ] || tail -n 1 "$errors"
+    done | grep 'retrying after' || true
     ;;
 open)
-    # `unlock` opens the repository, and removes only the locks of processes that have ended. restic would retry for 15 minutes.
+    rm -f "$tmp/read-option"
     code=0
-    if [ -n "$documented" ]; then RESTIC_PASSWORD=$documented timeout 30 $restic unlock || code=$?; else code=20; fi
-    if [ -n "${password-}" ] && { [ "$code" = 12 ] || [ "$code" = 20 ]; } && RESTIC_PASSWORD=$password timeout 30 $restic unlock; then
+    if [ -n "$documented" ]; then open_with "$documented" || code=$?; else code=20; fi
+    if [ -n "${password-}" ] && { [ "$code" = 12 ] || [ "$code" = 20 ]; } && open_with "$password"; then
         : >"$tmp/needs-old-key"
         exit 0
     fi
@@ -89,7 +111,7 @@ download)
     *--exclude-xattr*) attributes='--exclude-xattr=*' ;;
     *) attributes='' ;;
     esac
-    $restic restore --json --verify $attributes $only --target "$STAGING/files/$2" "$1:files/$2" >"$tmp/progress"
+    read_only restore --json --verify $attributes $only --target "$STAGING/files/$2" "$1:files/$2" >"$tmp/progress"
     rm "$tmp/progress"
     # As root, restic restores the owner that the files had in the source cluster.
     mkdir -p "$STAGING/files/$2"
@@ -105,7 +127,7 @@ write)
     $restic backup --quiet --json --host tsinfra --tag "$1" --stdin-filename document.json.gz --stdin-from-command -- base64 -d "$tmp/document"
     ;;
 read)
-    $restic dump "$1" document.json.gz | base64
+    read_only dump "$1" document.json.gz | base64
     ;;
 forget)
     $restic forget --quiet "$@"
@@ -122,8 +144,9 @@ check)
         stored >"$tmp/after"
         if ! grep -qvxFf "$tmp/after" "$tmp/before"; then
             cat "$tmp/check" >&2
-            # A check also fails during an outage of the store.
-            ! grep -qE 'connection (refused|reset)|i/o timeout|no such host|Service Unavailable' "$tmp/check" || exit 1
+            # A check also fails if the store returns errors, so only restic's own findings count as damage.
+            grep -qiE -e 'verification failed|(wrong|invalid) data returned|found in (index|repository)' \
+                -e 'pack [0-9a-f]+: (does not exist|unexpected file size)|unexpected pack id' "$tmp/check" || exit 1
             exit 21
         fi
     done

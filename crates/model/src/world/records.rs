@@ -7,7 +7,9 @@ use crate::backup::cache::{self, BackupCache};
 use crate::inventory::Inventory;
 use crate::inventory::record::{ClusterRecord, UnreadableRecord, owner_reference, reference_to};
 use crate::k8s::object::{Kind, ObjectKey};
+use crate::k8s::object::{LABEL_CLUSTER, LABEL_STACK};
 use crate::names::unattended_name;
+use crate::observed::ListRequest;
 use crate::observed::{LiveObject, ReadScope};
 use crate::stack::Repository;
 use crate::wording::truncate;
@@ -83,13 +85,23 @@ impl StackRecords<'_> {
         self,
         name: &str,
         repository: &Repository,
+        cluster: &str,
         change: impl Fn(&mut BackupCache),
     ) -> Result<(), RecordError> {
         let key = cache::key(self.namespace, self.stack, name);
+        let labels = [(LABEL_STACK, self.stack), (LABEL_CLUSTER, cluster)];
+        let sets = ListRequest {
+            kind: Kind::StatefulSet,
+            namespace: Some(self.namespace.to_owned()),
+            labels: labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        };
+        let sets =
+            self.world.observe(&ReadScope { lists: vec![sets], ..ReadScope::default() }).await?;
+        let set = sets.of_kind(Kind::StatefulSet).next().map(|(_, set)| set);
         self.swap(&key, |live, state| {
             let mut cache = BackupCache::parse(live, repository);
             change(&mut cache);
-            Ok(Some(cache.manifest(&key, repository, state)))
+            Ok(Some(cache.manifest(&key, repository, state, set)))
         })
         .await
     }

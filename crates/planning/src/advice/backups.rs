@@ -21,6 +21,11 @@ const DRILL_START_SECONDS: i64 = 3600;
 
 pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advice> {
     let StackSurvey { stack, observed, .. } = survey;
+    let is_running = stack.clusters.keys().any(|name| observed.topology(name).is_some());
+    if observed.inventory.is_none() && stack.unattended.is_some() && is_running {
+        let why = "The stack has lost its state, so unattended runs take no backups and make no repairs. To create the state again, run:";
+        return Some(Advice::new(stack, invocation, why.to_owned(), Subcommand::Apply));
+    }
     let mut states = observed.inventory.iter().flat_map(|inventory| &inventory.clusters);
     if let Some((name, _)) = states
         .find(|(name, state)| state.restoring.contains("") && stack.clusters.contains_key(*name))

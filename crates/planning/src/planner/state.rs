@@ -150,7 +150,15 @@ fn backup_records(input: &PlanInput<'_>, cluster: &str) -> BTreeMap<String, Back
         before_risky_steps: backup.before_risky_steps,
     };
     let own = input.stack.backups.values().filter(|backup| backup.cluster == cluster);
-    own.map(|backup| (backup.name.clone(), record(backup))).collect()
+    // A backup that now names another cluster still guards this one, until it has a new backup.
+    let mut records =
+        input.cluster_state(cluster).map(|state| state.backups.clone()).unwrap_or_default();
+    let has_own = own.clone().next().is_some();
+    records.retain(|name, record| {
+        !has_own && record.before_risky_steps && input.stack.backups.contains_key(name)
+    });
+    records.extend(own.map(|backup| (backup.name.clone(), record(backup))));
+    records
 }
 
 /// Returns the record of a cluster's last upgrade, which may be the one that `plan` starts.

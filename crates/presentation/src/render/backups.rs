@@ -10,7 +10,7 @@ use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::database_names::DatabaseNames;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSummary};
 use tsinfra_model::backup::task::BackupResult;
-use tsinfra_model::backup::{format_time, scratch};
+use tsinfra_model::backup::{format_time, job, scratch};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{BackupSpec, Stack};
 use tsinfra_model::wording::{approximate_duration, bytes, count, seconds};
@@ -280,11 +280,13 @@ pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> Strin
                 )
             },
         );
-        let none = match known.all.len() {
-            0 => "none".to_owned(),
-            others => format!(
-                "none usable; `tsinfra backups` lists {others} damaged or from other clusters"
+        let none = match known.own().count() {
+            0 if known.all.is_empty() => "none".to_owned(),
+            0 => format!(
+                "none of this cluster yet, and {} of other clusters; `tsinfra backup` takes one",
+                known.all.len()
             ),
+            own => format!("none usable; `tsinfra backups` lists {own} as damaged or misdated"),
         };
         let mut ages = known.newest().map_or(none, |newest| {
             let flaws = [BackupFlag::Incomplete, BackupFlag::Degraded]
@@ -293,6 +295,9 @@ pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> Strin
             let flaws: String = flaws.map(|flag| format!(" ({})", flag.word())).collect();
             format!("age of the newest: {}{flaws}; {verified}", age(newest))
         });
+        if !job::busy_members(observed, cluster).is_empty() {
+            ages += "; a backup or restore is running";
+        }
         if scratch::leftovers(stack, observed, &backup.name).next().is_some() {
             ages += &format!(
                 "; the copy of a drill exists as stack `{}`",

@@ -311,7 +311,9 @@ impl DrillRun<'_> {
             }
         };
         let records = StackRecords { world, namespace, stack };
-        if let Err(why) = records.update_backups(&backup.name, &backup.repository, store).await {
+        if let Err(why) =
+            records.update_backups(&backup.name, &backup.repository, &backup.cluster, store).await
+        {
             (self.reconciler.on_event)(ReconcileEvent::NotRecorded(&why));
         }
         end

@@ -14,7 +14,7 @@ use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::observed::ReadScope;
 use tsinfra_model::plan::step::{GroupSelection, GroupSelector};
 
-use super::task_run::{PendingBackup, TaskRun, failed, out_of_order};
+use super::task_run::{PendingBackup, TaskRun, failed};
 use super::{databases, jobs, slices};
 use crate::apply::catch_up;
 use crate::apply::outcome::StepOutcome;
@@ -80,7 +80,7 @@ async fn export(
     let flushes = exports.iter().map(|(member, _)| {
         DataRequest::Operate(&run.action.database, member, DataOperation::BeforeExport)
     });
-    run.context.lock.ok_or_else(out_of_order)?.confirm().await?;
+    run.confirm_lock().await?;
     run.watch("flushing", try_join_all(flushes.map(|flush| databases::request(run, flush))))
         .await?;
     let export = async |(member, units): &(_, Vec<ExportUnit>)| {

@@ -13,7 +13,7 @@ use crate::apply::outcome::StepOutcome;
 /// Reads the database's topology, and the pods of the members that have a Job. Fails if a different
 /// database responds.
 pub(super) async fn observe(run: TaskRun<'_>) -> Result<(Topology, Observed), StepOutcome> {
-    run.watch("checking the members", read_members(run)).await
+    run.watch("checking the members", run.despite_outage(async || read_members(run).await)).await
 }
 
 async fn read_members(run: TaskRun<'_>) -> Result<(Topology, Observed), StepOutcome> {
@@ -129,7 +129,7 @@ pub(super) async fn operate(
     member: &MemberHandle,
     operation: DataOperation<'_>,
 ) -> Result<DataResponse, StepOutcome> {
-    run.context.lock.ok_or_else(out_of_order)?.confirm().await?;
+    run.confirm_lock().await?;
     run.watch(what, request(run, DataRequest::Operate(&run.action.database, member, operation)))
         .await
 }

@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
-use tsinfra_model::backup::retention;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSeries};
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::worker::WorkerCommand;
+use tsinfra_model::backup::{pins, retention};
+use tsinfra_model::observed::ReadScope;
 use tsinfra_model::stack::Retention;
 
 use super::repository::{command, list, write_record};
 use super::task_run::{TaskRun, failed};
 use crate::apply::outcome::StepOutcome;
 
-/// The most snapshots that one command deletes. Its arguments are part of a URL.
+/// The most snapshots that one command deletes.
 const FORGET_MAX: usize = 50;
 
 /// Deletes the `approved` backups that are still expired. A drill may have verified one of them
@@ -43,7 +44,18 @@ pub(super) async fn run(
         let (name, why) = (series.name.clone(), suspect.to_string());
         return Ok(Some(BackupResult::RetentionSuspended { name, why }));
     }
-    let ids = &retention::expired(&backups, series, keep, now) & approved;
+    let mut ids = &retention::expired(&backups, series, keep, now) & approved;
+    if !ids.is_empty() {
+        // A backup runs without the lock, so a restore or an upgrade may have started since its plan.
+        let plan = run.context.plan;
+        let inventory = Some((plan.namespace.clone(), plan.stack.clone()));
+        let scope = ReadScope { inventory, ..ReadScope::default() };
+        let observed =
+            run.despite_outage(async || Ok(run.context.world.observe(&scope).await?)).await?;
+        let own =
+            Vec::from_iter(backups.into_iter().filter(|backup| series.includes(&backup.series)));
+        ids = &ids - &pins::of_state(observed.inventory.as_ref(), &own);
+    }
     let lists = catalog.snapshots_to_delete(series, &ids, now);
     if lists.iter().all(Vec::is_empty) {
         return Ok(None);

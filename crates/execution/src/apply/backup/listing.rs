@@ -124,5 +124,8 @@ async fn update(
 ) -> Result<(), StepOutcome> {
     let (world, plan) = (run.context.world, run.context.plan);
     let records = StackRecords { world, namespace: &plan.namespace, stack: &plan.stack };
-    records.update_backups(name, &run.action.repository, change).await.map_err(failed)
+    records
+        .update_backups(name, &run.action.repository, &run.action.database.cluster, change)
+        .await
+        .map_err(failed)
 }

@@ -12,7 +12,7 @@ use tsinfra_model::backup::summary::BackupSummary;
 use tsinfra_model::backup::worker::{WorkerCommand, is_damage};
 
 use super::restore_progress::RestoreProgress;
-use super::task_run::{TaskRun, Worker, failed, out_of_order};
+use super::task_run::{TaskRun, Worker, failed};
 use super::{databases, jobs, repository};
 use crate::apply::outcome::StepOutcome;
 
@@ -119,7 +119,7 @@ impl<'a> Part<'a> {
         let output = jobs::try_command(run, worker, &download).await?;
         damaged.set(damaged.get().or(is_damage(&output).then_some(self.snapshot)));
         jobs::stdout(run, worker, &download, output).await?;
-        run.context.lock.ok_or_else(out_of_order)?.confirm().await?;
+        run.confirm_lock().await?;
         let import = DataOperation::Import(self.unit, self.target);
         databases::request(run, DataRequest::Operate(&run.action.database, member, import)).await?;
         jobs::command(run, run.first_worker()?, &WorkerCommand::Mark(self.mark.clone()))

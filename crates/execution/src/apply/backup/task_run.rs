@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use db_engine::backup::{Backups, Fingerprint, TimeRange};
 use db_engine::drivers::driver;
+use tsinfra_model::backup::job::OUTAGE_TIMEOUT;
 use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::task::BackupAction;
-use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::ReadScope;
 use tsinfra_model::wording::approximate_duration;
 
 use crate::apply::lock_guard::{self, LockRequest};
@@ -89,6 +91,35 @@ impl<'a> TaskRun<'a> {
         wait_loop::watch(self.context, activity, Duration::MAX, work).await?
     }
 
+    /// Runs idempotent `work`. If it fails while the API server is unreachable, waits for the server
+    /// and runs it again.
+    pub(super) async fn despite_outage<T>(
+        self,
+        mut work: impl AsyncFnMut() -> Result<T, StepOutcome>,
+    ) -> Result<T, StepOutcome> {
+        let StepContext { world, plan, stop, .. } = *self.context;
+        let gets = vec![ObjectKey::cluster_scoped(Kind::Namespace, &plan.namespace)];
+        let probe = ReadScope { gets, ..ReadScope::default() };
+        let result = work().await;
+        if result.is_ok() || world.observe(&probe).await.is_ok() {
+            return result;
+        }
+        let deadline = world.elapsed() + OUTAGE_TIMEOUT;
+        while world.elapsed() < deadline {
+            lock_guard::sleep_renewing_lease(world, None, stop, lock_guard::POLL_INTERVAL).await?;
+            if world.observe(&probe).await.is_ok() {
+                return work().await;
+            }
+        }
+        result
+    }
+
+    /// Proves that this process still holds the stack lock.
+    pub(super) async fn confirm_lock(self) -> Result<(), StepOutcome> {
+        let lock = self.context.lock.ok_or_else(out_of_order)?;
+        self.despite_outage(async || lock.confirm().await).await
+    }
+
     /// Describes the progress of equal parts of a task that began at `started`.
     pub(super) fn progress(
         self,
@@ -115,16 +146,16 @@ impl<'a> TaskRun<'a> {
         }
         let StepContext { world, plan, stop, lock_request, .. } = *self.context;
         let request = LockRequest { purpose: "backup".to_owned(), ..lock_request.clone() };
-        let acquire = async {
+        let acquire = async || {
             let lock =
                 lock_guard::acquire(world, &plan.namespace, &plan.stack, &request, stop, |_| ());
             lock.await.map_err(not_locked)
         };
-        let lock = self.watch("waiting for the stack lock", acquire).await?;
+        let lock = self.watch("waiting for the stack lock", self.despite_outage(acquire)).await?;
         let context = &StepContext { lock: Some(&lock), ..*self.context };
         let result = work(TaskRun { context, ..self }).await;
         // A lock that was lost in the meantime has not kept other commands out.
-        let confirmed = lock.confirm().await;
+        let confirmed = TaskRun { context, ..self }.confirm_lock().await;
         lock.release().await;
         result.and_then(|value| confirmed.map(|()| value))
     }

@@ -22,3 +22,4 @@ pub mod drills;
 pub mod durations;
 pub mod backup_changes;
 pub mod restore_rules;
+pub mod running_backups;

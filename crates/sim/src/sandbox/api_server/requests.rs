@@ -245,11 +245,9 @@ pub(crate) fn begin_deletion(cluster: &mut SimCluster, key: &ObjectKey) {
         // The garbage collector deletes a record together with its last owner.
         let owner = cluster.get(key).map(uid);
         let remains = |reference: &Value| {
-            let kind = if reference["kind"] == Kind::CronJob.as_str() {
-                Kind::CronJob
-            } else {
-                Kind::ConfigMap
-            };
+            let mut kinds = [Kind::CronJob, Kind::StatefulSet].into_iter();
+            let kind =
+                kinds.find(|kind| reference["kind"] == kind.as_str()).unwrap_or(Kind::ConfigMap);
             let other =
                 ObjectKey { kind, name: text(reference, "/name").to_owned(), ..key.clone() };
             other != *key

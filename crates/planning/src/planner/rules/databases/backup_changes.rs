@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::cache::KnownBackups;
+use tsinfra_model::backup::pins;
 use tsinfra_model::k8s::object::{ANNOTATION_SCHEDULES, ObjectKey};
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::policy::STORED_KEY;
@@ -18,14 +19,22 @@ use crate::planner::input::PlanInput;
 /// Returns the IDs of the backups that the next backup deletes.
 pub fn expiring(input: &PlanInput<'_>, backup: &BackupSpec) -> BTreeSet<String> {
     let version = input.observed.topology(&backup.cluster).map_or("", |topology| &topology.version);
-    KnownBackups::read(input.stack, input.observed, backup).expiring(backup.keep, version)
+    let known = KnownBackups::read(input.stack, input.observed, backup);
+    let own = Vec::from_iter(known.own().cloned());
+    let pinned = &pins::of_state(input.observed.inventory.as_ref(), &own)
+        | &pins::of_stack(input.stack, &own);
+    &known.expiring(backup.keep, version) - &pinned
+}
+
+fn declared_for<'a>(input: &PlanInput<'a>, cluster: &str, name: &str) -> Option<&'a BackupSpec> {
+    input.stack.backups.get(name).filter(|backup| backup.cluster == cluster)
 }
 
 /// Compares a cluster's backups with those of the last apply.
 pub fn report(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     for (name, before) in cluster.state.iter().flat_map(|state| &state.backups) {
-        let Some(backup) = input.stack.backups.get(name) else { continue };
+        let Some(backup) = declared_for(input, cluster.name, name) else { continue };
         let (address, repository) = (backup.address(), backup.repository.title());
         if before.repository != repository {
             found.note(format!(
@@ -82,13 +91,14 @@ pub fn check_removed(
 ) -> Findings {
     let (mut found, address) = (Findings::default(), input.stack.cluster_address(cluster));
     let recorded = input.cluster_state(cluster).into_iter().flat_map(|state| &state.backups);
-    for (name, record) in recorded.filter(|(name, _)| !input.stack.backups.contains_key(*name)) {
+    for (name, record) in recorded.filter(|(name, _)| declared_for(input, cluster, name).is_none())
+    {
         let consent = format!("backup.{name}");
         found.note_for(
             at_risk,
             format!(
                 "Warning: this plan takes no backup of {address}, because the stack no longer \
-                 declares {consent}. Any earlier backups stay in {}.",
+                 declares {consent} for it. Any earlier backups stay in {}.",
                 record.repository
             ),
         );
@@ -100,7 +110,7 @@ pub fn check_removed(
         if record.before_risky_steps && !is_replaced {
             let reason = format!(
                 "`before_risky_steps` requires a backup of {address} before this plan, but the \
-                 stack no longer declares {consent}"
+                 stack no longer declares {consent} for that cluster"
             );
             let help = format!(
                 "declare the backup and its cluster again. `tsinfra destroy STACK --target \
