@@ -24,6 +24,7 @@ const REGRESSIONS: &[u64] = &[
     721, 722, 774, 787, 817, 891, 976, 977, 1001, 1078, 1153, 1273, 1337, 1382, 1390, 1446, 1458,
     1462, 1470, 1486, 1571, 1580, 1588, 2040, 2365, 2390, 2490, 2538, 2587, 2077, 2171, 2318, 2394,
     2500, 2586, 9073, 9336, 20047, 20126, 20317, 20398, 20455, 20548, 20703, 20786, 20946, 20952,
+    31544, 32088, 32102, 32305, 32401, 32480, 32868,
 ];
 
 fn audit(seeds: impl IntoIterator<Item = u64>) {
@@ -49,6 +50,7 @@ fn fixed_histories_have_no_false_statement() {
 }
 
 /// `TSINFRA_HISTORIES` is the number of histories. To repeat one, set it to 1, and `TSINFRA_SEED` to the history's number.
+/// `TSINFRA_KEEP` names a directory for its stack and its sandbox.
 #[test]
 #[ignore = ".ci/explore fast"]
 fn new_histories_have_no_false_statement() {

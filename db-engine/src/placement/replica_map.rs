@@ -143,6 +143,11 @@ impl ReplicaMap {
         (self.layout.group_count() > 0).then(|| Arc::new(self))
     }
 
+    pub fn database_of(&self, group_id: i64) -> Option<&str> {
+        let index = u32::try_from(self.groups.binary_search(&group_id).ok()?).ok()?;
+        Some(&self.databases[self.layout.group(index).database as usize])
+    }
+
     /// A copy without the replicas at these layout indexes. Groups with no remaining replica are
     /// dropped.
     ///

@@ -46,7 +46,19 @@ pub(super) fn audit(
                     .any(|applied| applied.plan.replaces.is_some() || !is_ready(before, pod)),
             format!("a member was not replaced: {pod}"),
         ),
-        Command::Stop(address) | Command::Destroy(address) => {
+        Command::Stop(address) => {
+            // The pod of an unreachable node stays until the node is deleted. The plan must name it.
+            let is_reported = |pod: &String| {
+                let names_pod =
+                    |note: &String| note.contains("cannot confirm") && note.contains(pod);
+                !is_ready(after, pod) && run.notes.iter().any(names_pod)
+            };
+            require(
+                pods_at(after, address).iter().all(is_reported),
+                format!("pods remain: {address}"),
+            )
+        }
+        Command::Destroy(address) => {
             require(pods_at(after, address).is_empty(), format!("pods remain: {address}"))
         }
         Command::Start(address) => {

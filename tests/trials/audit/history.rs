@@ -1,7 +1,9 @@
 //! One generated history: a stack, and rounds of failures, edits and a command.
 
+use std::path::Path;
+
 use tsinfra::k8s::object::Kind;
-use tsinfra::sandbox::SimCluster;
+use tsinfra::sandbox::{Sandbox, SimCluster};
 
 use super::dice::Dice;
 use super::recovery::Engineer;
@@ -16,7 +18,18 @@ pub(super) fn run(seed: u64) -> Audit {
     let dice = &mut Dice::new(seed);
     let mut site = Site::new(stacks::random(dice));
     let result = rounds(dice, &mut site);
+    if let Some(folder) = std::env::var_os("TSINFRA_KEEP") {
+        keep(&site, Path::new(&folder));
+    }
     result.map_err(|finding| site.report(&finding))
+}
+
+/// Saves the stack and the sandbox, so that `tsinfra status stack.toml --sandbox` shows the end of
+/// the history.
+fn keep(site: &Site, folder: &Path) {
+    let kept = Sandbox::open(&folder.join(".tsinfra")).unwrap();
+    kept.modify_cluster(|world| *world = site.sandbox.snapshot());
+    std::fs::write(folder.join("stack.toml"), toml::to_string(&site.document).unwrap()).unwrap();
 }
 
 fn rounds(dice: &mut Dice, site: &mut Site) -> Audit {

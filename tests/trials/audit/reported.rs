@@ -329,7 +329,8 @@ fn setting_reaches_the_config_node_while_the_only_data_node_is_down() {
     document["cluster"]["east"]["iotdb"]["data_replication"] = json!(1);
     let mut site = Site::loaded(document);
     site.crash("east-data-0");
-    site.document["cluster"]["east"]["settings"] = json!({ "read_consistency_level": "weak" });
+    site.document["cluster"]["east"]["iotdb"]["settings"] =
+        json!({ "read_consistency_level": "weak" });
     let run = site.attempt(Command::Apply, &[]);
     let starts = &run.applied[0].activity["mill/east"].starts;
     assert!(starts.iter().any(|pod| pod == "east-config-0"), "{}", site.report("no restart"));

@@ -102,6 +102,7 @@ pub(super) struct Run {
     pub(super) has_applied: bool,
     pub(super) refusals: Vec<Refusal>,
     pub(super) applied: Vec<Applied>,
+    pub(super) notes: Vec<String>,
 }
 
 impl Run {
@@ -266,6 +267,7 @@ impl Site {
             is_success: end == ReconcileEnd::Complete && !is_idle_with_missing,
             has_applied: !applied.is_empty(),
             refusals: plan.refusals,
+            notes: plan.notes,
             applied,
         })
     }

@@ -1,4 +1,4 @@
-//! Advises on a database that is down because the stack omits members that it still expects.
+//! Advises on a database that cannot start fully because the stack omits members that it still expects.
 
 use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
 use tsinfra_model::names;
@@ -7,25 +7,22 @@ use tsinfra_model::plan::invocation::Invocation;
 
 use super::Advice;
 use crate::health::cluster::{is_stopped, outage};
+use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::survey::StackSurvey;
 
 /// A pool can shrink only through a running database, so its members must first start again.
 pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advice> {
     let model = survey.model();
-    let down = model
-        .clusters
-        .iter()
-        .filter(|cluster| cluster.topology.is_none() && !is_stopped(survey, cluster.name));
-    for cluster in down {
+    for cluster in model.clusters.iter().filter(|cluster| !is_stopped(survey, cluster.name)) {
+        let Some(problem) = symptom(survey, cluster) else { continue };
         // A new StatefulSet starts all members that have PVCs.
         for pool in cluster.pools.iter().filter(|pool| pool.live.is_some()) {
             let Some(last) = last_stopped_member(survey, pool) else { continue };
             let change = StackChange::SetNodes { pool: pool.address.clone(), nodes: last + 1 };
             let why = format!(
-                "{}. {} was stopped outside tsinfra, and the database may still need it. You can \
+                "{problem}. {} was stopped outside tsinfra, and the database may still need it. You can \
                  remove members only while the database runs. First {change} in [{}], and run:",
-                outage(survey, cluster)?,
                 names::pod(&pool.stateful_set, last).name,
                 pool.address
             );
@@ -38,6 +35,18 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
         }
     }
     None
+}
+
+/// Describes a failure that a stopped member can cause.
+fn symptom(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<String> {
+    let Some(topology) = cluster.topology else { return outage(survey, cluster) };
+    // A TDengine member does not start until the names of all voters resolve.
+    let is_omitted = |address: &String| {
+        topology.is_unreachable(address)
+            && cluster.members().all(|member| member.address != address)
+    };
+    let waiting = cluster.members().find(|member| !member.has_ready_pod())?;
+    topology.voters.keys().any(is_omitted).then(|| format!("{} is not ready", waiting.key.name))
 }
 
 /// Returns the highest ordinal beyond the declared size that has a member's data, but no pod.

@@ -28,11 +28,11 @@ pub(super) fn when_unsatisfiable(input: PoolInput<'_>, hosts: &TierHosts) -> &'s
     if is_preferred { PREFERRED } else { "DoNotSchedule" }
 }
 
-/// True if a live StatefulSet's topology spread constraint is `ScheduleAnyway`. That value is kept,
+/// True if a running pool's topology spread constraint is `ScheduleAnyway`. That value is kept,
 /// because changing back to `DoNotSchedule` would restart every pod without moving any.
 fn is_preferred_already(observed: &Observed, set: &ObjectKey) -> bool {
-    let Some(live) = observed.objects.get(set) else { return false };
-    live.as_set().template().spread_policy() == Some(PREFERRED)
+    constraints::live_template(observed, set)
+        .is_some_and(|live| live.spread_policy() == Some(PREFERRED))
 }
 
 /// True if fewer nodes offer all of a pool's local storage tiers than the pool has members. Some

@@ -83,6 +83,15 @@ impl Step {
     /// True if the step takes another replica of the follower's group away, so that the group's
     /// majority depends on the follower.
     pub fn relies_on(&self, follower: &FollowerProgress, topology: &Topology) -> bool {
+        if let Until::Database { fact, .. } = &self.until
+            && let DatabaseCondition::DatabaseReady { database, replicas, .. } = fact
+        {
+            // The database chooses which replicas remain.
+            let current = topology.databases.get(database);
+            let owner = topology.replicas.as_ref().and_then(|map| map.database_of(follower.group));
+            return current.is_some_and(|current| current.replicas > *replicas)
+                && owner.is_none_or(|owner| owner == database);
+        }
         let Some(GroupSelection { selector, .. }) = self.catch_up_before() else { return false };
         match selector {
             GroupSelector::Restart(address) | GroupSelector::Removal(address) => {

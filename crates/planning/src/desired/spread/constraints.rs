@@ -71,7 +71,7 @@ fn push(list: &mut Value, item: Value) {
 
 /// Returns the pod template of the live StatefulSet, or one of its pods if the StatefulSet was
 /// deleted.
-fn live_template<'a>(observed: &'a Observed, set: &ObjectKey) -> Option<PodView<'a>> {
+pub(super) fn live_template<'a>(observed: &'a Observed, set: &ObjectKey) -> Option<PodView<'a>> {
     let template = observed.objects.get(set).map(|live| live.as_set().template());
     let pod = || {
         let (key, _) = observed.pods_of(set).next()?;

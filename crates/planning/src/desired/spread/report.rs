@@ -75,7 +75,10 @@ fn is_settled(
         let set = &pool.stateful_set;
         let both = desired.objects.get(set).zip(observed.objects.get(set));
         both.is_some_and(|(wanted, live)| {
-            live.is_fully_ready(pool.replicas().into()) && wanted.changed_fields(live).is_empty()
+            let is_rolled_out = !live.is_rolling() || desired.defers_restart(set, live);
+            live.is_fully_ready(pool.replicas().into())
+                && wanted.changed_fields(live).is_empty()
+                && is_rolled_out
         }) && observed.pods_of(set).all(|(_, pod)| pod.pod_state().serves())
             && observed.claims_of(set).all(|(_, claim)| !claim.is_terminating())
     };

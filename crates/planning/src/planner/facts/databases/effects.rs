@@ -8,6 +8,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::Topology;
 use db_engine::engine::database_option::ttl_ms;
 use db_engine::workload::ZONE_VARIABLE;
+use tsinfra_model::k8s::object::LABEL_DOMAIN;
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::observed::replication::durability;
@@ -17,8 +18,8 @@ use tsinfra_model::plan::effect::{
 
 use super::sizes::ReplicaGrowth;
 use super::versions::ReleaseChange;
+use crate::desired::labels::quorum_domain;
 use crate::model::cluster::ClusterModel;
-use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::quorum::is_indispensable;
 use crate::planner::input::PlanInput;
@@ -54,6 +55,7 @@ pub fn of_statement(
         }
         DatabaseCondition::ReplicasOn { .. }
         | DatabaseCondition::EmptyComputeNode { .. }
+        | DatabaseCondition::NoPlacementConstraint
         | DatabaseCondition::SplitSize { .. }
         | DatabaseCondition::Balanced { .. } => unknown_move,
         DatabaseCondition::DurabilitySet { database, is_sync: false }
@@ -71,7 +73,6 @@ pub fn of_statement(
         | DatabaseCondition::HasSnode { .. }
         | DatabaseCondition::NoSnode { .. }
         | DatabaseCondition::ReadOnly { .. }
-        | DatabaseCondition::NoPlacementConstraint
         | DatabaseCondition::OptionsSet { .. }
         | DatabaseCondition::GroupCount { .. }
         | DatabaseCondition::SettingApplied { .. }
@@ -92,12 +93,19 @@ pub fn of_restart(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>, address: &st
     Effect::restart(writes, Reversibility::Reversible)
 }
 
-/// A database moves replicas when a restart adds or removes a member's zone locality.
-pub fn moves_after_restart(pool: &PoolModel<'_>, pod: &LiveObject) -> MovedData {
+/// A database moves replicas when a restart adds or removes a member's zone locality, or lets a
+/// compute member store data.
+pub fn moves_after_restart(
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+    pod: &LiveObject,
+) -> MovedData {
     let knows_zone = |pod: PodView<'_>| {
         pod.main_container().and_then(|main| main.variable(ZONE_VARIABLE)).is_some()
     };
-    if knows_zone(pod.as_pod()) == knows_zone(pool.template()) {
+    let changes_role = cluster.engine.info().rebalances_automatically
+        && pod.label(LABEL_DOMAIN).is_some_and(|domain| domain != quorum_domain(pool.role));
+    if knows_zone(pod.as_pod()) == knows_zone(pool.template()) && !changes_role {
         MovedData::None
     } else {
         MovedData::UnknownAmount
@@ -131,21 +139,14 @@ pub fn of_forced_removal(engine: EngineKind, replicas: u64, is_data_loss: bool) 
 pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
     let mut effect = Effect::HARMLESS;
     let Some(cluster) = input.model.cluster(&pool.cluster.name) else { return effect };
-    if pool.members.iter().any(|member| member.pod.is_none()) {
+    let starts_members = pool.members.iter().any(|member| member.pod.is_none());
+    if starts_members {
         effect.reversibility = ReleaseChange::new(input, cluster, pool).of_new_pods();
     }
-    let has_pods =
-        cluster.topology.is_some() || cluster.members().any(|member| member.pod.is_some());
-    // The database may have moved the replicas off a member that was down, and then moves them
-    // back.
-    let is_filled =
-        |member: &MemberModel<'_>| member.pod.is_none() && (has_pods || member.claims.is_empty());
     let has_data = cluster.topology.is_some()
         || cluster.members().any(|member| member.claim_with_member_id().is_some());
-    if cluster.engine.info().rebalances_automatically
-        && has_data
-        && pool.members.iter().any(is_filled)
-    {
+    // The database moves replicas to a member that was down, and away from one that starts late.
+    if cluster.engine.info().rebalances_automatically && has_data && starts_members {
         effect.moves = MovedData::UnknownAmount;
     }
     let engine = cluster.declared.engine;
