@@ -123,6 +123,15 @@ impl<'a> Deployment<'a> {
         Ok(self.members().await?.iter().map(|(_, pod)| pod.uid().to_owned()).collect())
     }
 
+    /// Destroys the stack, and restores its newest backup into a new one.
+    pub(crate) async fn replace_with_copy(&mut self) -> Result<(), Error> {
+        self.destroy().await?;
+        let (name, source) = (format!("{}-copy", self.shape.name), Some(self.shape.name.clone()));
+        let shape = Shape { name, source, has_spare_volumes: false, ..self.shape.clone() };
+        *self = Self::prepare(self.options, self.engine, self.place, shape).await?;
+        check_complete(&self.tsinfra("apply --auto-approve").await?)
+    }
+
     /// Destroys the stack, and deletes what `destroy` keeps: the namespace, and the PVs and
     /// StorageClasses of local tiers.
     pub(crate) async fn destroy(&self) -> Result<(), Error> {
@@ -153,4 +162,12 @@ fn write_stack(
     let text = stacks::text(options, engine, shape);
     std::fs::write(place.directory.join(shape.file()), &text)?;
     Ok(tsinfra::language::read(&shape.file(), &text).map_err(|errors| errors.render(false, 100))?)
+}
+
+/// Checks that a restore has run, and has brought back every definition.
+pub(crate) fn check_complete(output: &str) -> Result<(), Error> {
+    if output.contains("Restore complete!") && !output.contains("not restored") {
+        return Ok(());
+    }
+    Err("the restore is incomplete".into())
 }

@@ -124,12 +124,22 @@ fn unknown_engine_creates_nothing() {
     assert_eq!(report.calls, "");
 }
 
-/// Everything that `kind/run iotdb` runs, except kind itself.
+/// Runs everything that `kind/run iotdb` runs, except kind itself.
+fn passes_on_test_nodes(histories: &str) -> bool {
+    let mut script = Command::new(format!("{SCRIPTS}/run-on-test-nodes"));
+    // The test runner sets this variable. With it, Cargo would rebuild all dependencies.
+    script.env_remove("RUSTC_BOOTSTRAP").env("TSINFRA_CONFORMANCE_HISTORIES", histories);
+    script.status().expect("the script starts").success()
+}
+
 #[test]
 #[ignore = ".ci/explore pods"]
 fn scenarios_pass_on_the_test_nodes() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/kind/run-on-test-nodes");
-    // The test runner sets this variable. With it, Cargo would rebuild all dependencies.
-    let status = Command::new(script).env_remove("RUSTC_BOOTSTRAP").status();
-    assert!(status.expect("the script starts").success());
+    assert!(passes_on_test_nodes("0"));
+}
+
+#[test]
+#[ignore = ".ci/explore pods"]
+fn generated_histories_restore_exactly_on_the_test_nodes() {
+    assert!(passes_on_test_nodes("100"));
 }

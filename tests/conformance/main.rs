@@ -8,6 +8,10 @@
 
 mod client;
 mod deployment;
+#[path = "../trials/audit/dice.rs"]
+mod dice;
+mod dump;
+mod histories;
 #[cfg(unix)]
 mod kind;
 mod metrics;
@@ -70,18 +74,25 @@ fn skipped_in_sandbox(engine: &str, earlier: &str) -> Vec<Scenario> {
 
 #[test]
 fn simulated_iotdb_passes() {
-    let skipped = [Scenario::Login, Scenario::Metrics, Scenario::RestoreDatabase];
+    let skipped =
+        [Scenario::Login, Scenario::Metrics, Scenario::RestoreDatabase, Scenario::Histories];
     assert_eq!(skipped_in_sandbox("iotdb", "2.0.11"), skipped);
 }
 
 #[test]
 fn simulated_tdengine_passes() {
-    assert_eq!(skipped_in_sandbox("tdengine", "3.3.6.6"), [Scenario::Login, Scenario::Metrics]);
+    assert_eq!(
+        skipped_in_sandbox("tdengine", "3.3.6.6"),
+        [Scenario::Login, Scenario::Metrics, Scenario::Histories]
+    );
 }
 
 #[test]
 fn simulated_kaiwudb_passes() {
-    assert_eq!(skipped_in_sandbox("kaiwudb", "3.2.0"), [Scenario::Login, Scenario::Metrics]);
+    assert_eq!(
+        skipped_in_sandbox("kaiwudb", "3.2.0"),
+        [Scenario::Login, Scenario::Metrics, Scenario::Histories]
+    );
 }
 
 #[test]

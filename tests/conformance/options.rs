@@ -31,6 +31,9 @@ pub(crate) struct Options {
     pub(crate) repository_login: BTreeMap<String, String>,
     /// The number of rows in the large table.
     pub(crate) bulk_rows: u64,
+    /// The number of generated histories, or 0.
+    pub(crate) histories: usize,
+    pub(crate) seed: u64,
 }
 
 /// One engine to test, and its overrides.
@@ -102,6 +105,8 @@ impl Options {
             Some(_) => return Err("TSINFRA_CONFORMANCE_PRESET must be `small` or unset".to_owned()),
         };
         let bulk_rows = get("ROWS").map_or(Ok(preset.bulk_rows()), |text| text.parse());
+        let histories = get("HISTORIES").map_or(Ok(0), |text| text.parse());
+        let seed = variable("TSINFRA_SEED").map_or(Ok(0), |text| text.parse());
         Ok(Some(Self {
             context,
             engines: kinds.into_iter().map(engine).collect::<Result<_, String>>()?,
@@ -115,6 +120,8 @@ impl Options {
             repository: get("REPOSITORY"),
             repository_login,
             bulk_rows: bulk_rows.map_err(|_| "TSINFRA_CONFORMANCE_ROWS must be a number")?,
+            histories: histories.map_err(|_| "TSINFRA_CONFORMANCE_HISTORIES must be a number")?,
+            seed: seed.map_err(|_| "TSINFRA_SEED must be a number")?,
         }))
     }
 

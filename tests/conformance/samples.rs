@@ -1,16 +1,12 @@
 //! Data that does not change during the test: awkward values, each kind of object, and one large
 //! table. The files in `data` have one statement per line.
 
-use std::collections::BTreeMap;
-
 use db_engine::cluster::EngineKind;
 use db_engine::statement::Statement;
 
 use crate::client::Client;
+use crate::dump::{self, Dump};
 use crate::{Error, rows};
-
-/// The sorted rows that each query returns.
-pub(crate) type Dump = BTreeMap<String, Vec<String>>;
 
 /// Separates the statements of a file from its queries.
 const QUERIES: &str = "\n-- Queries\n";
@@ -58,29 +54,10 @@ pub(crate) async fn load(client: &Client<'_>, bulk_rows: u64) -> Result<Dump, Er
         return Err(format!("the large table has {found} of {bulk_rows} rows").into());
     }
     println!("the large table has {found} rows");
-    dump(client).await
-}
-
-async fn dump(client: &Client<'_>) -> Result<Dump, Error> {
-    let queries = script(client.cluster.engine).queries;
-    let results = client.run(&client.any_pod().await?, &queries).await?;
-    let mut dump = Dump::new();
-    for (query, result) in queries.into_iter().zip(results) {
-        let mut rows: Vec<String> =
-            result.rows.iter().map(serde_json::to_string).collect::<Result<_, _>>()?;
-        rows.sort();
-        dump.insert(query.text, rows);
-    }
-    Ok(dump)
+    dump::read(client, &script(engine).queries).await
 }
 
 pub(crate) async fn compare(client: &Client<'_>, wanted: &Dump) -> Result<(), Error> {
-    let found = dump(client).await?;
-    let changed = wanted.iter().filter(|(query, rows)| found.get(*query) != Some(rows));
-    let changed: Vec<String> = changed
-        .map(|(query, rows)| {
-            format!("`{query}` returns\n  {:?}\ninstead of\n  {rows:?}", found[query])
-        })
-        .collect();
-    if changed.is_empty() { Ok(()) } else { Err(changed.join("\n").into()) }
+    let found = dump::read(client, &script(client.cluster.engine).queries).await?;
+    Ok(dump::compare(wanted, &found)?)
 }

@@ -13,13 +13,14 @@ use tokio::time::timeout;
 use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::observed::ListRequest;
 
-use crate::deployment::Deployment;
+use crate::deployment::{Deployment, check_complete};
+use crate::dump::Dump;
 use crate::options::{EngineOptions, Options, Storage};
 use crate::rows::{self, Ledger};
-use crate::samples::{self, Dump};
 use crate::site::{Place, Site};
 use crate::stacks::{BACKUP, Shape};
 use crate::{Error, metrics};
+use crate::{histories, samples};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -47,9 +48,11 @@ pub(crate) enum Scenario {
     Drill,
     RestoreDatabase,
     RestoreCluster,
+    /// Runs instead of the other scenarios.
+    Histories,
 }
 
-pub(crate) const SCENARIOS: [Scenario; 16] = [
+pub(crate) const SCENARIOS: [Scenario; 17] = [
     Scenario::Create,
     Scenario::Login,
     Scenario::Load,
@@ -66,6 +69,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
     Scenario::Drill,
     Scenario::RestoreDatabase,
     Scenario::RestoreCluster,
+    Scenario::Histories,
 ];
 
 impl Scenario {
@@ -87,12 +91,16 @@ impl Scenario {
             Self::Drill => "drill",
             Self::RestoreDatabase => "restore-database",
             Self::RestoreCluster => "restore-cluster",
+            Self::Histories => "histories",
         }
     }
 
     /// The option that this scenario needs, if it is not set.
     fn missing_option(self, options: &Options, engine: &EngineOptions) -> Option<&'static str> {
         match self {
+            Self::Histories if options.histories == 0 => Some("HISTORIES is not set"),
+            Self::Histories => options.repository.is_none().then_some("REPOSITORY is not set"),
+            _ if options.histories > 0 => Some("HISTORIES is set"),
             Self::Upgrade if engine.from_version.is_none() => Some("FROM_VERSION is not set"),
             Self::Zones if options.zones.is_empty() => Some("ZONES is not set"),
             Self::Vacate if !options.may_cordon => Some("CORDON is not set"),
@@ -239,6 +247,7 @@ impl Run<'_> {
             }
             Scenario::RestoreDatabase => return self.restore_database().await,
             Scenario::RestoreCluster => self.restore_cluster().await?,
+            Scenario::Histories => histories::run(&mut self.deployment).await?,
         }
         Ok(Outcome::Passed)
     }
@@ -363,21 +372,8 @@ impl Run<'_> {
     }
 
     async fn restore_cluster(&mut self) -> Result<(), Error> {
-        self.deployment.destroy().await?;
-        let Deployment { options, engine, place, ref shape, .. } = self.deployment;
-        let (name, source) = (format!("{}-copy", shape.name), Some(shape.name.clone()));
-        let shape = Shape { name, source, has_spare_volumes: false, ..shape.clone() };
-        self.deployment = Deployment::prepare(options, engine, place, shape).await?;
+        self.deployment.replace_with_copy().await?;
         self.ledger = self.restored_ledger().into();
-        check_complete(&self.deployment.tsinfra("apply --auto-approve").await?)?;
         self.change("apply --auto-approve").await.map(drop)
     }
-}
-
-/// Checks that a restore has run, and has brought back every definition.
-fn check_complete(output: &str) -> Result<(), Error> {
-    if output.contains("Restore complete!") && !output.contains("not restored") {
-        return Ok(());
-    }
-    Err("the restore is incomplete".into())
 }

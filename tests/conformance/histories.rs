@@ -1,0 +1,104 @@
+//! Runs generated histories on a real database, with a backup after each round. A plain dump of
+//! the source must then equal a dump of the restored cluster.
+
+mod dialect;
+mod names;
+mod table;
+
+use db_engine::cluster::EngineKind;
+use db_engine::statement::Statement;
+
+use self::dialect::Dialect;
+use self::table::Table;
+use crate::deployment::Deployment;
+use crate::dice::Dice;
+use crate::options::Options;
+use crate::{Error, dump};
+
+const CHANGES_PER_ROUND: usize = 4;
+const STATEMENTS_PER_SESSION: usize = 20;
+
+#[derive(Debug, PartialEq)]
+struct Script {
+    rounds: [Vec<Statement>; 3],
+    queries: Vec<Statement>,
+}
+
+/// Each history has its own table. They share a few databases, because every database needs memory
+/// for its own regions or vnodes.
+fn generate(engine: EngineKind, seed: u64, histories: usize) -> Script {
+    let dice = &mut Dice::new(seed);
+    let [mut first, mut second, mut corrections] = [const { Vec::new() }; 3];
+    let mut queries = Vec::new();
+    let dialects = Dialect::of_databases(engine);
+    for (index, dialect) in dialects.into_iter().enumerate() {
+        let database = names::name(dice, dialect.database_alphabets(), 58, index);
+        first.push(dialect.create_database(&database));
+        let is_recreated = index == dialects.len() - 1;
+        if is_recreated {
+            second.extend([dialect.drop_database(&database), dialect.create_database(&database)]);
+        }
+        queries.push(dialect.list_tables(&database));
+        for number in (index..histories).step_by(dialects.len()) {
+            let mut table = Table::new(dice.below(1 << 31) as u64, number, dialect, &database);
+            first.extend(table.start());
+            first.extend((0..CHANGES_PER_ROUND).flat_map(|_| table.change()));
+            if is_recreated {
+                second.extend(table.start());
+            }
+            second.extend((0..CHANGES_PER_ROUND).flat_map(|_| table.change()));
+            // The last backup must find these changes, and reuses the other slices.
+            if dice.one_in(3) {
+                corrections.push(table.correct());
+            }
+            queries.extend(table.dump());
+        }
+    }
+    Script { rounds: [first, second, corrections], queries }
+}
+
+/// Creates the source, and replaces `deployment` with its restored copy.
+pub(crate) async fn run(deployment: &mut Deployment<'_>) -> Result<(), Error> {
+    let Options { histories, seed, .. } = *deployment.options;
+    println!("{histories} histories with TSINFRA_SEED={seed}");
+    let script = generate(deployment.engine.kind, seed, histories);
+    deployment.tsinfra("apply --auto-approve").await?;
+    let client = deployment.client().ok_or("the sandbox serves no clients")?;
+    let pod = client.any_pod().await?;
+    let mut rejected = 0;
+    for round in &script.rounds {
+        for session in round.chunks(STATEMENTS_PER_SESSION) {
+            if let Err(error) = client.run_once(&pod, session).await {
+                println!("rejected: {error}");
+                rejected += 1;
+            }
+        }
+        deployment.tsinfra("backup --auto-approve").await?;
+    }
+    let source = dump::read(&client, &script.queries).await?;
+
+    deployment.replace_with_copy().await?;
+    let client = deployment.client().ok_or("the sandbox serves no clients")?;
+    dump::compare(&source, &dump::read(&client, &script.queries).await?)?;
+    let rows: usize = source.values().map(Vec::len).sum();
+    println!("{histories} histories were restored exactly: {rows} rows compared");
+    if rejected > 0 {
+        return Err(format!("the database rejected {rejected} statements of the histories").into());
+    }
+    Ok(())
+}
+
+#[test]
+fn histories_depend_only_on_the_seed_and_have_every_kind_of_change() {
+    for engine in EngineKind::ALL {
+        let script = generate(engine, 1, 100);
+        assert_eq!(script, generate(engine, 1, 100));
+        assert_ne!(script, generate(engine, 2, 100));
+        let alter = if engine == EngineKind::Tdengine { "MODIFY COLUMN" } else { "SET DATA TYPE" };
+        let changes = ["DELETE FROM", "DROP TABLE", "DROP DATABASE", "ADD COLUMN", "DROP COLUMN"];
+        for words in changes.into_iter().chain([alter, "🏭"]) {
+            let mut statements = script.rounds[1].iter();
+            assert!(statements.any(|statement| statement.text.contains(words)), "{words}");
+        }
+    }
+}
