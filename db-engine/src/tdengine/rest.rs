@@ -32,6 +32,8 @@ const UNKNOWN_OUTCOME: [i64; 4] = [11, 32, 981, 983];
 
 const QUERY_KEYWORDS: [&str; 3] = ["SELECT", "SHOW", "DESCRIBE"];
 
+const INDEX_LIST: &str = r#"{"code":0,"column_meta":[["index_name","#;
+
 /// Returns the path and the `text/plain` body of the POST request for a statement.
 pub fn request(statement: &Statement) -> (&'static str, String) {
     (SQL, statement.text.clone())
@@ -44,7 +46,13 @@ pub fn request(statement: &Statement) -> (&'static str, String) {
 /// format, or its code leaves the outcome open.
 pub fn parse(status: u16, body: &[u8]) -> Result<Answer, MalformedResponse> {
     let invalid = |reason| MalformedResponse::new(status, reason, body);
-    let Ok(Value::Object(fields)) = serde_json::from_slice(body) else {
+    // TDengine cuts the name of a supertable's automatic index at any byte. Nothing needs that name.
+    // Any other text must arrive unchanged.
+    let text = String::from_utf8_lossy(body);
+    if text.as_bytes() != body && !text.starts_with(INDEX_LIST) {
+        return Err(invalid("the response is not valid UTF-8"));
+    }
+    let Ok(Value::Object(fields)) = serde_json::from_str(&text) else {
         return Err(invalid("the response is not a JSON object"));
     };
     let code = fields

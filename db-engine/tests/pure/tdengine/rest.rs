@@ -137,3 +137,14 @@ proptest! {
         prop_assert_eq!(rest::parse(http, body.to_string().as_bytes()), Ok(answer));
     }
 }
+
+#[test]
+fn only_the_name_of_an_index_may_end_inside_a_character() {
+    let parse = |column: &str| {
+        let head =
+            format!(r#"{{"code":0,"column_meta":[["{column}","VARCHAR",192]],"data":[["site_"#);
+        rest::parse(200, &[head.as_bytes(), b"\xe5\x8d\"]],\"rows\":1}"].concat())
+    };
+    assert!(matches!(parse("index_name"), Ok(Answer::ResultTable(_))));
+    assert_eq!(parse("table_name").unwrap_err().reason, "the response is not valid UTF-8");
+}
