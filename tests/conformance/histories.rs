@@ -32,7 +32,12 @@ fn generate(engine: EngineKind, seed: u64, histories: usize) -> Script {
     let mut queries = Vec::new();
     let dialects = Dialect::of_databases(engine);
     for (index, dialect) in dialects.into_iter().enumerate() {
-        let database = names::name(dice, dialect.database_alphabets(), 58, index);
+        let database = names::name(
+            dice,
+            dialect.database_alphabets(),
+            dialect.database_name_bytes_max(),
+            index,
+        );
         first.push(dialect.create_database(&database));
         let is_recreated = index == dialects.len() - 1;
         if is_recreated {
@@ -62,6 +67,14 @@ pub(crate) async fn run(deployment: &mut Deployment<'_>) -> Result<(), Error> {
     let Options { histories, seed, .. } = *deployment.options;
     println!("{histories} histories with TSINFRA_SEED={seed}");
     let script = generate(deployment.engine.kind, seed, histories);
+    let texts = script.rounds.iter().map(|round| {
+        String::from_iter(round.iter().flat_map(|statement| [&statement.text, ";\n"]))
+    });
+    // The directory is kept after a failure.
+    std::fs::write(
+        deployment.place.directory.join("histories.sql"),
+        Vec::from_iter(texts).join("-- backup\n"),
+    )?;
     deployment.tsinfra("apply --auto-approve").await?;
     let client = deployment.client().ok_or("the sandbox serves no clients")?;
     let pod = client.any_pod().await?;

@@ -31,9 +31,27 @@ impl Dialect {
         if self == KwdbTimeSeries { names::ASCII_WORDS } else { names::UNQUOTED }
     }
 
-    /// Returns the alphabets that the database accepts in the name of a table or a column.
-    pub(super) fn alphabets(self) -> &'static [&'static str] {
-        if self == KwdbTimeSeries { names::ASCII } else { names::ANY }
+    pub(super) fn table_alphabets(self) -> &'static [&'static str] {
+        match self {
+            KwdbTimeSeries => names::ASCII,
+            // After a deletion, IoTDB cannot query a table whose name is not a valid path.
+            IotdbTable => names::UNQUOTED,
+            IotdbTree | Tdengine | KwdbRelational => names::ANY,
+        }
+    }
+
+    pub(super) fn column_alphabets(self) -> &'static [&'static str] {
+        match self {
+            KwdbTimeSeries => names::ASCII,
+            // IoTDB reads the name of a deleted series as a regular expression.
+            IotdbTree => names::LETTERS,
+            IotdbTable | Tdengine | KwdbRelational => names::ANY,
+        }
+    }
+
+    pub(super) fn database_name_bytes_max(self) -> usize {
+        // The manual lists this limit: with a longer name, `taos` crashes when it imports a file.
+        if self == Tdengine { 40 } else { 58 }
     }
 
     pub(super) fn table_name_bytes_max(self) -> usize {

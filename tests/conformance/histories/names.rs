@@ -14,6 +14,9 @@ pub(super) const ASCII_WORDS: &[&str] = &[LATIN, MIXED_CASE];
 pub(super) const ANY: &[&str] =
     &[LATIN, CHINESE, MIXED_CASE, "датчик", "مصنع", "ไฟฟ้า", "éüßñ", "🏭🔥", SYMBOLS];
 
+/// All alphabets but the symbols.
+pub(super) const LETTERS: &[&str] = ANY.split_last().unwrap().1;
+
 const AWKWARD_STRINGS: &[&str] =
     &["", " ", "NULL", "null", "a,b", "it's", "\"q\"", "a\\b", "\\", "two\nlines", "tab\t", "1e5"];
 

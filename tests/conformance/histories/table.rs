@@ -51,8 +51,12 @@ pub(super) struct Table {
 impl Table {
     pub(super) fn new(seed: u64, number: usize, dialect: Dialect, database: &str) -> Self {
         let mut dice = Dice::new(seed);
-        let name =
-            names::name(&mut dice, dialect.alphabets(), dialect.table_name_bytes_max(), number);
+        let name = names::name(
+            &mut dice,
+            dialect.table_alphabets(),
+            dialect.table_name_bytes_max(),
+            number,
+        );
         let sites = ["a", "b"].map(|end| names::name(&mut dice, names::ANY, 100, number) + end);
         let (database, is_plain) = (database.to_owned(), dice.one_in(2));
         let columns = Vec::new();
@@ -92,7 +96,12 @@ impl Table {
             (2, _) => Vec::from_iter(self.dialect.flush(&self.database)),
             (3 | 4, Some(kind)) => {
                 self.columns[index].kind = kind;
-                vec![self.alter_type(&self.columns[index])]
+                let mut statements = vec![self.alter_type(&self.columns[index])];
+                // Without a flush, IoTDB 2.0.12 loses rows of the next insert.
+                if matches!(self.dialect, Dialect::IotdbTree | Dialect::IotdbTable) {
+                    statements.extend(self.dialect.flush(&self.database));
+                }
+                statements
             }
             (5, _) => {
                 let column = self.new_column();
@@ -120,7 +129,12 @@ impl Table {
         use ColumnType::{Boolean, Double, Float, Int, Long, Text};
         self.columns_created += 1;
         Column {
-            name: names::name(&mut self.dice, self.dialect.alphabets(), 64, self.columns_created),
+            name: names::name(
+                &mut self.dice,
+                self.dialect.column_alphabets(),
+                64,
+                self.columns_created,
+            ),
             kind: self.dice.pick([Int, Long, Float, Double, Boolean, Text(50)]),
         }
     }
@@ -143,6 +157,14 @@ impl Table {
     }
 
     fn random_row(&mut self, time_ms: i64) -> Row {
+        // The manual lists this limit: TDengine's CSV files lack the 17th digit.
+        let is_csv = self.dialect == Dialect::Tdengine
+            && self
+                .sites
+                .iter()
+                .chain([&self.name])
+                .any(|name| name.contains('\'') || name.starts_with('-'));
+        let last_digits = if is_csv { "" } else { "7654321" };
         let dice = &mut self.dice;
         let mut values = Vec::new();
         for column in &self.columns {
@@ -155,7 +177,7 @@ impl Table {
                 ColumnType::Long => format!("{sign}{}", dice.pick([digits, (1 << 63) - 1])),
                 ColumnType::Float => format!("{sign}1.{digits}e{}", dice.pick([-30, 0, 3, 30])),
                 ColumnType::Double => {
-                    format!("{sign}1.{digits}7654321e{}", dice.pick([-300, -9, 0, 3, 300]))
+                    format!("{sign}1.{digits}{last_digits}e{}", dice.pick([-300, -9, 0, 3, 300]))
                 }
                 ColumnType::Boolean => dice.one_in(2).to_string(),
                 ColumnType::Text(_) => self.dialect.string(&names::string(dice)),
