@@ -79,6 +79,24 @@ pub trait Backups: Sync {
         }
     }
 
+    /// Converts the definitions that an earlier release of tsinfra has stored.
+    fn migrate(&self, _definitions: &mut Definitions) {}
+
+    /// The statement that creates a database with a replica count of its own.
+    fn create_replicated(
+        &self,
+        _database: &DatabaseDefinition,
+        _replicas: u32,
+    ) -> Option<Statement> {
+        None
+    }
+
+    /// Converts the statement that creates a user into one that sets the password. Both end with
+    /// the password's opening quote.
+    fn change_password(&self, creation: &str) -> String {
+        creation.replacen("CREATE", "ALTER", 1)
+    }
+
     /// Removes the TTLs from the definitions of a database.
     fn remove_ttls(&self, database: &mut DatabaseDefinition);
 
@@ -94,7 +112,8 @@ pub trait Backups: Sync {
         target: &DatabaseDefinition,
     ) -> Vec<Instruction>;
 
-    /// The statements that run next, after a script of an import has printed `output`.
+    /// The statements that run next, after a script of an import has printed `output`. Each runs
+    /// even if the one before it was rejected.
     fn after_import_script(
         &self,
         _target: &DatabaseDefinition,
@@ -159,6 +178,10 @@ pub enum UnsupportedName {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Instruction {
     Sql(Statement),
+    /// A statement that the database may reject, because later instructions have a fallback.
+    Attempt(Statement),
+    /// Separates independent objects. After a failure, the operation continues here.
+    NextObject,
     /// A bash script that runs in the member's container, in the staging directory. The variables
     /// `TSINFRA_USER` and `TSINFRA_PASSWORD` hold the login. On failure, the last lines of the
     /// script's output become the error message.

@@ -255,6 +255,9 @@ pub struct RestoredOptions {
     /// Such as `precision` (TDengine).
     pub options: BTreeMap<String, String>,
     pub is_relational: bool,
+    /// The number of replicas that the restore requests (TDengine).
+    #[serde(skip)]
+    pub replicas: Option<u32>,
 }
 
 impl RestoredOptions {
@@ -264,6 +267,7 @@ impl RestoredOptions {
             groups: database.map_or(0, |database| database.groups),
             options: topology.database_options.get(name).cloned().unwrap_or_default(),
             is_relational: database.is_some_and(|database| database.is_relational),
+            replicas: None,
         }
     }
 }

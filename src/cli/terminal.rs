@@ -107,9 +107,10 @@ impl<'a> Terminal<'a> {
         work: impl AsyncFnOnce(Reconciler<'_>) -> Result<(Plan, ReconcileEnd), PlanError>,
     ) -> Result<Reconciled, CommandError> {
         let world = self.env.open(&source.stack, AccessMode::Write)?;
-        let (plan, end) =
-            self.drive(&world, work)?.map_err(|error| planning::failure(source, error))?;
-        Ok(Reconciled { plan, exit: end.into() })
+        let gaps = GapWatch::default();
+        let result = self.drive(&world, async |reconciler| gaps.during(reconciler, work).await)?;
+        let (plan, end) = result.map_err(|error| planning::failure(source, error))?;
+        Ok(Reconciled { plan, exit: gaps.exit(end) })
     }
 
     /// Runs `work` with a reconciler that prints and prompts on the terminal. Fails if the user
@@ -359,5 +360,31 @@ async fn handle_interrupts(
         }
         screen
             .note("Interrupted. No new steps will start. Press Ctrl-C again to exit immediately.");
+    }
+}
+
+/// Detects a backup or a restore that finishes without some of its objects.
+#[derive(Default)]
+pub(super) struct GapWatch {
+    has_gaps: Cell<bool>,
+}
+
+impl GapWatch {
+    pub(super) async fn during<T>(
+        &self,
+        reconciler: Reconciler<'_>,
+        work: impl AsyncFnOnce(Reconciler<'_>) -> T,
+    ) -> T {
+        let on_event = |event: ReconcileEvent<'_>| {
+            if event.backup_results().any(|result| result.is_incomplete()) {
+                self.has_gaps.set(true);
+            }
+            (reconciler.on_event)(event);
+        };
+        work(Reconciler { on_event: &on_event, ..reconciler }).await
+    }
+
+    pub(super) fn exit(&self, end: ReconcileEnd) -> Exit {
+        if end == ReconcileEnd::Complete && self.has_gaps.get() { Exit::Halted } else { end.into() }
     }
 }

@@ -1,5 +1,6 @@
 //! `backup`, `backups`, `restore` and `drill` in the sandbox, as a user runs them.
 
+mod disasters;
 mod safety;
 
 use std::fs;

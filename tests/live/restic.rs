@@ -285,13 +285,48 @@ fn a_batch_has_only_its_data_files_and_their_companions() {
 #[ignore = ".ci/run plane"]
 fn an_outage_during_the_check_is_not_damage() {
     let worker = Worker::initialized();
-    for (error, is_damaged) in
-        [("dial tcp: connect: connection refused", false), ("pack is missing", true)]
-    {
+    for (error, is_damaged) in [
+        ("dial tcp: connect: connection refused", false),
+        ("Load(<data/1a2b>) failed: Access Denied.", false),
+        ("503 Service Unavailable", false),
+        ("pack 1a2b: does not exist", true),
+    ] {
         worker.wrap(&format!(r#"case "$*" in *" check "*) echo "{error}" >&2; exit 1 ;; esac"#));
         let output = worker.run(&CHECK);
         assert!(output.exit_code != 0 && is_damage(&output) == is_damaged, "{output:?}");
     }
+}
+
+#[test]
+#[ignore = ".ci/run plane"]
+fn read_only_repository_is_restored_and_checked() {
+    let worker = Worker::initialized();
+    let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
+    assert!(worker.shell("chmod -R a-w repository").status().unwrap().success());
+    worker.succeed(&WorkerCommand::Open { create: false });
+    worker.succeed(&WorkerCommand::Download {
+        snapshot,
+        directory: "1".to_owned(),
+        only: String::new(),
+    });
+    worker.succeed(&CHECK);
+    assert!(worker.shell("cmp data/3 staging/files/1/3").status().unwrap().success());
+}
+
+/// tsinfra repeats a request whose response was lost.
+#[test]
+#[ignore = ".ci/run plane"]
+fn detached_command_runs_once_and_only_with_its_whole_input() {
+    let worker = Worker::new();
+    let start = |input: &str| {
+        fs::write(worker.path("input"), format!("root\nsecret\n{input}")).unwrap();
+        let mut shell = worker.shell(include_str!("../../src/live/exec/detached.sh"));
+        shell.arg(worker.root.path()).args(["task", "start", "4", "tee", "-a", "runs"]);
+        let output = shell.stdin(fs::File::open(worker.path("input")).unwrap()).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert_eq!(["ro", "rows", "rows"].map(start), ["", "0 4\nrows", "0 4\nrows"]);
+    assert_eq!(fs::read_to_string(worker.path("runs")).unwrap(), "rows");
 }
 
 #[test]

@@ -101,8 +101,10 @@ impl<'a> ReconcileEvent<'a> {
                 .collect(),
             Self::Applied { plan, outcome, .. } => {
                 let missing = outcome.backup_results().flat_map(|result| match result {
-                    BackupResult::Restored { not_restored, .. } => not_restored.as_slice(),
-                    _ => &[],
+                    BackupResult::Restored { not_restored, gaps, .. } => {
+                        Vec::from_iter(gaps.iter().chain(not_restored))
+                    }
+                    _ => Vec::new(),
                 });
                 let missing = missing.map(|why| {
                     format!("not restored: {}", tsinfra_model::wording::escape_untrusted(why))
@@ -125,7 +127,8 @@ impl<'a> ReconcileEvent<'a> {
             let tables = tsinfra_model::wording::escape_untrusted(&omitted_rows.join("; "));
             (!omitted_rows.is_empty()).then(|| {
                 let why = format!(
-                    "backup {} is incomplete, which risks data loss: it has no rows of {tables}",
+                    "backup {} is incomplete, which risks data loss: it has no verified rows of \
+                     {tables}",
                     backup.id
                 );
                 (backup.series.name.clone(), why)

@@ -1,10 +1,12 @@
 //! The definitions of databases, schemas and users, as the statements that create them. Backups
 //! store these types.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::Backups;
 use crate::statement::{SqlDialect, Statement};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -38,6 +40,16 @@ pub struct DatabaseDefinition {
     pub tables: Vec<TableShape>,
     /// The statements that create the database and its contents, in order.
     pub definitions: Vec<Definition>,
+    /// The [objects](Self::objects) that the backup could not read. They have no fingerprints.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unreadable: BTreeSet<String>,
+    /// The tables that are exported as CSV because of their name, or the name of a child table
+    /// (TDengine).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub csv_tables: BTreeSet<String>,
+    /// The replica count, if each database has its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,6 +121,9 @@ pub enum DefinitionPart {
 }
 
 impl Definition {
+    /// The key of the statement that creates a database.
+    pub const DATABASE: &str = "database";
+
     pub fn new(key: impl Into<String>, stage: RestoreStage, text: impl Into<String>) -> Self {
         let parts = vec![DefinitionPart::Text(text.into())];
         Self { key: key.into(), stage, dialect: SqlDialect::default(), parts }
@@ -149,6 +164,29 @@ impl TableShape {
 }
 
 impl DatabaseDefinition {
+    /// Returns the names of the tables, or of the series if the database has one unnamed table.
+    pub fn objects(&self) -> Vec<&String> {
+        match self.tables.as_slice() {
+            [only] if only.name.is_empty() => {
+                only.columns.iter().map(|column| &column.name).collect()
+            }
+            tables => tables.iter().map(|table| &table.name).collect(),
+        }
+    }
+
+    /// Returns the database without the shapes of its unreadable objects.
+    pub fn readable(&self) -> Cow<'_, Self> {
+        if self.unreadable.is_empty() {
+            return Cow::Borrowed(self);
+        }
+        let mut rest = self.clone();
+        rest.tables.retain(|table| !self.unreadable.contains(&table.name));
+        for table in rest.tables.iter_mut().filter(|table| table.name.is_empty()) {
+            table.columns.retain(|column| !self.unreadable.contains(&column.name));
+        }
+        Cow::Owned(rest)
+    }
+
     /// Returns the shape of a database that has only the series with this name.
     pub fn with_only(&self, series: &str) -> Option<Self> {
         let table = self.tables.iter().find_map(|table| {
@@ -160,6 +198,8 @@ impl DatabaseDefinition {
             name: self.name.clone(),
             tables: vec![table],
             definitions: Vec::new(),
+            unreadable: BTreeSet::new(),
+            csv_tables: self.csv_tables.clone(),
             ..*self
         })
     }
@@ -181,6 +221,28 @@ impl DatabaseDefinition {
 }
 
 impl Definitions {
+    /// Lists the objects that a restore of the cluster, or of one database, does not bring back.
+    pub fn not_restorable(&self, engine: &dyn Backups, database: Option<&str>) -> Vec<String> {
+        let mut items = self.omitted.clone();
+        items.retain(|item| !engine.omissions().contains(&item.as_str()));
+        if let Some(name) = database {
+            items.retain(|item| item.contains(name));
+            return items;
+        }
+        for user in &self.global {
+            if let [DefinitionPart::Text(start), DefinitionPart::Password, ..] =
+                user.parts.as_slice()
+            {
+                let statement = engine.change_password(start);
+                items.push(format!(
+                    "the password of {} ({statement}PASSWORD')",
+                    user.key.replacen("user/", "user ", 1)
+                ));
+            }
+        }
+        items
+    }
+
     pub fn database(&self, name: &str) -> Option<&DatabaseDefinition> {
         self.databases.iter().find(|database| database.name == name)
     }

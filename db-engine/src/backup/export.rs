@@ -1,6 +1,6 @@
 //! The two ways in which engines export their rows: as data files, or in slices through queries.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -63,7 +63,12 @@ pub struct LoadPosition {
 pub trait SliceExport: Sync {
     /// # Errors
     /// Why the data cannot be exported now, as a clause.
-    fn check(&self, topology: &Topology, definitions: &Definitions) -> Result<(), Unexportable>;
+    fn check(&self, _topology: &Topology, _definitions: &Definitions) -> Result<(), Unexportable> {
+        Ok(())
+    }
+
+    /// The tables that the engine's tools cannot export or import, by name.
+    fn unexportable_tables(&self, database: &DatabaseDefinition) -> BTreeMap<String, Unexportable>;
 
     /// Estimates the size of the rows in `range`, without reading their values.
     fn size(
@@ -134,8 +139,8 @@ pub enum Unexportable {
     RegionDown { region: i64, database: String },
     #[error("the name {0} has the same hash as a different name")]
     HashCollision(String),
-    #[error("table {path} {problem}")]
-    Table { path: String, problem: &'static str },
+    #[error("the table {0}")]
+    Table(&'static str),
     #[error(transparent)]
     Name(#[from] UnsupportedName),
 }

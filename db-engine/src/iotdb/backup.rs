@@ -41,6 +41,7 @@ impl Backups for Iotdb {
             "passwords (restored users get random passwords)",
             "triggers, user-defined functions, pipes, plug-ins, topics, subscriptions and AI \
              models",
+            "views",
             "quotas, and settings that were changed with `SET CONFIGURATION`",
             "table and column comments, and table-model devices without rows",
             "the replication factors, region counts, time partitions and last-value cache \
@@ -102,11 +103,13 @@ impl Backups for Iotdb {
         };
         let arrange = script("arrange", vec![unit.directory.clone()]);
         let check = script("check", Vec::new());
-        let load = Instruction::Sql(load_statement("restore", &target.name));
+        // One `LOAD` rejects files that disagree about the type of a series.
+        let load = Instruction::Attempt(load_statement("restore", &target.name));
+        let singly = script("singly", Vec::new());
         if is_tree_model(&target.name) {
-            return vec![arrange, load, check];
+            return vec![arrange, load, singly, check];
         }
-        vec![arrange, script("tables", dropped::encode_tables(target)), load, check]
+        vec![arrange, script("tables", dropped::encode_tables(target)), load, singly, check]
     }
 
     fn after_import_script(
@@ -117,7 +120,15 @@ impl Backups for Iotdb {
     ) -> Vec<Statement> {
         let mut statements = dropped::create_placeholders(target, output);
         statements.extend(dropped::create_devices(target, version, output));
+        let numbers =
+            output.lines().filter_map(|line| line.strip_prefix("file ")?.parse::<u64>().ok());
+        let files = numbers.map(|number| format!("restore/{number}-{number}-0-0.tsfile"));
+        statements.extend(files.map(|file| load_statement(&file, &target.name)));
         statements
+    }
+
+    fn change_password(&self, creation: &str) -> String {
+        format!("{}SET PASSWORD '", creation.replacen("CREATE", "ALTER", 1).trim_end_matches('\''))
     }
 
     fn drop_extras(

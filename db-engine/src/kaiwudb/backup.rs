@@ -14,6 +14,8 @@ mod digests;
 mod checksums;
 mod transfer;
 
+use std::collections::BTreeMap;
+
 use self::checksums::RowHash;
 use crate::backup::windows::RangeSize;
 use crate::backup::{
@@ -22,7 +24,6 @@ use crate::backup::{
     UnsupportedName,
 };
 use crate::statement::Statement;
-use crate::topology::Topology;
 
 /// The maximum length of a database name, in bytes (`ts-database.md`).
 const MAX_NAME_LENGTH: usize = 63;
@@ -164,8 +165,8 @@ impl Backups for KwdbBackups {
 }
 
 impl SliceExport for KwdbBackups {
-    fn check(&self, _: &Topology, definitions: &Definitions) -> Result<(), Unexportable> {
-        definitions.databases.iter().try_for_each(transfer::check)
+    fn unexportable_tables(&self, database: &DatabaseDefinition) -> BTreeMap<String, Unexportable> {
+        transfer::unexportable_tables(database)
     }
 
     fn size(

@@ -1,5 +1,5 @@
-//! Backups of TDengine: taosdump moves the rows, one time window at a time, and SQL statements carry
-//! the definitions.
+//! Backups of TDengine: taosdump moves the rows, one time window at a time, and SQL statements
+//! carry the definitions.
 //!
 //! Every assumption in these modules was checked against TDengine 3.3.6.6 (taosdata/TDengine at
 //! 80e229ce).
@@ -13,6 +13,8 @@ mod global;
 mod digest;
 mod checksums;
 mod transfer;
+
+use std::collections::BTreeMap;
 
 use crate::backup::windows::RangeSize;
 use crate::backup::{
@@ -46,11 +48,13 @@ impl Backups for TdengineBackups {
     /// options, files and output (`docs/en/12-operations-and-tooling/04-tools/03-taosdump.md` at
     /// bceb5cef).
     fn check_release(&self, version: &str) -> Result<(), Unsupported> {
-        // `MD5` is from 3.3.0.0, and `REPLACE` from 3.3.3.0 (`source/libs/function/src/builtins.c`).
+        // `MD5` is from 3.3.0.0, and `REPLACE` from 3.3.3.0
+        // (`source/libs/function/src/builtins.c`).
         if releases::is_at_least(version, "3.0.0.0") && !releases::is_at_least(version, "3.3.3.0") {
             return Err(Unsupported::new(
                 format!(
-                    "tsinfra cannot back up TDengine {version} or restore into it, because that needs SQL functions of 3.3.3.0"
+                    "tsinfra cannot back up TDengine {version} or restore into it, because that \
+                     needs SQL functions of 3.3.3.0"
                 ),
                 "use taosdump until the cluster runs 3.3.3.0 or a later 3.3 release",
             ));
@@ -60,8 +64,8 @@ impl Backups for TdengineBackups {
         }
         Err(Unsupported::new(
             format!(
-                "tsinfra cannot back up TDengine {version} or restore into it, because 3.4 changes \
-                 taosdump and the privileges"
+                "tsinfra cannot back up TDengine {version} or restore into it, because 3.4 \
+                 changes taosdump and the privileges"
             ),
             "use TDengine's own tools for this cluster. To restore a backup that tsinfra took, \
              create a cluster with the 3.3 release of that backup",
@@ -98,6 +102,14 @@ impl Backups for TdengineBackups {
         }
     }
 
+    fn migrate(&self, definitions: &mut Definitions) {
+        databases::recover_replica_counts(definitions);
+    }
+
+    fn create_replicated(&self, database: &DatabaseDefinition, replicas: u32) -> Option<Statement> {
+        databases::create_replicated(database, replicas)
+    }
+
     fn remove_ttls(&self, database: &mut DatabaseDefinition) {
         database.definitions.retain(|definition| definition.key != "keep");
         database.definitions.iter_mut().for_each(tables::remove_ttl);
@@ -132,8 +144,6 @@ impl SliceExport for TdengineBackups {
     fn check(&self, topology: &Topology, definitions: &Definitions) -> Result<(), Unexportable> {
         for database in &definitions.databases {
             let name = &database.name;
-            check_name(name)?;
-            transfer::check(database)?;
             // taosdump hangs on a vgroup that does not respond.
             let mut down = topology.sole_replicas.iter();
             if let Some((address, _)) = down.find(|(_, databases)| databases.contains_key(name)) {
@@ -142,6 +152,16 @@ impl SliceExport for TdengineBackups {
             }
         }
         Ok(())
+    }
+
+    fn unexportable_tables(&self, database: &DatabaseDefinition) -> BTreeMap<String, Unexportable> {
+        let Err(error) = check_name(&database.name) else {
+            return transfer::unexportable_tables(database);
+        };
+        schema::tables(database)
+            .into_iter()
+            .map(|table| (table.name, error.clone().into()))
+            .collect()
     }
 
     fn size(

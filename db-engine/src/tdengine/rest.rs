@@ -46,10 +46,11 @@ pub fn request(statement: &Statement) -> (&'static str, String) {
 /// format, or its code leaves the outcome open.
 pub fn parse(status: u16, body: &[u8]) -> Result<Answer, MalformedResponse> {
     let invalid = |reason| MalformedResponse::new(status, reason, body);
-    // TDengine cuts the name of a supertable's automatic index at any byte. Nothing needs that name.
-    // Any other text must arrive unchanged.
+    // TDengine cuts column headings, error messages and the names of automatic indexes at any byte.
+    // Any other value must arrive unchanged.
     let text = String::from_utf8_lossy(body);
-    if text.as_bytes() != body && !text.starts_with(INDEX_LIST) {
+    let rows = text.split_once(r#""data":["#).map_or("", |(_, rows)| rows);
+    if !body.ends_with(rows.as_bytes()) && !text.starts_with(INDEX_LIST) {
         return Err(invalid("the response is not valid UTF-8"));
     }
     let Ok(Value::Object(fields)) = serde_json::from_str(&text) else {

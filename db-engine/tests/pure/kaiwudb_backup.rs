@@ -8,6 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use db_engine::backup::FingerprintMethod::RowHashes;
 use db_engine::backup::FingerprintMethod::{Checksums, Values};
 use db_engine::backup::{
     Answers, Backups, Definition, Definitions, ExportUnit, Instruction, QueryResult, TimeRange,
@@ -299,7 +300,7 @@ fn a_tag_that_can_be_updated_affects_only_the_revision() {
     let (database, mut query) = (serde_json::from_str(&text).unwrap(), String::new());
     let [one, other] = ["5", "6"].map(|tags| {
         let read = |answers: &Answers| {
-            backups().fingerprint(Checksums, &database, TimeRange { start: 0, end: 1 }, answers)
+            backups().fingerprint(RowHashes, &database, TimeRange { start: 0, end: 1 }, answers)
         };
         let respond = |text: &str| {
             query = text.to_owned();
@@ -310,10 +311,21 @@ fn a_tag_that_can_be_updated_affects_only_the_revision() {
     assert!(one.matches(&other) && one.revision != other.revision);
     let hashed = Vec::from_iter(
         query
-            .split("crc32c")
+            .split("md5")
             .map(|part| ["ts", "v", "sid"].map(|name| part.contains(&format!("\"{name}\"::")))),
     );
     assert_eq!(hashed[1..], [[true, false, true], [false, true, true]], "{query}");
+}
+
+/// A backup reuses a slice only if the revisions are equal.
+#[test]
+fn a_sum_of_crcs_has_no_revision() {
+    let database = definitions().database("tsd").unwrap().clone();
+    let range = TimeRange { start: 0, end: 1 };
+    let read = |answers: &Answers| backups().fingerprint(Checksums, &database, range, answers);
+    let digest = run(read, |_| "a|b|c\n3|4|5".to_owned()).unwrap().into_values().next().unwrap();
+    assert_eq!((digest.checksum, digest.revision), (Some(4), None));
+    assert_eq!(backups().fingerprint_method(), RowHashes);
 }
 
 #[test]
@@ -322,7 +334,7 @@ fn a_checksum_is_exact_and_its_revision_covers_the_columns() {
     database.tables.truncate(1);
     let read = |database: &_, row: &str| {
         let read = |answers: &Answers| {
-            backups().fingerprint(Checksums, database, TimeRange { start: 0, end: 1 }, answers)
+            backups().fingerprint(RowHashes, database, TimeRange { start: 0, end: 1 }, answers)
         };
         run(read, |_| format!("a|b|c\n{row}|5")).map(|all| all.into_values().next())
     };

@@ -82,7 +82,9 @@ fn a_database_is_created_with_its_options_one_replica_and_no_expiry() {
     for part in ["`new` REPLICA 1 KEEP 153473760m VGROUPS 2 WAL_LEVEL 2", "CACHEMODEL 'both'"] {
         assert!(create.contains(part), "{create}");
     }
-    assert!(all.omitted[0].starts_with("`REPLICA 3` of database `shop`"));
+    assert_eq!(shop.replicas, Some(3));
+    let replicated = backups().create_replicated(shop, 3).unwrap().text;
+    assert_eq!(replicated, create.replace("`new` REPLICA 1", "`shop` REPLICA 3"));
 }
 
 #[test]
@@ -224,18 +226,16 @@ fn an_altered_table_is_detected() {
 }
 
 #[test]
-fn tables_that_cannot_be_exported_are_an_error() {
+fn tables_that_cannot_be_exported_are_named() {
     let error = |from: &str, to: &str| {
-        let changed = serde_json::to_string(&definitions()).unwrap().replace(from, to);
-        slices(backups())
-            .check(&topology(), &serde_json::from_str(&changed).unwrap())
-            .unwrap_err()
-            .to_string()
+        let changed = serde_json::to_string(&shop()).unwrap().replace(from, to);
+        let tables =
+            slices(backups()).unexportable_tables(&serde_json::from_str(&changed).unwrap());
+        tables.into_values().next().unwrap().to_string()
     };
-    assert!(error("`k)` INT", "`k)` GEOMETRY(64)").contains("combines DECIMAL with GEOMETRY"));
+    assert!(error("`k)` INT", "`k)` GEOMETRY(64)").contains("has GEOMETRY or JSON"));
     assert!(error("`v` DOUBLE", "`v` VECTOR").contains("has a column whose type"));
     assert!(error("`price`", r"`x\nDROP DATABASE shop`").contains("control character"));
-    assert!(error(".`m` (`ts`", ".`-A` (`ts`").contains("would read as an option"));
     assert!(
         error(r#""name":"shop""#, r#""name":"a,b""#).contains("does not support the database name")
     );
@@ -289,4 +289,15 @@ fn a_blob_table_is_named_as_omitted_and_the_other_tables_are_exported() {
         panic!("{export:?}")
     };
     assert!(!arguments.iter().any(|word| ["m", "`m`"].contains(&word.as_str())));
+}
+
+#[test]
+fn a_quote_in_the_name_of_a_child_table_makes_its_supertable_use_csv() {
+    assert!(shop().csv_tables.is_empty());
+    let mut answers = recorded();
+    let child = vec![json!("it's"), json!("m"), json!(0), json!(null), json!("CHILD_TABLE")];
+    result(&mut answers, "information_schema.ins_tables").rows.push(child);
+    let all = backups().definitions(&answers).unwrap();
+    assert_eq!(Vec::from_iter(&all.databases[0].csv_tables), ["m"]);
+    assert!(all.omitted.iter().any(|item| item.contains("DOUBLE values in `shop`.`m`")));
 }

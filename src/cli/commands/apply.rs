@@ -12,6 +12,7 @@ use crate::cli::input::source::{self, StackOrPlan, StackSource};
 use crate::cli::input::stale_sources;
 use crate::cli::limit_options::{self, WindowOption};
 use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, SelectionOptions};
+use crate::cli::terminal::GapWatch;
 use crate::cli::terminal::{Reconciled, Terminal};
 use crate::cli::worlds::AccessMode;
 use crate::cli::{planning, worlds};
@@ -205,8 +206,11 @@ fn apply_saved_plan(
         );
         return Err(error.with_exit_code(Exit::Halted));
     }
-    let exit = terminal.drive(&world, async |reconciler| reconciler.run_saved(plan).await)?;
-    let exit = Exit::from(exit.map_err(|error| saved_plan_failure(plan, error))?);
+    let gaps = GapWatch::default();
+    let exit = terminal.drive(&world, async |reconciler| {
+        gaps.during(reconciler, async |watched| watched.run_saved(plan).await).await
+    })?;
+    let exit = gaps.exit(exit.map_err(|error| saved_plan_failure(plan, error))?);
     Ok(if is_idle && exit == Exit::Success { idle_exit_code(plan) } else { exit })
 }
 

@@ -1,6 +1,6 @@
 //! `tsinfra backup`, `backups` and `drill`.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -139,19 +139,8 @@ pub(crate) fn backup(options: &BackupOptions, env: &CommandEnv) -> Result<Exit, 
         "backup STACK".to_owned()
     };
     let operation = Operation::Backup { command, request: BackupRequest::Create(names) };
-    let (request, is_incomplete) =
-        (planning::request(&source, operation, &options.consent.addresses), Cell::new(false));
-    let reconciled = terminal.reconcile_with(&source, async |reconciler| {
-        let on_event = |event: ReconcileEvent<'_>| {
-            is_incomplete.set(is_incomplete.get() || !event.incomplete_backups().is_empty());
-            (reconciler.on_event)(event);
-        };
-        Reconciler { on_event: &on_event, ..reconciler }.run(&request).await
-    })?;
-    Ok(match reconciled.exit {
-        Exit::Success if is_incomplete.get() => Exit::Halted,
-        exit => exit,
-    })
+    let request = planning::request(&source, operation, &options.consent.addresses);
+    Ok(terminal.reconcile_with(&source, async |reconciler| reconciler.run(&request).await)?.exit)
 }
 
 pub(crate) fn list(options: &ListOptions, env: &CommandEnv) -> Result<Exit, CommandError> {

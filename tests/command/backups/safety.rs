@@ -14,7 +14,7 @@ use tsinfra::world::World as _;
 use super::Site;
 use crate::golden::check;
 
-const STACK: &str = r#"stack = { name = "plant" }
+pub(super) const STACK: &str = r#"stack = { name = "plant" }
 storage.disk = { kind = "csi", class = "standard", reclaim = "delete" }
 [cluster.db]
 engine = "iotdb"
@@ -29,13 +29,13 @@ secret = "backup-login"
 
 const RESTORE_KEY: &str = "[cluster.db]\nrestore = { from = \"backup.nightly\" }";
 
-fn unattended(allow: &str) -> String {
+pub(super) fn unattended(allow: &str) -> String {
     format!("[unattended]\nimage = \"tsinfra:latest\"\nevery = \"24h\"\nallow = [{allow}]\n")
 }
 
 impl Site {
     /// A loaded cluster with one backup. `more` continues the backup's table.
-    fn backed_up(stack: &str, more: &str) -> Self {
+    pub(super) fn backed_up(stack: &str, more: &str) -> Self {
         let site = Self::applied(&format!("{stack}{more}\n"));
         site.run("load --databases 2 --groups 4 --size 8Mi", 0);
         site.run("backup --auto-approve", 0);
@@ -66,7 +66,7 @@ impl Site {
         self.sandbox().snapshot().get(&key.parse().expect("an address")).expect(key).clone()
     }
 
-    fn id(&self, at: usize) -> String {
+    pub(super) fn id(&self, at: usize) -> String {
         self.backups()[at]["id"].as_str().expect("an ID").to_owned()
     }
 

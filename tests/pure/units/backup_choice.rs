@@ -88,8 +88,12 @@ fn slow_command_does_not_overwrite_a_newer_copy() {
 fn copy_fits_in_a_config_map_and_keeps_the_newest() {
     let backups = Vec::from_iter((0..20_000).map(|time| backup(time, "east", &"a".repeat(100))));
     let (key, repository) = (cache::key("plant", "plant", "nightly"), Repository::default());
-    let manifest =
-        BackupCache { backups: backups.clone(), problem: None }.manifest(&key, &repository, None);
+    let manifest = BackupCache { backups: backups.clone(), problem: None }.manifest(
+        &key,
+        &repository,
+        None,
+        None,
+    );
     assert!(manifest["data"]["backups.json"].as_str().is_some_and(|list| list.len() < 1_000_000));
     let stored = BackupCache::parse(Some(&LiveObject::new(manifest)), &repository).backups;
     assert!(stored.len() > 3000 && backups.ends_with(&stored));

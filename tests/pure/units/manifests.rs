@@ -46,7 +46,11 @@ fn manifest_with_slices_opens_whole_and_narrows_to_a_time_range() {
             .expect("JSON");
     let manifest = reopen(&serde_json::from_value(stored.clone()).expect("format 3.0 is readable"));
     let mut manifest = manifest.expect("a valid manifest");
-    assert_eq!(json!(manifest), stored);
+    let mut migrated = stored;
+    for database in migrated["definitions"]["databases"].as_array_mut().unwrap() {
+        database["replicas"] = json!(1);
+    }
+    assert_eq!(json!(manifest), migrated);
     let mut narrow = |start, end| {
         manifest.narrow("s", db_engine::backup::TimeRange { start, end });
         (manifest.slices.len(), manifest.counts().0)
@@ -57,10 +61,10 @@ fn manifest_with_slices_opens_whole_and_narrows_to_a_time_range() {
 #[test]
 fn newer_major_format_asks_for_an_upgrade() {
     let newer = |major, minor| BackupManifest { format: Format { major, minor }, ..stored() };
-    assert_eq!(reopen(&newer(3, 9)).map(|it| it.counts()), Ok((759, 0)));
+    assert_eq!(reopen(&newer(4, 9)).map(|it| it.counts()), Ok((759, 0)));
     assert_eq!(
-        reopen(&newer(4, 0)).expect_err("a newer format"),
-        "the backup's manifest has format 4.0. Upgrade tsinfra to restore this backup"
+        reopen(&newer(5, 0)).expect_err("a newer format"),
+        "the backup's manifest has format 5.0. Upgrade tsinfra to restore this backup"
     );
 }
 

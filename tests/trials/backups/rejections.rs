@@ -49,10 +49,11 @@ impl World for WithViews {
 }
 
 /// Returns the end of a run, and the problems that it has reported.
-fn reconcile(
-    world: &WithViews,
+pub(super) fn reconcile(
+    world: &impl World,
     stack: &Stack,
     operation: Operation,
+    consents: &[String],
 ) -> (ReconcileEnd, Vec<String>) {
     let problems = RefCell::new(Vec::new());
     let reconciler = Reconciler {
@@ -66,7 +67,7 @@ fn reconcile(
         on_event: &|event| problems.borrow_mut().extend(event.problems()),
     };
     let request = ReconcileRequest {
-        planning: PlanRequest { stack, digest: "", operation, consents: &[] },
+        planning: PlanRequest { stack, digest: "", operation, consents },
         selection: Selection::default(),
         invocation: &Default::default(),
         sources: &BTreeMap::new(),
@@ -82,23 +83,23 @@ fn restore(stage: RestoreStage) -> (WithViews, ReconcileEnd, Vec<String>) {
         WithViews { sandbox: Sandbox::from_snapshot(matrix::with_data(running)), stage, views };
     let request = BackupRequest::Create(vec!["nightly".to_owned()]);
     let backup = Operation::Backup { command: "backup STACK".to_owned(), request };
-    assert_eq!(reconcile(&source, &stack, backup).0, ReconcileEnd::Complete);
+    assert_eq!(reconcile(&source, &stack, backup, &[]).0, ReconcileEnd::Complete);
     let sandbox = Sandbox::from_snapshot(elsewhere(&source.sandbox.snapshot()));
     let target = WithViews { sandbox, stage, views: RefCell::default() };
     let restoring = read("restore = { from = \"backup.nightly\" }");
-    let (end, problems) = reconcile(&target, &restoring, Operation::Apply);
+    let (end, problems) = reconcile(&target, &restoring, Operation::Apply, &[]);
     (target, end, problems)
 }
 
-fn admits_clients(world: &WithViews) -> bool {
-    world.sandbox.snapshot().get(&ObjectKey::namespaced(Kind::Service, "tsdb", "db")).is_some()
+pub(super) fn admits_clients(sandbox: &Sandbox) -> bool {
+    sandbox.snapshot().get(&ObjectKey::namespaced(Kind::Service, "tsdb", "db")).is_some()
 }
 
 #[test]
 fn restore_finishes_and_names_the_missing_views() {
     for stage in [RestoreStage::AfterRows, RestoreStage::Last] {
         let (target, end, problems) = restore(stage);
-        assert!(end == ReconcileEnd::Complete && admits_clients(&target), "{problems:?}");
+        assert!(end == ReconcileEnd::Complete && admits_clients(&target.sandbox), "{problems:?}");
         assert_eq!(Vec::from_iter(target.views.take()), ["a", "z"]);
         let [rejected, lost] = &problems[..] else { panic!("{problems:?}") };
         assert!(
@@ -112,6 +113,6 @@ fn restore_finishes_and_names_the_missing_views() {
 #[test]
 fn restore_fails_if_the_rows_need_the_definition() {
     let (target, end, problems) = restore(RestoreStage::BeforeRows);
-    assert!(end != ReconcileEnd::Complete && !admits_clients(&target));
+    assert!(end != ReconcileEnd::Complete && !admits_clients(&target.sandbox));
     assert!(problems[0].contains("syntax error"), "{problems:?}");
 }

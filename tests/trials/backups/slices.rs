@@ -2,26 +2,26 @@
 
 use super::*;
 
-const ENGINES: [&str; 2] =
+pub(super) const ENGINES: [&str; 2] =
     ["engine = \"tdengine\"\nversion = \"3.3.8.8\"", "engine = \"kaiwudb\"\nversion = \"3.2.1\""];
 
-const RESTORE: &str = "restore = { from = \"backup.nightly\" }";
+pub(super) const RESTORE: &str = "restore = { from = \"backup.nightly\" }";
 
-fn read(engine: &str, more: &str) -> Stack {
+pub(super) fn read(engine: &str, more: &str) -> Stack {
     let (start, _) = STACK.split_once("engine").unwrap();
     let pool = "pool.data = { role = \"mixed\", nodes = 3, storage = { tier = \"disk\", size = \"20Gi\" } }";
     tsinfra::language::read("stack.toml", &format!("{start}{engine}\n{pool}\n{more}")).unwrap()
 }
 
 /// A cluster whose rows are older than the recent rows, which no backup reuses.
-fn loaded(stack: &Stack) -> SimCluster {
+pub(super) fn loaded(stack: &Stack) -> SimCluster {
     let mut cluster =
         matrix::with_data(block_on(matrix::after_apply(&matrix::initial_world(stack), stack)));
     cluster.advance(Duration::from_secs(2 * 3600));
     cluster
 }
 
-fn back_up(cluster: &SimCluster, stack: &Stack) -> SimCluster {
+pub(super) fn back_up(cluster: &SimCluster, stack: &Stack) -> SimCluster {
     let scene = TrialContext::new(cluster, stack);
     assert_eq!(run(&scene, stack, Command::Backup, None).end, Some(ReconcileEnd::Complete));
     scene.advance(Duration::from_secs(60));

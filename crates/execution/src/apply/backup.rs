@@ -10,6 +10,7 @@ mod repository;
 mod listing;
 mod expire;
 mod databases;
+mod unreadable;
 mod slices;
 mod cut;
 mod create;
@@ -191,9 +192,10 @@ impl Handover<'_> {
                     select::describe(run, catalog, source, *purpose, part.as_ref()).await?;
                 return Ok(Some(BackupResult::Described { lookup }));
             }
-            (BackupTask::Select { source, part, target, attempt }, _) => {
+            (BackupTask::Select { source, part, target, attempt, policy }, _) => {
                 let restore =
-                    select::run(run, catalog, source, part.as_ref(), *target, *attempt).await?;
+                    select::run(run, catalog, source, part.as_ref(), *target, *attempt, policy)
+                        .await?;
                 *output = TaskOutput::Selected(restore);
             }
             (BackupTask::Load, TaskOutput::Selected(restore)) => {

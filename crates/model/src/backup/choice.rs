@@ -196,7 +196,9 @@ fn larger_predecessor<'a>(
         let is_open = pair[1].has(BackupFlag::Shrunk) && !pair[1].has(BackupFlag::Reviewed);
         (is_open && newest.values < pair[0].values / 2).then_some(pair[0])
     });
-    of_earlier_cluster.chain(before_drop).max_by_key(|backup| backup.time)
+    let complete = backups.iter().copied().rfind(|backup| !backup.has(BackupFlag::Incomplete));
+    let complete = complete.filter(|backup| backup.values > newest.values);
+    of_earlier_cluster.chain(before_drop).chain(complete).max_by_key(|backup| backup.time)
 }
 
 fn newest_of_each(backups: &[&BackupSummary]) -> String {

@@ -36,6 +36,10 @@ pub struct BackupContents {
     pub databases: BTreeMap<String, Range<i64>>,
     /// The shortest TTL of each database that has one, in seconds.
     pub ttls: BTreeMap<String, u64>,
+    /// The Unix time of each database's oldest row, if the manifest has it.
+    pub oldest_rows: BTreeMap<String, i64>,
+    /// The objects that the restore does not bring back.
+    pub omitted: Vec<String>,
 }
 
 /// The reason that a backup does not fit a restore.
@@ -81,7 +85,11 @@ impl ChosenBackup {
 }
 
 impl BackupContents {
-    pub fn new(mut chosen: ChosenBackup, manifest: &BackupManifest) -> Self {
+    pub fn new(
+        mut chosen: ChosenBackup,
+        manifest: &BackupManifest,
+        part: Option<&DatabaseRestore>,
+    ) -> Self {
         chosen.backup.version.clone_from(&manifest.version);
         let databases = manifest.definitions.databases.iter().map(|database| {
             let (rows, ticks) = (manifest.extent(database), database.ticks_per_second.max(1));
@@ -93,7 +101,13 @@ impl BackupContents {
             .databases
             .iter()
             .filter_map(|database| Some((database.name.clone(), database.retention_seconds?)));
+        let oldest_rows = manifest.definitions.databases.iter().filter_map(|database| {
+            let start = manifest.extents.get(&database.name)?.start;
+            Some((database.name.clone(), start.div_euclid(database.ticks_per_second.max(1))))
+        });
         Self {
+            oldest_rows: oldest_rows.collect(),
+            omitted: manifest.not_restorable(part),
             chosen,
             engine: manifest.engine,
             databases: databases.collect(),

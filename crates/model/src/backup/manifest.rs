@@ -11,12 +11,14 @@ use db_engine::backup::{
     DatabaseDefinition, Definitions, ExportUnit, FingerprintMethod, TimeRange,
 };
 use db_engine::cluster::EngineKind;
+use db_engine::drivers::driver;
 use flate2::Compression;
 use flate2::read::{GzDecoder, GzEncoder};
 use serde::{Deserialize, Serialize};
 
 use super::summary::BackupSummary;
 use crate::sealed::Format;
+use crate::stack::DatabaseRestore;
 
 /// A manifest with a later major version is rejected. Unknown fields of a later minor version are
 /// ignored.
@@ -138,7 +140,10 @@ impl BackupManifest {
         if format.major > MANIFEST_FORMAT.major {
             return Err(ManifestError::UnsupportedFormat(format));
         }
-        let manifest: Self = serde_json::from_slice(&json).map_err(|error| invalid(&error))?;
+        let mut manifest: Self = serde_json::from_slice(&json).map_err(|error| invalid(&error))?;
+        if let Some(engine) = driver(manifest.engine).info().backups {
+            engine.migrate(&mut manifest.definitions);
+        }
         // These names become paths and arguments in a pod.
         let is_plain = |name: &str| {
             name.starts_with(|first: char| first.is_ascii_alphanumeric())
@@ -152,6 +157,12 @@ impl BackupManifest {
         } else {
             Err(invalid(&"it has an invalid snapshot ID or directory"))
         }
+    }
+
+    /// Lists the objects that a restore of the cluster, or of a `part`, does not bring back.
+    pub fn not_restorable(&self, part: Option<&DatabaseRestore>) -> Vec<String> {
+        let Some(engine) = driver(self.engine).info().backups else { return Vec::new() };
+        self.definitions.not_restorable(engine, part.map(|part| part.database.as_str()))
     }
 
     pub fn files(&self) -> impl Iterator<Item = &MemberFiles> {

@@ -51,6 +51,9 @@ pub enum DataResponse {
         at: usize,
         why: String,
     },
+    /// The database or its tools could not read, export or import some of the rows, for this
+    /// reason. Other rows may not be affected.
+    Unprocessed(String),
     /// The command has ended, with any exit code.
     Worker(CommandOutput),
 }
@@ -83,6 +86,8 @@ pub enum DataOperation<'a> {
         database: &'a str,
         definitions: &'a [&'a Definition],
     },
+    /// Creates a database with this many replicas.
+    CreateReplicated(&'a DatabaseDefinition, u32),
     DropExtras {
         wanted: &'a DatabaseDefinition,
         found: &'a DatabaseDefinition,
@@ -111,7 +116,9 @@ impl DataOperation<'_> {
                         return files.export(units);
                     }
                     (Self::ExportSlice(database, slice), ExportMethod::Slices(slices)) => {
-                        return slices.export(member_id, database, slice);
+                        // A failed export may have left files.
+                        let clean = Self::Clean.instructions(engine, member_id, password);
+                        return [clean, slices.export(member_id, database, slice)].concat();
                     }
                     (Self::FindFiles(unit, series, range), ExportMethod::Files(files)) => {
                         return vec![files.find_files(unit, series, range)];
@@ -130,6 +137,9 @@ impl DataOperation<'_> {
                     .iter()
                     .map(|definition| definition.statement(&database, password))
                     .collect()
+            }
+            Self::CreateReplicated(database, replicas) => {
+                Vec::from_iter(engine.create_replicated(database, replicas))
             }
             Self::DropExtras { wanted, found } => engine.drop_extras(wanted, found),
             Self::DeleteRows(database, range) => engine.delete_rows(database, range),

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::backup::DatabaseDefinition;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -75,6 +76,8 @@ pub enum BackupTask {
         /// arguments.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt: Option<i64>,
+        #[serde(default)]
+        policy: RestorePolicy,
     },
     /// Creates the definitions and loads the rows.
     Load,
@@ -98,6 +101,33 @@ pub enum JobPlacement {
     Members(Vec<String>),
     /// One Job without a member's volume, with these fields in its pod spec.
     Anywhere(Value),
+}
+
+/// What the stack and the consents decide about a restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RestorePolicy {
+    /// The replica count of each declared database.
+    pub replicas: BTreeMap<String, u32>,
+    /// The number of members that can hold a replica.
+    pub storage_members: u32,
+    /// True if the restore finishes although rows are missing or differ.
+    pub accepts_gaps: bool,
+}
+
+impl RestorePolicy {
+    /// Returns the declared replica count, or else the recorded one if the cluster has enough
+    /// members. `None` if the engine has no count for each database.
+    pub fn replicas_of(&self, database: &DatabaseDefinition) -> Option<u32> {
+        let recorded = database.replicas?;
+        let possible = if recorded <= self.storage_members { recorded } else { 1 };
+        Some(self.replicas.get(&database.name).copied().unwrap_or(possible))
+    }
+
+    /// Returns the consent that sets [`Self::accepts_gaps`], given the cluster's address.
+    pub fn gaps_consent(cluster: &str) -> String {
+        format!("{cluster}.incomplete-restore")
+    }
 }
 
 /// What a restore may find in its target databases.
@@ -187,6 +217,10 @@ pub enum BackupResult {
         omitted_rows: Vec<String>,
         /// The users, privileges and other global objects that the database rejected.
         not_restored: Vec<String>,
+        /// The rows that are missing or differ. The user has accepted them.
+        gaps: Vec<String>,
+        /// The objects that the backup does not contain, with the SQL to create them if it is known.
+        omitted: Vec<String>,
         /// The tables that have values which the backup does not define. Clients wrote them.
         client_tables: Vec<String>,
     },
@@ -197,6 +231,19 @@ pub enum BackupResult {
     Verified {
         backup: BackupSummary,
     },
+}
+
+impl BackupResult {
+    /// True if a backup or a restore has finished without some of its objects.
+    pub fn is_incomplete(&self) -> bool {
+        match self {
+            Self::Created { omitted_rows, .. } => !omitted_rows.is_empty(),
+            Self::Restored { not_restored, gaps, .. } => {
+                !not_restored.is_empty() || !gaps.is_empty()
+            }
+            _ => false,
+        }
+    }
 }
 
 impl RestoreTarget {

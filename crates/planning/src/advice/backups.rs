@@ -23,7 +23,8 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
     let StackSurvey { stack, observed, .. } = survey;
     let is_running = stack.clusters.keys().any(|name| observed.topology(name).is_some());
     if observed.inventory.is_none() && stack.unattended.is_some() && is_running {
-        let why = "The stack has lost its state, so unattended runs take no backups and make no repairs. To create the state again, run:";
+        let why = "The stack has lost its state, so unattended runs take no backups and make no \
+                   repairs. To create the state again, run:";
         return Some(Advice::new(stack, invocation, why.to_owned(), Subcommand::Apply));
     }
     let mut states = observed.inventory.iter().flat_map(|inventory| &inventory.clusters);
@@ -170,7 +171,7 @@ fn abandoned_drill(
             invocation,
             format!(
                 "A drill of {} has left its copy, stack `{}`, which uses as many resources as the \
-             cluster. Unless that drill is still running, remove the copy:",
+                 cluster. Unless that drill is still running, remove the copy:",
                 backup.address(),
                 scratch::name(&survey.stack, &backup.name)
             ),

@@ -1,4 +1,5 @@
-//! Advises on a database that cannot start fully because the stack omits members that it still expects.
+//! Advises on a database that cannot start fully because the stack omits members that it still
+//! expects.
 
 use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
 use tsinfra_model::names;
@@ -21,8 +22,9 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
             let Some(last) = last_stopped_member(survey, pool) else { continue };
             let change = StackChange::SetNodes { pool: pool.address.clone(), nodes: last + 1 };
             let why = format!(
-                "{problem}. {} was stopped outside tsinfra, and the database may still need it. You can \
-                 remove members only while the database runs. First {change} in [{}], and run:",
+                "{problem}. {} was stopped outside tsinfra, and the database may still need it. \
+                 You can remove members only while the database runs. First {change} in [{}], and \
+                 run:",
                 names::pod(&pool.stateful_set, last).name,
                 pool.address
             );

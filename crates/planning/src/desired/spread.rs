@@ -13,11 +13,9 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{Pool, Stack, Tier, TierKind};
 
+use self::constraints::PREFERRED;
 use super::model::PoolInput;
 use super::storage::{self, TierHosts, hostname};
-
-/// The `whenUnsatisfiable` value that lets pods share a node.
-const PREFERRED: &str = "ScheduleAnyway";
 
 /// Returns the `whenUnsatisfiable` value of a pool's topology spread constraint.
 pub(super) fn when_unsatisfiable(input: PoolInput<'_>, hosts: &TierHosts) -> &'static str {

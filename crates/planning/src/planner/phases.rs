@@ -204,11 +204,9 @@ fn change_cluster(
     // Statements may need the new members, and the members that are about to be removed.
     let staying = cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
     let joined = staying.clone().flat_map(join_steps).collect();
-    let joined = initial_password::set(input, plan, cluster, joined);
-    // A declared TTL would hide restored rows, so the statements of a restored cluster wait for the
-    // next plan.
+    let mut joined = initial_password::set(input, plan, cluster, joined);
     if matches!(cluster_restore(input, cluster), ClusterRestore::Due(..)) {
-        plan.findings.has_follow_up |= change_database::has_pending(input, plan, cluster);
+        joined = change_database::before_restore(input, plan, cluster, joined);
     } else {
         // A resumed upgrade has no join steps, and its statements must not reach the old version.
         let is_upgrade = incompatible_versions(input, cluster.name).is_some();

@@ -204,7 +204,9 @@ fn note_restores(plan: &mut Plan) {
     let restored: BTreeSet<String> =
         plan.restores().map(|(cluster, ..)| cluster.to_owned()).collect();
     for action in plan.steps.values().filter_map(|step| step.action.backup()) {
-        let BackupTask::Select { source, part, target, attempt } = &action.task else { continue };
+        let BackupTask::Select { source, part, target, attempt, .. } = &action.task else {
+            continue;
+        };
         let Some(name) = restored.get(&action.database.cluster) else { continue };
         let state = plan.inventory.clusters.entry(name.clone()).or_default();
         let database = part.as_ref().map(|part| part.target.clone()).unwrap_or_default();

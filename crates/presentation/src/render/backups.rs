@@ -21,7 +21,8 @@ use super::text::{escape_untrusted, paragraph};
 /// The most omissions that a result lists. The manifest has them all.
 const OMISSIONS_SHOWN: usize = 20;
 
-const OMITTED_ROWS: &str = "Warning: data loss in a restore. The backup has no rows of:";
+const OMITTED_ROWS: &str =
+    "Warning: risk of data loss in a restore. The backup has no verified rows of:";
 
 fn values(number: u64) -> String {
     count(usize::try_from(number).unwrap_or(usize::MAX), "value")
@@ -33,13 +34,16 @@ fn escaped(text: &str, prefix: &str) -> String {
 }
 
 fn list(title: &str, items: &[String]) -> String {
+    let hidden = items.len().saturating_sub(OMISSIONS_SHOWN);
+    let more = (hidden > 0).then(|| format!("{hidden} more"));
+    full_list(title, &Vec::from_iter(items.iter().take(OMISSIONS_SHOWN).cloned().chain(more)))
+}
+
+fn full_list(title: &str, items: &[String]) -> String {
     if items.is_empty() {
         return String::new();
     }
-    let hidden = items.len().saturating_sub(OMISSIONS_SHOWN);
-    let more = (hidden > 0).then(|| format!("{hidden} more"));
-    let lines = items.iter().take(OMISSIONS_SHOWN).chain(&more);
-    let lines = lines.map(|line| paragraph(&escape_untrusted(line), "  - ", "    "));
+    let lines = items.iter().map(|line| paragraph(&escape_untrusted(line), "  - ", "    "));
     format!("{title}\n{}", lines.collect::<String>())
 }
 
@@ -107,7 +111,8 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             skipped_values,
             kept_values,
             expired_values,
-
+            gaps,
+            omitted,
             omitted_rows,
             not_restored,
         } => {
@@ -140,12 +145,18 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 if *expired_values > 0 { escaped(&expired, "Warning: ") } else { String::new() };
             let skipped = list(OMITTED_ROWS, omitted_rows) + &expired + &kept + &skipped;
             (
-                "Restore complete!",
+                if result.is_incomplete() { "Restore incomplete" } else { "Restore complete!" },
                 text,
-                list(
-                    "Warning: these definitions were not restored. Create them manually:",
-                    not_restored,
-                ) + &skipped,
+                full_list("Warning: possible data loss. These rows are missing or differ:", gaps)
+                    + &full_list(
+                        "Warning: the backup does not contain these objects. Create them manually:",
+                        omitted,
+                    )
+                    + &full_list(
+                        "Warning: these definitions were not restored. Create them manually:",
+                        not_restored,
+                    )
+                    + &skipped,
             )
         }
         BackupResult::Compared { compared_values, .. } => {

@@ -235,7 +235,9 @@ impl DrillRun<'_> {
                 started.set(started.get().or(Some(now)));
             }
             // A backup whose users or privileges did not come back is not verified.
-            let is_whole = |result: &BackupResult| matches!(result, BackupResult::Restored { not_restored, .. } if not_restored.is_empty());
+            let is_whole = |result: &BackupResult| {
+                matches!(result, BackupResult::Restored { .. }) && !result.is_incomplete()
+            };
             if event.backup_results().any(is_whole) {
                 restore_seconds
                     .set(Some(now.saturating_sub(started.get().unwrap_or_default()).as_secs()));

@@ -24,7 +24,7 @@ const PARTS_MAX: u64 = 16;
 const QUERY_TIMEOUT: i64 = 720;
 
 /// The code for a corrupt page (seen on 2.0.12).
-const UNDECODABLE: i64 = 724;
+pub(super) const UNDECODABLE: i64 = 724;
 
 /// The most timeouts in one read. A database that is too slow for any range must not be queried
 /// forever.
@@ -204,7 +204,8 @@ impl BatchRead<'_> {
             if method != FingerprintMethod::Values && digest.aggregates.contains(&None) {
                 digest.aggregates.fill(None);
             }
-            if method == FingerprintMethod::Decoded && column.kind == ValueKind::Float {
+            // A compaction recomputes the statistics from the rounded values.
+            if method != FingerprintMethod::Values && column.kind == ValueKind::Float {
                 digest.rounding = rounding(&digest.aggregates[1..]);
             }
             found.extend((count > 0).then(|| (self.name(column), digest)));

@@ -4,6 +4,7 @@
 #                  link the files with a dropped column into a second directory, and then print `columns`
 #   find UNIT (table | path) SERIES START END
 #                  print the files that have rows of the series' table or device in this time range; needs only each .resource
+#   singly         if LOAD has left a file, bring all files back, and print their numbers in order
 #   check          delete what is left, and succeed if LOAD has consumed all files
 set -euo pipefail
 shopt -s nullglob
@@ -11,8 +12,8 @@ load=${TSINFRA_LOAD_DIR:-/iotdb/ext/tsinfra}/restore
 
 case $1 in
 arrange)
-    rm -rf "$load" "$load-columns"
-    mkdir -p "$load" "$load-columns"
+    rm -rf "$load" "$load-columns" "$load-all"
+    mkdir -p "$load" "$load-columns" "$load-all"
     # LOAD orders files by name, and the value loaded last wins. So unsequence files are numbered after sequence files, and each
     # kind by its version.
     number=1000000000
@@ -26,6 +27,7 @@ arrange)
             for extension in '' .resource .mods .mods2; do
                 [[ ! -e $file$extension ]] || mv "$file$extension" "$load/$number-$number-0-0.tsfile$extension"
             done
+            ln "$load/$number-"* "$load-all/"
         done <<<"$list"
     done
     ;;
@@ -38,7 +40,7 @@ tables)
             if [[ -n ${is_defined[$table]-} ]]; then defined+=("$table"); else others+=("$table"); fi
         done
         if ((${#defined[@]} + ${#others[@]})) && all_deleted "$file" "${defined[@]}"; then
-            rm "$file" "$file".*
+            rm "$file" "$file".* "$load-all/${file##*/}"*
         else
             printf '%s\n' "${others[@]}"
             if has_dropped_column "$file"; then ln "$file" "$file".* "$load-columns/" && echo columns; fi
@@ -52,9 +54,20 @@ find)
         [[ -z $file || -z $(read_devices "${file%.resource}" "if ($has_rows) found[1] = 1") ]] || basename "$file" .resource
     done <<<"$(find "files/$2" -name '*.tsfile.resource' | sort)"
     ;;
+singly)
+    left=("$load"/*.tsfile)
+    ((${#left[@]})) || exit 0
+    # LOAD may have consumed newer files than one that it rejected. All files load again, so that the newest value still wins.
+    rm -r "$load"
+    mv "$load-all" "$load"
+    for file in "$load"/*.tsfile; do
+        name=${file##*/}
+        echo "file ${name%%-*}"
+    done
+    ;;
 check)
     left=("$load"/*.tsfile)
-    rm -rf "$load" "$load-columns"
+    rm -rf "$load" "$load-columns" "$load-all"
     ((${#left[@]} == 0)) || { echo "LOAD skipped ${#left[@]} files; the DataNode's log has the cause" >&2; exit 1; }
     ;;
 esac

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::aggregates::UNDECODABLE;
 use super::pages;
 use super::sql::{self, identifier};
 use crate::backup::RestoreStage::{AfterRows, BeforeRows, Last};
 use crate::backup::{
     Answers, ColumnShape, DatabaseDefinition, Definition, DefinitionPart, Definitions, QueryResult,
-    RestoreStage, TableShape, gather,
+    RestoreStage, TableShape, Unanswered, gather,
 };
-use crate::statement::{SqlDialect, Statement};
+use crate::statement::{Answer, SqlDialect, Statement};
 
 fn query(text: String) -> Statement {
     Statement::read(text).with_table_dialect()
@@ -55,7 +56,7 @@ pub(super) fn add_definitions(
             let table = table.as_str().ok_or_else(|| listed.invalid("TableName"))?;
             if kinds.and_then(|at| row.get(at)?.as_str()).is_some_and(|kind| kind.contains("VIEW"))
             {
-                all.omitted.push(format!("the view {name}.{table}"));
+                all.omitted.push(describe_view(answers, name, table)?);
             } else {
                 tables.insert((table, sql::ttl_millis(ttl)));
             }
@@ -65,8 +66,18 @@ pub(super) fn add_definitions(
         for (table, ttl) in tables {
             devices.extend(add_table(answers, &mut database, table, ttl)?);
         }
-        let updates = gather(devices.iter().map(|list| list.attribute_updates(answers)))?;
-        database.definitions.extend(updates.into_iter().flatten());
+        let updates = devices.iter().map(|list| match list.attribute_updates(answers) {
+            Err(Unanswered::Failed(_)) if list.is_undecodable(answers) => Ok(None),
+            updates => updates.map(Some),
+        });
+        for (list, updates) in devices.iter().zip(gather(updates)?) {
+            match updates {
+                Some(updates) => database.definitions.extend(updates),
+                None => all
+                    .omitted
+                    .push(format!("the attributes of the unreadable table {name}.{}", list.table)),
+            }
+        }
         // The database's TTL is only the default of new tables, so it must follow the tables.
         let set = |ttl| {
             define(
@@ -80,6 +91,18 @@ pub(super) fn add_definitions(
         all.databases.push(database);
     }
     Ok(())
+}
+
+fn describe_view(answers: &Answers, database: &str, view: &str) -> QueryResult<String> {
+    let show = query(format!("SHOW CREATE VIEW {}.{}", identifier(database), identifier(view)));
+    let statement = match answers.answer(&show)? {
+        Answer::ResultTable(table) => table.rows.first().and_then(|row| row.get(1)?.as_str()),
+        Answer::Accepted | Answer::Refused { .. } => None,
+    };
+    Ok(format!(
+        "the view {database}.{view}{}",
+        statement.map(|text| format!(" ({text})")).unwrap_or_default()
+    ))
 }
 
 fn describe(database: &str, table: &str) -> Statement {
@@ -157,6 +180,13 @@ struct DeviceList {
 }
 
 impl DeviceList {
+    fn is_undecodable(&self, answers: &Answers) -> bool {
+        answers.0.iter().any(|(query, answer)| {
+            query.text.starts_with(&self.select)
+                && matches!(answer, Answer::Refused { code: UNDECODABLE, .. })
+        })
+    }
+
     fn attribute_updates(&self, answers: &Answers) -> QueryResult<Vec<Definition>> {
         let equals = |name: &String, value: &Value| {
             Some(format!("{name} = {}", sql::literal(value.as_str()?)))

@@ -82,9 +82,12 @@ pub(super) fn definitions(answers: &Answers, ticks_per_second: i64) -> QueryResu
 }
 
 /// The devices and the series of one database, by path.
+#[derive(Default)]
 struct SchemaRows {
     devices: BTreeMap<String, Device>,
     series: BTreeMap<String, [String; 8]>,
+    /// The properties of each series with a deadband, as clauses of `CREATE TIMESERIES`.
+    deadbands: BTreeMap<String, String>,
 }
 
 impl SchemaRows {
@@ -112,13 +115,20 @@ impl SchemaRows {
         // The pattern `DATABASE.**` does not match the device that the database itself can be.
         let own = answers.table(&Statement::read(format!("SHOW DEVICES {name}")))?;
         let (device_pages, series_pages) = (list("DEVICES")?, list("TIMESERIES")?);
-        let mut rows = Self { devices: BTreeMap::new(), series: BTreeMap::new() };
+        let mut rows = Self::default();
         for page in device_pages.into_iter().chain([own]) {
             for [path, aligned, template] in page.texts(["Device", "IsAligned", "Template"])? {
                 rows.devices.insert(path, Device { is_aligned: aligned == "true", template });
             }
         }
         for page in series_pages {
+            let deadbands =
+                page.texts(["Timeseries", "Deadband", "DeadbandParameters"]).unwrap_or_default();
+            for [path, kind, parameters] in
+                deadbands.into_iter().filter(|[_, kind, _]| !kind.is_empty())
+            {
+                rows.deadbands.insert(path, deadband_clauses(&kind, &parameters));
+            }
             rows.series
                 .extend(page.texts(SERIES_COLUMNS)?.into_iter().map(|row| (row[0].clone(), row)));
         }
@@ -173,13 +183,21 @@ fn add_template(
     Ok(())
 }
 
+/// Converts `SDT` and `{compdev=2}` to `, 'loss'='SDT', 'compdev'='2'`.
+fn deadband_clauses(kind: &str, parameters: &str) -> String {
+    let pairs =
+        parameters.trim_matches(['{', '}']).split(", ").filter_map(|pair| pair.split_once('='));
+    let all = [("loss", kind)].into_iter().chain(pairs);
+    all.map(|(name, value)| format!(", {}={}", sql::literal(name), sql::literal(value))).collect()
+}
+
 fn measurement([name, data_type, encoding, compression]: [&str; 4]) -> String {
     format!("{name} {data_type} ENCODING={encoding} COMPRESSOR={compression}")
 }
 
 fn add_series(
     database: &mut DatabaseDefinition,
-    SchemaRows { devices, series }: SchemaRows,
+    SchemaRows { devices, series, deadbands }: SchemaRows,
     omitted: &mut Vec<String>,
 ) {
     let mut define = |key: String, text: String| {
@@ -210,7 +228,8 @@ fn add_series(
         } else {
             format!(
                 "CREATE TIMESERIES {path} WITH DATATYPE={data_type}, ENCODING={encoding}, \
-                 COMPRESSOR={compression}"
+                 COMPRESSOR={compression}{}",
+                deadbands.get(&path).map_or("", String::as_str)
             )
         };
         if device.template.is_empty() {

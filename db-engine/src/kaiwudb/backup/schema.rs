@@ -25,6 +25,7 @@ pub(super) fn define(source: &Database) -> QueryResult<Schema<'_>> {
         retention_seconds: None,
         tables: Vec::new(),
         definitions: containers(source),
+        ..Default::default()
     };
     let mut schema = Schema { database, objects: Vec::new(), omitted: Vec::new() };
     // A table can use a newer sequence, and a view can use both.

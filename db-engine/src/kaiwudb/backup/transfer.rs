@@ -4,7 +4,7 @@
 //! and uses table names as paths (`dispatchExportDB` in `sql/export_details.go`). The statements
 //! are tested in `imp_exp_select.sql` and `imp_exp_name.sql`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalog::{PUBLIC, SCRATCH_TABLE};
 use super::sql::{qualify, quote, time_filter};
@@ -33,20 +33,18 @@ fn directory(name: &str) -> String {
     format!("{:016x}", fnv1a(name.bytes()))
 }
 
-/// Checks that the scripts can export and import every table of a database.
-pub(super) fn check(database: &DatabaseDefinition) -> Result<(), Unexportable> {
-    let mut used = BTreeSet::new();
+pub(super) fn unexportable_tables(database: &DatabaseDefinition) -> BTreeMap<String, Unexportable> {
+    let (mut used, mut found) = (BTreeSet::new(), BTreeMap::new());
     for table in &database.tables {
         if !used.insert(directory(&table.name)) {
-            return Err(Unexportable::HashCollision(table.name.clone()));
+            found.insert(table.name.clone(), Unexportable::HashCollision(table.name.clone()));
         }
         // The client that runs the inserts would take the next line for a command of its own.
         if needs_inserts(table) && insert_target(database, table).contains(['\n', '\r']) {
-            let path = qualify(&database.name, &table.name);
-            return Err(Unexportable::Table { path, problem: "has a line break in a name" });
+            found.insert(table.name.clone(), Unexportable::Table("has a line break in a name"));
         }
     }
-    Ok(())
+    found
 }
 
 /// A table's directory, relative to the staging directory.
@@ -172,5 +170,7 @@ pub(super) fn import(
     let is_exported = |table: &&TableShape| {
         unit.slice.as_ref().is_none_or(|slice| slice.tables.contains(&table.name))
     };
-    target.tables.iter().filter(is_exported).flat_map(load).collect()
+    let tables: Vec<Vec<Instruction>> =
+        target.tables.iter().filter(is_exported).map(load).collect();
+    tables.join(&Instruction::NextObject)
 }

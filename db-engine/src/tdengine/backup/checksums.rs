@@ -127,7 +127,9 @@ fn combine(table: &TaosTable, sums: &[ColumnSum<'_>], by_key: &[ColumnSum<'_>]) 
     let exact = sums.iter().filter(|sum| !table.rounds(sum.column));
     let layout =
         table.fields().map(|field| format!("{} {:?} {},", field.name, field.kind, field.bytes));
-    let layout: String = layout.collect();
+    let mut layout: String = layout.collect();
+    // A slice with rounded values must not stand in for an exact one.
+    layout.extend(table.has_awkward_name.then_some("csv"));
     let is_hidden = |sum: &ColumnSum<'_>| {
         sum.count > 0 && matches!(sum.column.kind, TaosType::Varbinary | TaosType::Geometry)
     };

@@ -42,12 +42,12 @@ run() {
   return $code
 }
 
-# sql STATEMENT sets "rows" to the number of rows that the statement returned or wrote.
+# sql STATEMENT [HINT] sets "rows" to the number of rows that the statement returned or wrote.
 sql() {
   local summary=$'\n''[A-Za-z]+ OK, ([0-9]+) row\(s\)[^'$'\n'']*$'
   # Without enableScience, taos prints small numbers as 0.
   TAOS_ENABLE_SCIENCE=1 run taos "${login[@]}" -s "$1"
-  [[ $(tail -n 3 "$out" | tr -d '\r') =~ $summary ]] || fail "taos failed: $(last_errors)"$'\n'"The statement was: ${1:0:300}"
+  [[ $(tail -n 3 "$out" | tr -d '\r') =~ $summary ]] || fail "taos failed: $(last_errors)${2-}"$'\n'"The statement was: ${1:0:300}"
   rows=${BASH_REMATCH[1]}
 }
 

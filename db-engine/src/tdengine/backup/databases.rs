@@ -104,9 +104,36 @@ fn define(row: &Row<'_>, response: AnswerTable<'_>) -> QueryResult<DatabaseDefin
         name: cell("name")?.clone(),
         ticks_per_second,
         retention_seconds: Some(keep.saturating_mul(60)),
-        tables: Vec::new(),
         definitions,
+        replicas: cell("replica")?.parse().ok(),
+        ..DatabaseDefinition::default()
     })
+}
+
+pub(super) fn create_replicated(database: &DatabaseDefinition, replicas: u32) -> Option<Statement> {
+    let mut create = database.definitions.first()?.clone();
+    let DefinitionPart::Text(clauses) = create.parts.last_mut()? else { return None };
+    *clauses = format!(" REPLICA {replicas}{}", clauses.strip_prefix(" REPLICA 1")?);
+    Some(create.statement(&sql::identifier(&database.name), ""))
+}
+
+/// Manifests before format 4 have the replica counts only in their list of omissions.
+pub(super) fn recover_replica_counts(Definitions { databases, omitted, .. }: &mut Definitions) {
+    for database in databases.iter_mut() {
+        database.replicas.get_or_insert(1);
+    }
+    omitted.retain(|item| {
+        let parts =
+            item.strip_prefix("`REPLICA ").and_then(|rest| rest.split_once("` of database "));
+        let Some((count, rest)) = parts else { return true };
+        for database in databases
+            .iter_mut()
+            .filter(|database| rest.starts_with(&sql::identifier(&database.name)))
+        {
+            database.replicas = count.parse().ok();
+        }
+        false
+    });
 }
 
 /// Parses a period such as `10d`, `36h` or `14400m`.
@@ -120,14 +147,8 @@ fn minutes(text: &str) -> Option<u64> {
 fn omitted_options(database: &str, row: &Row<'_>) -> Vec<String> {
     let database = sql::identifier(database);
     let differs = |name: &str, usual: &str| row.get(name).filter(|actual| *actual != usual);
-    let replicas = differs("replica", "1").map(|count| {
-        format!(
-            "`REPLICA {count}` of database {database} (a restore creates 1 replica, unless the \
-             stack sets `replica`)"
-        )
-    });
     let others = [("encrypt_algorithm", "none"), ("retentions", ""), ("compact_interval", "0d")];
     let others = others.into_iter().filter(|(name, usual)| differs(name, usual).is_some());
     let others = others.map(|(name, _)| format!("the option `{name}` of database {database}"));
-    replicas.into_iter().chain(others).collect()
+    others.collect()
 }

@@ -33,7 +33,10 @@ load_csv() {
   else
     # The header has truncated expressions. An open quote in it swallows the rows, and later releases reject the line.
     tail -n +2 "$file" > "$result" || exit
-    sql "INSERT INTO $table (${fields[2]}) FILE '$result'"
+    # For a supertable, parseDataFromFileImpl reads a pointer from the bytes after the 40th of the database's name.
+    [ "$(printf %s "$target" | wc -c)" -le 40 ] ||
+      local hint='. taos can crash if the name of the database exceeds 40 bytes: use `tsinfra restore --as` with a shorter name'
+    sql "INSERT INTO $table (${fields[2]}) FILE '$result'" "${hint-}"
     [ "$rows" = "$expected" ] || fail "taos imported only $rows of $expected rows into $table"
   fi
 }

@@ -64,6 +64,8 @@ pub(super) struct TaosTable {
     pub time: String,
     pub columns: Vec<TaosColumn>,
     pub tags: Vec<TaosColumn>,
+    /// True if taosdump misreads the name of the table, or of a child table.
+    pub has_awkward_name: bool,
 }
 
 impl TaosColumn {
@@ -113,7 +115,10 @@ impl TaosTable {
         };
         let time = columns.first_mut()?;
         time.is_key = true;
-        Some((Self { name, time: time.name.clone(), columns, tags }, options))
+        Some((
+            Self { name, time: time.name.clone(), columns, tags, has_awkward_name: false },
+            options,
+        ))
     }
 
     /// Returns the definition that [`tables`] reads. `text` is what [`Self::parse`] accepts.
@@ -129,9 +134,9 @@ impl TaosTable {
         self.columns.iter().chain(&self.tags)
     }
 
-    /// True if the rows are exported as CSV, because taosdump fails on DECIMAL.
+    /// True if the rows are exported as CSV, because taosdump fails on DECIMAL and on some names.
     pub(super) fn needs_csv(&self) -> bool {
-        self.fields().any(|field| field.kind == TaosType::Decimal)
+        self.has_awkward_name || self.fields().any(|field| field.kind == TaosType::Decimal)
     }
 
     /// True if a restore rounds the column's values, because a CSV file lacks their last digit.
@@ -148,12 +153,15 @@ impl TaosTable {
 /// Returns the supertables and normal tables of a database.
 pub(super) fn tables(database: &DatabaseDefinition) -> Vec<TaosTable> {
     let parse = |definition: &Definition| match definition.parts.last()? {
-        DefinitionPart::Text(text) => Some(TaosTable::parse(text.strip_prefix('.')?)?.0),
+        DefinitionPart::Text(text) => {
+            let (table, _) = TaosTable::parse(text.strip_prefix('.')?)?;
+            Some(TaosTable { has_awkward_name: database.csv_tables.contains(&table.name), ..table })
+        }
         DefinitionPart::Database | DefinitionPart::Password => None,
     };
     let all =
         database.definitions.iter().filter(|definition| definition.key.starts_with(KEY_PREFIX));
-    all.filter_map(parse).collect()
+    all.filter_map(parse).filter(|table| !database.unreadable.contains(&table.name)).collect()
 }
 
 /// Splits a quoted identifier from the start of `text`.

@@ -1,6 +1,6 @@
 //! Reads the definitions of one database's tables and tag indexes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::children::{self, ChildOptions};
 use super::schema::{TaosTable, TaosType};
@@ -22,6 +22,8 @@ struct TableListing {
     /// The options of the child tables, by supertable.
     children: BTreeMap<String, ChildOptions>,
     virtual_tables: Vec<String>,
+    /// The supertables that have a child table with a single quote in its name.
+    parents_of_quoted: BTreeSet<String>,
 }
 
 /// What a backup omits of one database.
@@ -38,7 +40,11 @@ pub(super) fn read(database: &mut DatabaseDefinition, answers: &Answers) -> Quer
     let name = &database.name;
     let listing = list(name, answers)?;
     let describe = |(table, comment): (&String, &String)| {
-        let (table, definition) = describe(name, table, comment, answers)?;
+        let (mut table, definition) = describe(name, table, comment, answers)?;
+        // taosdump puts names between single quotes without escaping them.
+        table.has_awkward_name = table.name.contains('\'')
+            || listing.parents_of_quoted.contains(&table.name)
+            || is_option(&table.name);
         // No export of BLOB values has been verified. The other tables must still get a backup.
         if table.fields().any(|field| field.kind == TaosType::Blob) {
             return Ok((table, None));
@@ -60,6 +66,9 @@ pub(super) fn read(database: &mut DatabaseDefinition, answers: &Answers) -> Quer
         };
         omitted.extend(rounded_values(name, &table));
         database.definitions.extend(definitions);
+        if table.has_awkward_name {
+            database.csv_tables.insert(table.name.clone());
+        }
         tables.push(table);
     }
     database.definitions.extend(indexes(name, &tables, answers)?);
@@ -73,6 +82,12 @@ pub(super) fn read(database: &mut DatabaseDefinition, answers: &Answers) -> Quer
     Ok(Omissions { objects: omitted, rows })
 }
 
+/// taosdump detects its options even after `--` (`parse_args` in `taosdump.c`).
+fn is_option(name: &str) -> bool {
+    name.strip_prefix('-')
+        .is_some_and(|rest| rest.len() <= 2 || rest.starts_with(['-', 'p', 'D', 'V']))
+}
+
 fn list(database: &str, answers: &Answers) -> QueryResult<TableListing> {
     let own = format!("db_name = {}", sql::literal(database));
     let select = "SELECT * FROM information_schema.ins_stables";
@@ -81,7 +96,8 @@ fn list(database: &str, answers: &Answers) -> QueryResult<TableListing> {
         select: "SELECT table_name, stable_name, `ttl`, table_comment, type FROM \
                  information_schema.ins_tables",
         filter: &format!(
-            "{own} AND (stable_name IS NULL OR `ttl` > 0 OR LENGTH(table_comment) > 0)"
+            "{own} AND (stable_name IS NULL OR `ttl` > 0 OR LENGTH(table_comment) > 0 OR \
+             table_name LIKE \"%'%\")"
         ),
         key: "table_name",
         row_bytes: ROW_BYTES,
@@ -104,10 +120,15 @@ fn list(database: &str, answers: &Answers) -> QueryResult<TableListing> {
     let columns = ["table_name", "stable_name", "ttl", "table_comment", "type"];
     for [name, parent, ttl, comment, kind] in tables.texts(answers, columns)? {
         if !parent.is_empty() {
+            if name.contains('\'') {
+                listing.parents_of_quoted.insert(parent.clone());
+            }
             let ttl = ttl.parse::<u32>().ok().filter(|days| *days > 0);
             let ttl = ttl.map(|days| format!(" TTL {days}")).unwrap_or_default();
             let options = sql::comment_option(&comment) + &ttl;
-            listing.children.entry(parent).or_default().insert(name, options);
+            if !options.is_empty() {
+                listing.children.entry(parent).or_default().insert(name, options);
+            }
         } else if kind.starts_with("VIRTUAL") {
             listing.virtual_tables.push(name);
         } else {
@@ -149,7 +170,7 @@ fn rounded_values(database: &str, table: &TaosTable) -> Vec<String> {
     let mut rounded = Vec::new();
     if table.needs_csv() && table.columns.iter().any(|column| column.kind == TaosType::Double) {
         rounded.push(format!(
-            "the 17th significant digit of DOUBLE values in {path}, which has a DECIMAL column"
+            "the 17th significant digit of DOUBLE values in {path}, which is exported as CSV"
         ));
     }
     if table.tags.iter().any(|tag| tag.kind == TaosType::Geometry) {

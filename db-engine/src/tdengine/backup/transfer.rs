@@ -4,6 +4,8 @@
 //! fails on a table with a DECIMAL column, and it imports empty NCHAR and VARBINARY values and the
 //! smallest INT as NULL.
 
+use std::collections::BTreeMap;
+
 use super::schema::{self, TaosColumn, TaosTable, TaosType};
 use super::sql;
 use crate::backup::{DatabaseDefinition, ExportUnit, Instruction, Slice, TimeRange, Unexportable};
@@ -11,11 +13,8 @@ use crate::backup::{DatabaseDefinition, ExportUnit, Instruction, Slice, TimeRang
 const EXPORT: &str = concat!(include_str!("client.sh"), include_str!("export.sh"));
 const IMPORT: &str = concat!(include_str!("client.sh"), include_str!("import.sh"));
 
-/// Checks that the scripts can export every table of a database.
-///
-/// # Errors
-/// The first table that they cannot export, as a clause.
-pub(super) fn check(database: &DatabaseDefinition) -> Result<(), Unexportable> {
+pub(super) fn unexportable_tables(database: &DatabaseDefinition) -> BTreeMap<String, Unexportable> {
+    let mut found = BTreeMap::new();
     for table in &schema::tables(database) {
         let has = |kind| table.fields().any(|field| field.kind == kind);
         let problem = if !is_safe(&table.name) || !table.fields().all(|field| is_safe(&field.name))
@@ -25,28 +24,20 @@ pub(super) fn check(database: &DatabaseDefinition) -> Result<(), Unexportable> {
         } else if has(TaosType::Blob) || has(TaosType::Unknown) {
             "has a column whose type tsinfra cannot back up"
         } else if table.needs_csv() && (has(TaosType::Geometry) || has(TaosType::Json)) {
-            "combines DECIMAL with GEOMETRY or JSON, which neither taosdump nor a CSV export \
-             supports"
-        } else if !table.needs_csv() && is_option(&table.name) {
-            "has a name that taosdump would read as an option"
+            "has GEOMETRY or JSON, which a CSV export lacks, and a DECIMAL column or a name on \
+             which taosdump fails"
         } else {
             continue;
         };
-        return Err(Unexportable::Table { path: sql::path(&database.name, &table.name), problem });
+        found.insert(table.name.clone(), Unexportable::Table(problem));
     }
-    Ok(())
+    found
 }
 
 /// False if `taos` or taosdump would split a statement inside the name, and run the rest of the
 /// name as SQL.
 fn is_safe(name: &str) -> bool {
     !name.contains(['`', '\\']) && !name.contains(">>") && !name.contains(char::is_control)
-}
-
-/// taosdump detects its options even after `--` (`parse_args` in `taosdump.c`).
-fn is_option(name: &str) -> bool {
-    name.strip_prefix('-')
-        .is_some_and(|rest| rest.len() <= 2 || rest.starts_with(['-', 'p', 'D', 'V']))
 }
 
 /// See `export.sh` for the arguments.

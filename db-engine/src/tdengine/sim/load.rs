@@ -26,10 +26,10 @@ impl TdengineSim {
     pub(crate) fn restore_database(
         &mut self,
         name: &str,
-        RestoredOptions { groups, options, .. }: RestoredOptions,
+        RestoredOptions { groups, options, replicas, .. }: RestoredOptions,
     ) -> Result<(), SimulatedRestoreError> {
         let empty = Load { databases: 1, groups: groups.max(1), bytes: 0, partitions: 0 };
-        match self.add_databases(empty, &[1], |_| name.to_owned()) {
+        match self.add_databases(empty, &[replicas.unwrap_or(1)], |_| name.to_owned()) {
             Ok(()) => {
                 let mut clusters = self.clusters.iter_mut();
                 if let Some(cluster) = clusters.find(|cluster| cluster.databases.contains_key(name))

@@ -209,7 +209,11 @@ fn sealed_files_are_exported_and_then_ordered_for_load() {
         let files = fs::read_dir(root.join("ext/restore")).unwrap().map(|it| it.unwrap().path());
         let files: BTreeMap<_, _> =
             files.map(|it| (it.clone(), fs::read_to_string(it).unwrap())).collect();
-        (files.into_values().collect::<Vec<String>>(), run(&import[2]))
+        // LOAD rejects the oldest file and consumes the others. All of them must load again.
+        files.keys().skip(2).for_each(|file| fs::remove_file(file).unwrap());
+        assert!(run(&import[2]));
+        assert!(files.keys().all(|file| file.exists()));
+        (files.into_values().collect::<Vec<String>>(), run(import.last().unwrap()))
     };
     assert_eq!(load("5"), (Vec::new(), true));
     let (files, is_consumed) = load("4");

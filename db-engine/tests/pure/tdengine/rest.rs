@@ -139,12 +139,14 @@ proptest! {
 }
 
 #[test]
-fn only_the_name_of_an_index_may_end_inside_a_character() {
+fn only_a_heading_or_an_index_name_may_end_inside_a_character() {
     let parse = |column: &str| {
         let head =
             format!(r#"{{"code":0,"column_meta":[["{column}","VARCHAR",192]],"data":[["site_"#);
         rest::parse(200, &[head.as_bytes(), b"\xe5\x8d\"]],\"rows\":1}"].concat())
     };
+    let heading = b"{\"code\":0,\"column_meta\":[[\"\xe5\",\"INT\",4]],\"data\":[[1]],\"rows\":1}";
+    assert!(matches!(rest::parse(200, heading), Ok(Answer::ResultTable(_))));
     assert!(matches!(parse("index_name"), Ok(Answer::ResultTable(_))));
     assert_eq!(parse("table_name").unwrap_err().reason, "the response is not valid UTF-8");
 }

@@ -1,7 +1,7 @@
 //! Serves the requests of backups and restores: long queries, statements for one member, and
 //! scripts in pods.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -11,13 +11,14 @@ use db_engine::backup::{
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::engine::{CommandOutput, MalformedOutput, Request};
-use db_engine::statement::{Answer, Mode, NotAccepted, Statement};
+use db_engine::statement::{Answer, Mode, Statement};
 use futures_util::future::try_join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
 use crate::backup::worker::{self, WorkerCommand};
 use crate::k8s::object::ObjectKey;
+use crate::live::client::outage::OutageBudget;
 use crate::live::client::request::ApiClient;
 use crate::live::database::errors::{
     MEMBER_TIMEOUT, MEMBERS_MAX, QueryError, summarize_errors, timeout_error,
@@ -48,11 +49,13 @@ const BUSY_PAUSE: Duration = Duration::from_secs(3);
 const SESSIONS_MAX: usize = 4;
 const QUERIES_PER_SESSION: usize = 16;
 
+const FAILURES_SHOWN: usize = 5;
+
 /// Shorter than a third of the lock's duration, because the lock is renewed between heartbeats.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reads a script and its arguments from the input, because an exec request carries its arguments
-/// in a URL of limited length.
+/// Reads a script and its arguments from the input, because the kernel limits the length of a
+/// command line.
 const LAUNCHER: &str = include_str!("launcher.sh");
 
 /// The reason why a request of a backup or a restore failed.
@@ -72,8 +75,6 @@ pub(crate) enum DataAccessError {
     #[error("{0}")]
     Database(String),
     #[error(transparent)]
-    NotAccepted(#[from] NotAccepted),
-    #[error(transparent)]
     ListPods(#[from] ReadError),
     #[error(transparent)]
     Credentials(#[from] SecretReadError),
@@ -87,9 +88,52 @@ pub(crate) enum DataAccessError {
     Password(#[from] RandomSourceError),
 }
 
+impl DataAccessError {
+    /// True if an outage of the API server or of a kubelet can be the cause. Commands in pods have
+    /// retries of their own.
+    fn is_connection_failure(&self) -> bool {
+        matches!(
+            self,
+            Self::ListPods(_) | Self::Credentials(_) | Self::Query(QueryError::Member(_))
+        )
+    }
+}
+
+/// Serves a request, and repeats it after a failed connection if that is safe.
 pub(crate) async fn access(
     api: &ApiClient,
     request: &DataRequest<'_>,
+) -> Result<DataResponse, DataAccessError> {
+    let (mut budget, has_sent) = (OutageBudget::default(), Cell::new(false));
+    loop {
+        let started = Instant::now();
+        let error = match serve(api, request, &has_sent).await {
+            Err(DataAccessError::Database(why)) => return Ok(DataResponse::Unprocessed(why)),
+            Err(error) if error.is_connection_failure() => error,
+            result => return result,
+        };
+        let can_repeat = match request {
+            // A comparison of replicas counts its failures itself.
+            DataRequest::Query(..)
+            | DataRequest::Command(..)
+            | DataRequest::Operate(.., DataOperation::Clean) => false,
+            DataRequest::Operate(
+                ..,
+                DataOperation::ExportSlice(..) | DataOperation::BeforeExport,
+            ) => true,
+            _ => !has_sent.get(),
+        };
+        if !can_repeat || !budget.allows_retry(started.elapsed()).await {
+            return Err(error);
+        }
+    }
+}
+
+/// Sets `has_sent` once an operation may have taken effect.
+async fn serve(
+    api: &ApiClient,
+    request: &DataRequest<'_>,
+    has_sent: &Cell<bool>,
 ) -> Result<DataResponse, DataAccessError> {
     Ok(match *request {
         DataRequest::Query(scope, statement) => {
@@ -130,7 +174,7 @@ pub(crate) async fn access(
             DataResponse::Fingerprint(read(api, scope, sessions, fingerprint).await?)
         }
         DataRequest::Operate(scope, member, operation) => {
-            operate(api, scope, member, operation).await?
+            operate(api, scope, member, operation, has_sent).await?
         }
         DataRequest::ProcessLabel(pod, container) => {
             let argv = ["cat", "/proc/self/attr/current"].map(str::to_owned);
@@ -272,6 +316,7 @@ async fn operate(
     scope: &DatabaseScope,
     member: &MemberHandle,
     operation: DataOperation<'_>,
+    has_sent: &Cell<bool>,
 ) -> Result<DataResponse, DataAccessError> {
     let (engine, logins) = (engine(scope)?, logins(api, scope).await?);
     let mut members = transports(api, scope).await?;
@@ -279,53 +324,79 @@ async fn operate(
     let (mut session, mut printed) = (None, Vec::new());
     let mut pending =
         VecDeque::from(operation.instructions(engine, member.id, &password::generate()?));
-    let total = pending.len();
+    let (total, mut failures) = (pending.len(), Vec::new());
     while let Some(instruction) = pending.pop_front() {
-        match instruction {
-            Instruction::Sql(statement) => {
+        let failure = match &instruction {
+            Instruction::NextObject => continue,
+            Instruction::Sql(statement) | Instruction::Attempt(statement) => {
                 let session = match &mut session {
                     Some(session) => session,
                     none => none.insert(connect(api, scope, &members, &logins).await?),
                 };
-                if let rejection @ Answer::Refused { .. } = send(session, &statement).await?
-                    && let Err(why) = statement.check_accepted(rejection)
-                {
-                    let DataOperation::Define { .. } = operation else { return Err(why.into()) };
-                    let at = total - pending.len() - 1;
-                    return Ok(DataResponse::Rejected { at, why: why.to_string() });
+                has_sent.set(true);
+                let rejection @ Answer::Refused { .. } = send(session, statement).await? else {
+                    continue;
+                };
+                match statement.check_accepted(rejection) {
+                    Err(why) if matches!(instruction, Instruction::Sql(_)) => why.to_string(),
+                    _ => continue,
                 }
             }
             Instruction::Script { text, arguments } => {
                 // The database may close a connection that is idle during the script.
                 session = None;
-                let (_, login) =
-                    logins.in_order().first().copied().ok_or(DataAccessError::NoLogin)?;
-                let argv = ["bash", "-c", LAUNCHER, "tsinfra"].map(str::to_owned).into();
-                let words = [text].into_iter().chain(arguments.iter().map(String::as_str));
-                let input: String = words.flat_map(|word| [word, "\0"]).collect();
-                let script = DetachedCommand {
-                    target: ExecTarget::new(&member.pod, &member.container),
-                    directory: engine.staging_directory(),
-                    argv,
-                    login: (&login.user, &login.password),
-                    input: &input,
-                };
-                let output = script.run(api).await?;
-                if output.exit_code != 0 {
-                    let text =
-                        if output.stderr.trim().is_empty() { output.stdout } else { output.stderr };
-                    let cause = logins.redact_error(worker::cause(&text));
-                    return Err(ExecError::ScriptFailed(cause).into());
+                has_sent.set(true);
+                let output = run_script(api, scope, member, &logins, text, arguments).await?;
+                if output.exit_code == 0 {
+                    printed.extend(output.stdout.lines().map(str::to_owned));
+                    if let DataOperation::Import(_, target) = operation {
+                        let next =
+                            engine.after_import_script(target, &member.version, &output.stdout);
+                        let next = next.into_iter().flat_map(|statement| {
+                            [Instruction::Sql(statement), Instruction::NextObject]
+                        });
+                        pending = next.chain(pending).collect();
+                    }
+                    continue;
                 }
-                printed.extend(output.stdout.lines().map(str::to_owned));
-                if let DataOperation::Import(_, target) = operation {
-                    let next = engine.after_import_script(target, &member.version, &output.stdout);
-                    pending = next.into_iter().map(Instruction::Sql).chain(pending).collect();
-                }
+                let text =
+                    if output.stderr.trim().is_empty() { output.stdout } else { output.stderr };
+                logins.redact_error(worker::cause(&text))
             }
+        };
+        if let DataOperation::Define { .. } = operation {
+            return Ok(DataResponse::Rejected { at: total - pending.len() - 1, why: failure });
         }
+        failures.push(failure);
+        while pending.pop_front().is_some_and(|skipped| skipped != Instruction::NextObject) {}
     }
-    Ok(DataResponse::Operate(printed))
+    if failures.is_empty() {
+        return Ok(DataResponse::Operate(printed));
+    }
+    let hidden = failures.split_off(failures.len().min(FAILURES_SHOWN)).len();
+    failures.extend((hidden > 0).then(|| format!("and {hidden} more")));
+    Ok(DataResponse::Unprocessed(failures.join("; ")))
+}
+
+async fn run_script(
+    api: &ApiClient,
+    scope: &DatabaseScope,
+    member: &MemberHandle,
+    logins: &LoginCandidates<'_>,
+    text: &str,
+    arguments: &[String],
+) -> Result<CommandOutput, DataAccessError> {
+    let (_, login) = logins.in_order().first().copied().ok_or(DataAccessError::NoLogin)?;
+    let words = [text].into_iter().chain(arguments.iter().map(String::as_str));
+    let input: String = words.flat_map(|word| [word, "\0"]).collect();
+    let script = DetachedCommand {
+        target: ExecTarget::new(&member.pod, &member.container),
+        directory: engine(scope)?.staging_directory(),
+        argv: ["bash", "-c", LAUNCHER, "tsinfra"].map(str::to_owned).into(),
+        login: (&login.user, &login.password),
+        input: &input,
+    };
+    Ok(script.run(api).await?)
 }
 
 async fn run_worker(

@@ -6,15 +6,14 @@ use db_engine::backup::fingerprint::{Mismatch, Strictness, merge};
 use db_engine::backup::{
     DatabaseDefinition, Definitions, Fingerprint, FingerprintMethod, TimeRange, ranges,
 };
-use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::manifest::RangeFingerprint;
 use tsinfra_model::backup::task::RestoreTarget;
 use tsinfra_model::inventory::history::CommandKind;
 use tsinfra_model::observed::ReadScope;
 
-use super::databases;
+use super::databases::{self, RowError};
 use super::restore_progress::RestoreProgress;
-use super::task_run::TaskRun;
+use super::task_run::{TaskRun, describe_range};
 use crate::apply::lock_guard::pause;
 use crate::apply::outcome::StepOutcome;
 
@@ -28,10 +27,18 @@ const VALUES_PER_REQUEST: u64 = 1_000_000_000;
 #[derive(Default)]
 pub(super) struct Comparison {
     pub(super) mismatches: Vec<String>,
+    /// The databases that rejected a query, with the reasons.
+    pub(super) unread: Vec<String>,
     pub(super) compared_values: u64,
     pub(super) skipped_values: u64,
     /// The first series whose decoded values differ.
     pub(super) suspect: Option<SuspectSeries>,
+}
+
+impl Comparison {
+    pub(super) fn is_equal(&self) -> bool {
+        self.mismatches.is_empty() && self.unread.is_empty()
+    }
 }
 
 pub(super) struct SuspectSeries {
@@ -64,7 +71,15 @@ pub(super) async fn compare(
         for wanted in restore.manifest.fingerprints.get(source).into_iter().flatten() {
             let RangeFingerprint { range, stable } = wanted;
             let read = |method| read(run, method, &database, *range, wanted.values());
-            let mut mismatches = stable.mismatches(&read(first).await?, strictness);
+            let place = describe_range(&database, *range);
+            let mut mismatches = match read(first).await {
+                Ok(found) => stable.mismatches(&found, strictness),
+                Err(RowError::Unprocessed(why)) => {
+                    all.unread.push(format!("{place} cannot be compared: {why}"));
+                    break;
+                }
+                Err(RowError::Fatal(outcome)) => return Err(outcome),
+            };
             if !mismatches.is_empty() && all.mismatches.is_empty() {
                 pause(run.context.world, &ReadScope::default(), RECHECK_DELAY).await;
                 mismatches = stable.mismatches(&read(thorough).await?, strictness);
@@ -75,7 +90,10 @@ pub(super) async fn compare(
                 all.skipped_values += compared;
                 continue;
             }
-            all.compared_values += compared;
+            let differing =
+                mismatches.iter().filter_map(|mismatch| stable.series.get(&mismatch.series));
+            all.compared_values +=
+                compared.saturating_sub(differing.map(|digest| digest.count).sum());
             if let Some(Mismatch { series, .. }) = mismatches.first()
                 && all.suspect.is_none()
                 && thorough == FingerprintMethod::Decoded
@@ -87,7 +105,6 @@ pub(super) async fn compare(
                     range: *range,
                 });
             }
-            let place = place(&database, *range);
             all.mismatches
                 .extend(mismatches.into_iter().map(|mismatch| format!("in {place}, {mismatch}")));
         }
@@ -102,7 +119,7 @@ pub(super) async fn read(
     database: &DatabaseDefinition,
     range: TimeRange,
     values: u64,
-) -> Result<Fingerprint, StepOutcome> {
+) -> Result<Fingerprint, RowError> {
     let count =
         if method == FingerprintMethod::Decoded { values.div_ceil(VALUES_PER_REQUEST) } else { 1 };
     let (what, mut all) = (format!("reading the rows of {}", database.name), Fingerprint::new());
@@ -113,16 +130,6 @@ pub(super) async fn read(
         );
     }
     Ok(all)
-}
-
-fn place(database: &DatabaseDefinition, range: TimeRange) -> String {
-    let [start, end] =
-        [range.start, range.end].map(|ticks| format_time(ticks / database.ticks_per_second.max(1)));
-    if range.start < range.end {
-        format!("{} from {start} to {end}", database.name)
-    } else {
-        database.name.clone()
-    }
 }
 
 /// Counts the fingerprinted values that are older than the shortest TTL of their database.

@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::backup::fingerprint::StableFingerprint;
-use db_engine::backup::{Definition, Definitions, ExportMethod, TimeRange, ranges};
+use db_engine::backup::{
+    DatabaseDefinition, Definition, Definitions, ExportMethod, TimeRange, ranges,
+};
 use db_engine::engine::host;
 use futures_util::future::{try_join, try_join_all};
 use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
@@ -20,7 +22,7 @@ use tsinfra_model::backup::{database_names, retention};
 use tsinfra_model::inventory::history::CommandKind;
 
 use super::task_run::{PendingBackup, TaskRun, failed, out_of_order};
-use super::{databases, repository, slices};
+use super::{databases, repository, slices, unreadable};
 use crate::apply::outcome::StepOutcome;
 
 pub(super) async fn survey(
@@ -39,23 +41,20 @@ pub(super) async fn survey(
         return Err(failed(format!("backup {id} already exists. Check this computer's clock")));
     }
     let mut definitions = databases::watch_definitions(run, None).await?;
-    if is_safety_backup && !definitions.omitted_rows.is_empty() {
-        return Err(failed(format!(
-            "`before_risky_steps` requires a complete backup, but the backup would lack the rows \
-             of {}. Continuing risks data loss. Export those tables yourself, run `tsinfra backup \
-             STACK {name}` for the other tables, and then confirm with --consent backup.{name}",
-            omitted_rows(&definitions, None).join("; ")
-        )));
-    }
     definitions
         .omitted
         .extend(run.engine()?.omissions().iter().map(|omission| (*omission).to_owned()));
     let copies_files = matches!(run.engine()?.export_method(), ExportMethod::Files(_));
     let (mut before, mut extents) = (BTreeMap::new(), BTreeMap::new());
-    for database in &definitions.databases {
-        let read = async {
+    for database in &mut definitions.databases {
+        let omitted = &mut definitions.omitted_rows;
+        if let ExportMethod::Slices(engine) = run.engine()?.export_method() {
+            for (table, why) in engine.unexportable_tables(database) {
+                omitted.push(unreadable::omit(database, &table, &why.to_string()));
+            }
+        }
+        let read = async |database: &DatabaseDefinition| {
             let bounds = databases::time_bounds(run, database).await?;
-            extents.insert(database.name.clone(), bounds.unwrap_or(TimeRange::TIMELESS));
             let mut all = Vec::new();
             // A slice is fingerprinted when it is exported.
             let timed = bounds.filter(|_| copies_files);
@@ -63,17 +62,17 @@ pub(super) async fn survey(
             for range in [TimeRange::TIMELESS].into_iter().chain(timed) {
                 all.push((range, databases::fingerprint(run, database, range).await?));
             }
-            Ok(all)
+            Ok((bounds, all))
         };
-        before.insert(
-            database.name.clone(),
-            run.watch(&format!("reading the rows of {}", database.name), read).await?,
-        );
+        let what = format!("reading the rows of {}", database.name);
+        let (bounds, all) =
+            run.watch(&what, unreadable::read_others(database, omitted, read)).await?;
+        extents.insert(database.name.clone(), bounds.unwrap_or(TimeRange::TIMELESS));
+        before.insert(database.name.clone(), all);
     }
     let (version, mut flags) = (topology.version.clone(), BTreeSet::new());
     flags.extend(is_safety_backup.then_some(BackupFlag::BeforeRiskyStep));
     flags.extend((plan.command_kind == CommandKind::Restore).then_some(BackupFlag::BeforeRestore));
-    flags.extend((!definitions.omitted_rows.is_empty()).then_some(BackupFlag::Incomplete));
     let manifest = BackupManifest {
         format: MANIFEST_FORMAT,
         backup: BackupSummary { id, series, time, version, flags, ..BackupSummary::default() },
@@ -90,7 +89,23 @@ pub(super) async fn survey(
         down_members: BTreeSet::new(),
         extents,
     };
+    check_safety_backup(&manifest)?;
     Ok(PendingBackup { manifest, before, windows: BTreeMap::new(), slices: BTreeSet::new() })
+}
+
+fn check_safety_backup(
+    BackupManifest { backup, definitions, .. }: &BackupManifest,
+) -> Result<(), StepOutcome> {
+    let name = &backup.series.name;
+    if backup.has(BackupFlag::BeforeRiskyStep) && !definitions.omitted_rows.is_empty() {
+        return Err(failed(format!(
+            "`before_risky_steps` requires a complete backup, but the backup would lack the rows \
+             of {}. Continuing risks data loss. Export those tables yourself, run `tsinfra backup \
+             STACK {name}` for the other tables, and then confirm with --consent backup.{name}",
+            omitted_rows(definitions, None).join("; ")
+        )));
+    }
+    Ok(())
 }
 
 /// Describes the tables whose rows a backup lacks, in one database or in all.
@@ -115,7 +130,12 @@ pub(super) async fn upload(
         members.iter().map(|(address, files)| upload_member(run, summary, address, files));
     let rows = async {
         let fingerprints = compare_with_before(run, &backup).await?;
-        let later = databases::definitions(run, None).await?;
+        let mut later = databases::definitions(run, None).await?;
+        for database in &mut later.databases {
+            if let Some(surveyed) = backup.manifest.definitions.database(&database.name) {
+                database.unreadable.clone_from(&surveyed.unreadable);
+            }
+        }
         let extents = widen_extents(run, backup.manifest.extents.clone(), &later).await?;
         Ok((fingerprints, later, extents))
     };
@@ -131,6 +151,10 @@ pub(super) async fn upload(
     }
     update_statements(&mut manifest.definitions, &later);
     manifest.extents = extents;
+    check_safety_backup(manifest)?;
+    if !manifest.definitions.omitted_rows.is_empty() {
+        manifest.backup.flags.insert(BackupFlag::Incomplete);
+    }
     let (stable_values, changed_values) = manifest.counts();
     manifest.backup.bytes = manifest.files().map(|files| files.bytes).sum();
     manifest.backup.values = stable_values + changed_values;

@@ -86,8 +86,7 @@ async fn export(
     let export = async |(member, units): &(_, Vec<ExportUnit>)| {
         let operation = DataOperation::Export(units);
         let request = DataRequest::Operate(&run.action.database, member, operation);
-        let response = run.context.world.access_data(&request).await;
-        response.map_err(|why| failed(format!("{}: {why}", member.pod.name)))
+        databases::request(run, request).await.map_err(StepOutcome::from)
     };
     let exported = run.watch("exporting", try_join_all(exports.iter().map(export))).await;
     if exported == Err(StepOutcome::Interrupted) {

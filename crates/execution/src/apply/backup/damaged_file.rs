@@ -76,7 +76,7 @@ async fn first_damaged(
         let stored =
             match compare::read(run, FingerprintMethod::Statistics, database, part, 0).await {
                 // The statistics of a part of a page need its values, which may be unreadable.
-                Err(StepOutcome::Refused(_)) => continue,
+                Err(databases::RowError::Unprocessed(_)) => continue,
                 stored => stored?,
             };
         let values = stored.values().map(|digest| digest.count).sum();

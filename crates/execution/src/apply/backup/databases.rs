@@ -1,5 +1,7 @@
 //! Typed access to the database of a backup or a restore.
 
+use std::fmt::Display;
+
 use db_engine::backup::{
     DatabaseDefinition, Definitions, Fingerprint, FingerprintMethod, TimeRange,
 };
@@ -65,11 +67,41 @@ pub(super) async fn members(run: TaskRun<'_>) -> Result<Vec<MemberHandle>, StepO
     run.workers.iter().map(|worker| member(worker, &topology)).collect()
 }
 
+/// A failed request for the rows of a database.
+pub(super) enum RowError {
+    /// The failure may concern only these rows.
+    Unprocessed(String),
+    Fatal(StepOutcome),
+}
+
+impl From<StepOutcome> for RowError {
+    fn from(outcome: StepOutcome) -> Self {
+        Self::Fatal(outcome)
+    }
+}
+
+impl From<RowError> for StepOutcome {
+    fn from(error: RowError) -> Self {
+        match error {
+            RowError::Unprocessed(why) => failed(why),
+            RowError::Fatal(outcome) => outcome,
+        }
+    }
+}
+
 pub(super) async fn request(
     run: TaskRun<'_>,
     request: DataRequest<'_>,
-) -> Result<DataResponse, StepOutcome> {
-    run.context.world.access_data(&request).await.map_err(failed)
+) -> Result<DataResponse, RowError> {
+    let on_member = |why: &dyn Display| match request {
+        DataRequest::Operate(_, member, _) => format!("{}: {why}", member.pod.name),
+        _ => why.to_string(),
+    };
+    match run.context.world.access_data(&request).await {
+        Ok(DataResponse::Unprocessed(why)) => Err(RowError::Unprocessed(on_member(&why))),
+        Ok(response) => Ok(response),
+        Err(error) => Err(failed(on_member(&error)).into()),
+    }
 }
 
 /// Reads all definitions, or at least those that the database `only` needs.
@@ -93,10 +125,10 @@ pub(super) async fn watch_definitions(
 pub(super) async fn time_bounds(
     run: TaskRun<'_>,
     database: &DatabaseDefinition,
-) -> Result<Option<TimeRange>, StepOutcome> {
-    match request(run, DataRequest::TimeBounds(&run.action.database, database)).await? {
+) -> Result<Option<TimeRange>, RowError> {
+    match request(run, DataRequest::TimeBounds(&run.action.database, &database.readable())).await? {
         DataResponse::TimeBounds(bounds) => Ok(bounds),
-        _ => Err(out_of_order()),
+        _ => Err(out_of_order().into()),
     }
 }
 
@@ -104,7 +136,7 @@ pub(super) async fn fingerprint(
     run: TaskRun<'_>,
     database: &DatabaseDefinition,
     range: TimeRange,
-) -> Result<Fingerprint, StepOutcome> {
+) -> Result<Fingerprint, RowError> {
     fingerprint_by(run, run.engine()?.fingerprint_method(), database, range).await
 }
 
@@ -113,12 +145,15 @@ pub(super) async fn fingerprint_by(
     method: FingerprintMethod,
     database: &DatabaseDefinition,
     range: TimeRange,
-) -> Result<Fingerprint, StepOutcome> {
-    match request(run, DataRequest::Fingerprint(&run.action.database, database, range, method))
-        .await?
+) -> Result<Fingerprint, RowError> {
+    match request(
+        run,
+        DataRequest::Fingerprint(&run.action.database, &database.readable(), range, method),
+    )
+    .await?
     {
         DataResponse::Fingerprint(fingerprint) => Ok(fingerprint),
-        _ => Err(out_of_order()),
+        _ => Err(out_of_order().into()),
     }
 }
 
@@ -128,7 +163,7 @@ pub(super) async fn operate(
     what: &str,
     member: &MemberHandle,
     operation: DataOperation<'_>,
-) -> Result<DataResponse, StepOutcome> {
+) -> Result<DataResponse, RowError> {
     run.confirm_lock().await?;
     run.watch(what, request(run, DataRequest::Operate(&run.action.database, member, operation)))
         .await

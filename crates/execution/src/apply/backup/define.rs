@@ -1,13 +1,14 @@
 //! Creates the definitions of a restore, one stage at a time.
 //!
-//! The rows depend on the definitions that precede them, so a failure there ends the restore. Any
-//! other definition, such as a view, a constraint or a privilege, is only reported as missing.
+//! The rows depend on the definitions that precede them, so a failure there is a gap in the
+//! restore. Any other definition, such as a view, a constraint or a privilege, is only reported as
+//! missing.
 
 use db_engine::backup::{Definition, Definitions, RestoreStage};
 use tsinfra_model::backup::request::{DataOperation, DataResponse, MemberHandle};
 use tsinfra_model::backup::task::RestoreTarget;
 
-use super::databases;
+use super::databases::{self, RowError};
 use super::restore_progress::RestoreProgress;
 use super::task_run::{TaskRun, failed};
 use crate::apply::outcome::StepOutcome;
@@ -47,9 +48,10 @@ pub(super) async fn define(
     if all.iter().all(|missing| missing.definitions.is_empty()) {
         return Ok(live);
     }
-    let mut not_restored = Vec::new();
+    let (mut gaps, mut not_restored) = (Vec::new(), Vec::new());
     for missing in &mut all {
-        not_restored.extend(missing.create(run, member, stage).await?);
+        let failures = if missing.is_required(stage) { &mut gaps } else { &mut not_restored };
+        failures.extend(missing.create(run, member, restore.part.is_some()).await?);
     }
     let live = restore.live_definitions(run).await?;
     for missing in all.iter().filter(|missing| !is_existing || missing.database.is_none()) {
@@ -59,13 +61,43 @@ pub(super) async fn define(
                 missing.name(definition)
             );
             if missing.is_required(stage) && missing.database.is_some() {
-                return Err(failed(why));
+                gaps.push(why);
+            } else {
+                not_restored.push(why);
             }
-            not_restored.push(why);
         }
     }
+    restore.gaps.extend(gaps);
     restore.not_restored.extend(not_restored);
     Ok(live)
+}
+
+/// Creates the databases that get several replicas. Adding replicas later would interrupt writes.
+/// [`define`] creates any other database with one replica.
+pub(super) async fn create_replicated(
+    run: TaskRun<'_>,
+    member: &MemberHandle,
+    restore: &mut RestoreProgress,
+    live: &Definitions,
+) -> Result<(), StepOutcome> {
+    let mut failures = Vec::new();
+    for (_, database) in restore.databases() {
+        let name = &database.name;
+        let Some(replicas) = restore.policy.replicas_of(&database) else { continue };
+        if replicas == 1 || live.database(name).is_some() {
+            continue;
+        }
+        let create = DataOperation::CreateReplicated(&database, replicas);
+        match databases::operate(run, &format!("creating {name}"), member, create).await {
+            Ok(_) => {}
+            Err(RowError::Unprocessed(why)) => {
+                failures.push(format!("{replicas} replicas of {name}: {why}"))
+            }
+            Err(RowError::Fatal(outcome)) => return Err(outcome),
+        }
+    }
+    restore.not_restored.extend(failures);
+    Ok(())
 }
 
 impl<'a> Missing<'a> {
@@ -102,7 +134,7 @@ impl<'a> Missing<'a> {
         &mut self,
         run: TaskRun<'_>,
         member: &MemberHandle,
-        stage: RestoreStage,
+        has_clients: bool,
     ) -> Result<Vec<String>, StepOutcome> {
         let (mut done, mut reasons) = (0, Vec::new());
         let subject = self.database.unwrap_or("users and other global objects");
@@ -114,13 +146,17 @@ impl<'a> Missing<'a> {
             let operation =
                 DataOperation::Define { database: self.database.unwrap_or_default(), definitions };
             match databases::operate(run, &what, member, operation).await? {
-                DataResponse::Rejected { why, .. } if self.is_required(stage) => {
-                    return Err(failed(why));
-                }
                 DataResponse::Rejected { at, why } => {
                     done += at;
                     let rejected = self.definitions.remove(done);
                     reasons.push(format!("{}: {why}", self.name(rejected)));
+                    if rejected.key == Definition::DATABASE {
+                        // A client may have created a database with this name.
+                        if has_clients {
+                            return Err(failed(why));
+                        }
+                        self.definitions.truncate(done);
+                    }
                 }
                 _ => done += definitions.len(),
             }

@@ -46,7 +46,8 @@ pub(super) async fn run(
     }
     let mut ids = &retention::expired(&backups, series, keep, now) & approved;
     if !ids.is_empty() {
-        // A backup runs without the lock, so a restore or an upgrade may have started since its plan.
+        // A backup runs without the lock, so a restore or an upgrade may have started since its
+        // plan.
         let plan = run.context.plan;
         let inventory = Some((plan.namespace.clone(), plan.stack.clone()));
         let scope = ReadScope { inventory, ..ReadScope::default() };

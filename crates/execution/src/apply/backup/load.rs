@@ -7,7 +7,7 @@ use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
 use tsinfra_model::backup::task::RestoreTarget;
 
-use super::define::define;
+use super::define::{create_replicated, define};
 use super::restore_progress::{RestoreProgress, marks, reset_marks};
 use super::task_run::{TaskRun, failed};
 use super::{client_rows, databases, parts};
@@ -47,6 +47,7 @@ pub(super) async fn run(
     }
     let marks = marks(run).await?;
     let existing = restore.live_definitions(run).await?;
+    create_replicated(run, &member, &mut restore, &existing).await?;
     let live = define(run, &member, &mut restore, RestoreStage::First, existing.clone()).await?;
     let live = define(run, &member, &mut restore, RestoreStage::BeforeRows, live).await?;
     let selected = BTreeMap::from_iter(
@@ -64,9 +65,15 @@ pub(super) async fn run(
         )));
     }
     let mut pending = parts::list(run, catalog, &restore, &selected).await?;
-    pending
-        .retain(|part| !part.is_loaded(&marks) || existing.database(&part.target.name).is_none());
-    parts::load(run, catalog, &restore.manifest.backup, pending).await?;
+    let is_accepted = restore.policy.accepts_gaps && marks.contains(&restore.mismatch_mark());
+    pending.retain(|part| {
+        let name = &part.target.name;
+        let is_loaded =
+            (is_accepted || part.is_loaded(&marks)) && existing.database(name).is_some();
+        !is_loaded && live.database(name).is_some()
+    });
+    let gaps = parts::load(run, catalog, &restore.manifest.backup, pending).await?;
+    restore.gaps.extend(gaps);
     let live = restore.live_definitions(run).await?;
     for wanted in selected.values().filter(|_| restore.target != RestoreTarget::Existing) {
         if let Some(found) = live.database(&wanted.name) {

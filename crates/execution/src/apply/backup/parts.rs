@@ -11,8 +11,9 @@ use tsinfra_model::backup::request::{DataOperation, DataRequest, MemberHandle};
 use tsinfra_model::backup::summary::BackupSummary;
 use tsinfra_model::backup::worker::{WorkerCommand, is_damage};
 
+use super::databases::RowError;
 use super::restore_progress::RestoreProgress;
-use super::task_run::{TaskRun, Worker, failed};
+use super::task_run::{TaskRun, Worker, describe_range, failed};
 use super::{databases, jobs, repository};
 use crate::apply::outcome::StepOutcome;
 
@@ -69,14 +70,16 @@ pub(super) async fn list<'a>(
     Ok(parts)
 }
 
+/// Loads every part that can be loaded, and describes the others.
 pub(super) async fn load(
     run: TaskRun<'_>,
     catalog: &mut Catalog,
     backup: &BackupSummary,
     mut pending: Vec<Part<'_>>,
-) -> Result<(), StepOutcome> {
+) -> Result<Vec<String>, StepOutcome> {
     let members = databases::members(run).await?;
     let (total, started, damaged) = (pending.len(), run.context.world.elapsed(), Cell::new(None));
+    let (mut gaps, mut failed_regions) = (Vec::new(), BTreeSet::new());
     while !pending.is_empty() {
         let done = total - pending.len();
         // The batches and replicas of one region load in their order, because the value that is
@@ -88,14 +91,33 @@ pub(super) async fn load(
         let parts: Vec<Part<'_>> = next.collect();
         let what = run.progress(started, done, total, "parts loaded");
         let loads = parts.iter().zip(run.workers.iter().zip(&members));
-        let loads = loads.map(|(part, (worker, member))| part.load(run, worker, member, &damaged));
-        let results = run.watch(&what, async { Ok(join_all(loads).await) }).await?;
+        let loads = loads.map(async |(part, (worker, member))| {
+            part.load(run, worker, member, &damaged).await?;
+            // A repeated restore must load the failed batch before this one again.
+            if !failed_regions.contains(&part.unit.directory) {
+                jobs::command(run, run.first_worker()?, &WorkerCommand::Mark(part.mark.clone()))
+                    .await?;
+            }
+            Ok(())
+        });
+        let results =
+            run.watch(&what, async { Ok::<_, StepOutcome>(join_all(loads).await) }).await?;
         if damaged.get().is_some() {
-            repository::record_damage(run, catalog, backup, damaged.get()).await;
+            repository::record_damage(run, catalog, backup, damaged.take()).await;
         }
-        results.into_iter().collect::<Result<(), _>>()?;
+        for (part, result) in parts.iter().zip(results) {
+            match result {
+                Ok(()) => {}
+                Err(RowError::Unprocessed(why)) => {
+                    gaps.push(format!("{}: {why}", part.describe()));
+                    failed_regions
+                        .extend(part.unit.slice.is_none().then_some(&part.unit.directory));
+                }
+                Err(RowError::Fatal(outcome)) => return Err(outcome),
+            }
+        }
     }
-    Ok(())
+    Ok(gaps)
 }
 
 impl<'a> Part<'a> {
@@ -110,20 +132,28 @@ impl<'a> Part<'a> {
         worker: &Worker,
         member: &MemberHandle,
         damaged: &Cell<Option<&'a str>>,
-    ) -> Result<(), StepOutcome> {
+    ) -> Result<(), RowError> {
         let download = WorkerCommand::Download {
             snapshot: self.snapshot.to_owned(),
             directory: self.unit.directory.clone(),
             only: self.batch.join("\n"),
         };
         let output = jobs::try_command(run, worker, &download).await?;
-        damaged.set(damaged.get().or(is_damage(&output).then_some(self.snapshot)));
+        if is_damage(&output) {
+            damaged.set(Some(self.snapshot));
+            return Err(RowError::Unprocessed(download.explain(&output, &run.action.repository)));
+        }
         jobs::stdout(run, worker, &download, output).await?;
         run.confirm_lock().await?;
         let import = DataOperation::Import(self.unit, self.target);
         databases::request(run, DataRequest::Operate(&run.action.database, member, import)).await?;
-        jobs::command(run, run.first_worker()?, &WorkerCommand::Mark(self.mark.clone()))
-            .await
-            .map(drop)
+        Ok(())
+    }
+
+    fn describe(&self) -> String {
+        match &self.unit.slice {
+            Some(slice) => describe_range(self.target, slice.range),
+            None => format!("part {} of {}", self.unit.directory, self.target.name),
+        }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use db_engine::backup::{DatabaseDefinition, Definitions, TimeRange};
 use db_engine::drivers::driver;
 use tsinfra_model::backup::manifest::BackupManifest;
-use tsinfra_model::backup::task::RestoreTarget;
+use tsinfra_model::backup::task::{RestorePolicy, RestoreTarget};
 use tsinfra_model::backup::worker::WorkerCommand;
 use tsinfra_model::stack::DatabaseRestore;
 
@@ -23,6 +23,9 @@ pub(super) struct RestoreProgress {
     pub(super) target: RestoreTarget,
     /// The start of the names of this restore's marks.
     pub(super) mark: String,
+    pub(super) policy: RestorePolicy,
+    /// The parts and the tables that could not be loaded, with the reasons.
+    pub(super) gaps: Vec<String>,
     pub(super) not_restored: Vec<String>,
     pub(super) client_tables: Vec<String>,
 }
@@ -39,6 +42,11 @@ pub(super) async fn reset_marks(run: TaskRun<'_>, mark: &str) -> Result<(), Step
 }
 
 impl RestoreProgress {
+    /// The mark which records that every part was loaded, and that the rows differed.
+    pub(super) fn mismatch_mark(&self) -> String {
+        format!("{}.mismatch", self.mark)
+    }
+
     /// Returns the `--consent` option for a different target of this restore.
     pub(super) fn consent(&self, run: TaskRun<'_>, target: RestoreTarget) -> String {
         let cluster = format!("cluster.{}", run.context.plan.called(&run.action.database.cluster));

@@ -9,7 +9,7 @@ use tsinfra_model::backup::choice::{ChosenBackup, choose, covering};
 use tsinfra_model::backup::contents::{BackupContents, BackupLookup};
 use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::summary::BackupSummary;
-use tsinfra_model::backup::task::RestoreTarget;
+use tsinfra_model::backup::task::{RestorePolicy, RestoreTarget};
 use tsinfra_model::backup::worker::WorkerCommand;
 use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::stack::{DatabaseRestore, RestorePurpose, RestoreSource};
@@ -57,7 +57,7 @@ pub(super) async fn describe(
         chosen = ChosenBackup { backup: older.clone(), skipped: Vec::new() };
         manifest = read_manifest(run, catalog, older).await?;
     }
-    Ok(BackupLookup::Found(Box::new(BackupContents::new(chosen, &manifest))))
+    Ok(BackupLookup::Found(Box::new(BackupContents::new(chosen, &manifest, part))))
 }
 
 pub(super) async fn run(
@@ -67,6 +67,7 @@ pub(super) async fn run(
     part: Option<&DatabaseRestore>,
     mut target: RestoreTarget,
     attempt: Option<i64>,
+    policy: &RestorePolicy,
 ) -> Result<RestoreProgress, StepOutcome> {
     let mut request = format!("{} {:?} {part:?}", source.repository.title(), source.made_by);
     request.extend(attempt.map(|attempt| format!(" {attempt}")));
@@ -81,7 +82,7 @@ pub(super) async fn run(
     let chosen =
         chosen.map_err(|error| failed(format!("{error}. How to fix: {}", error.help())))?;
     let mut manifest = read_manifest(run, catalog, &chosen.backup).await?;
-    let contents = BackupContents::new(chosen, &manifest);
+    let contents = BackupContents::new(chosen, &manifest, part);
     let (topology, _) = databases::observe(run).await?;
     let checked = contents.check(run.action.database.engine, &topology.version, part);
     checked.map_err(|error| failed(format!("{error}. How to fix: {}", error.help())))?;
@@ -100,6 +101,8 @@ pub(super) async fn run(
         manifest,
         part: part.cloned(),
         target,
+        policy: policy.clone(),
+        gaps: Vec::new(),
         not_restored: Vec::new(),
         client_tables: Vec::new(),
     };

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::backup::fingerprint::StableFingerprint;
 use db_engine::backup::windows::{self, WindowRequest};
 use db_engine::backup::{
-    DatabaseDefinition, Definitions, Fingerprint, Slice, SliceExport, TimeRange, ranges,
+    DatabaseDefinition, Definitions, Fingerprint, OmittedRows, Slice, SliceExport, TimeRange,
+    ranges,
 };
 use futures_util::future::join_all;
 use tsinfra_model::backup::catalog::Catalog;
@@ -18,8 +19,9 @@ use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, M
 use tsinfra_model::backup::slices::{self, SliceContent, SliceStore, StoredSlice};
 use tsinfra_model::backup::summary::BackupSummary;
 
-use super::task_run::{PendingBackup, TaskRun, Worker, failed, out_of_order};
-use super::{databases, repository};
+use super::databases::RowError;
+use super::task_run::{PendingBackup, TaskRun, Worker, describe_range, failed, out_of_order};
+use super::{databases, repository, unreadable};
 use crate::apply::outcome::StepOutcome;
 
 /// Divides the rows of each database into time windows.
@@ -27,17 +29,20 @@ pub(super) async fn plan(
     run: TaskRun<'_>,
     engine: &dyn SliceExport,
     catalog: &Catalog,
-    manifest: &BackupManifest,
+    manifest: &mut BackupManifest,
 ) -> Result<BTreeMap<String, Vec<TimeRange>>, StepOutcome> {
     let (topology, _) = databases::observe(run).await?;
     engine.check(&topology, &manifest.definitions).map_err(failed)?;
     let (store, mut all) = (SliceStore::new(catalog, &manifest.backup.series), BTreeMap::new());
-    for database in &manifest.definitions.databases {
-        let name = &database.name;
+    for database in &mut manifest.definitions.databases {
+        let name = &database.name.clone();
         let bounds = *manifest.extents.get(name).ok_or_else(out_of_order)?;
         let (stored, now) = (&store.windows(name), manifest.backup.time);
-        let request = &WindowRequest { database, bounds, stored, now };
-        let read = databases::request(run, DataRequest::Windows(&run.action.database, request));
+        let read = async |database: &DatabaseDefinition| {
+            let request = &WindowRequest { database: &database.readable(), bounds, stored, now };
+            databases::request(run, DataRequest::Windows(&run.action.database, request)).await
+        };
+        let read = unreadable::read_others(database, &mut manifest.definitions.omitted_rows, read);
         match run.watch(&format!("counting the rows of {name}"), read).await? {
             DataResponse::Windows(windows) => all.insert(name.clone(), windows),
             _ => return Err(out_of_order()),
@@ -68,7 +73,7 @@ pub(super) async fn upload(
         groups.iter().map(|database| DatabaseWindow { database, range: TimeRange::TIMELESS });
     let timeless = Vec::from_iter(timeless);
     let (started, total) = (run.context.world.elapsed(), timeless.len() + timed.len());
-    let mut done = 0;
+    let (mut done, mut failure) = (0, None);
     // The child tables come first. They then include each table that has rows in a reused window.
     for round in [&timeless, &timed].into_iter().flat_map(|all| all.chunks(members.len().max(1))) {
         let exports = round.iter().zip(run.workers.iter().zip(&members));
@@ -76,9 +81,26 @@ pub(super) async fn upload(
             exports.map(|(window, (worker, member))| uploader.store(*window, worker, member));
         let what = run.progress(started, done, total, "slices done");
         // After a failure, the other slices of the round are still worth their upload.
-        let results = run.watch(&what, async { Ok(join_all(exports).await) }).await?;
-        for (DatabaseWindow { database, .. }, result) in round.iter().zip(results) {
-            let Exported { slice, parts } = result?;
+        let results =
+            run.watch(&what, async { Ok::<_, StepOutcome>(join_all(exports).await) }).await?;
+        for (&DatabaseWindow { database, range }, result) in round.iter().zip(results) {
+            let exported = match result {
+                Ok(exported) => exported,
+                Err(RowError::Unprocessed(why)) => {
+                    let description = format!("{}: {why}", describe_range(database, range));
+                    let omitted =
+                        vec![OmittedRows { database: database.name.clone(), description }];
+                    failure = Some(why);
+                    Exported { slice: None, parts: Vec::new(), omitted }
+                }
+                Err(RowError::Fatal(outcome)) => return Err(outcome),
+            };
+            let Exported { slice, parts, omitted } = exported;
+            if range == TimeRange::TIMELESS && !omitted.is_empty() {
+                // A restore must not expect these rows.
+                backup.before.remove(&database.name);
+            }
+            definitions.omitted_rows.extend(omitted);
             backup.slices.extend(slice.as_ref().map(|slice| slice.number));
             slices.extend(slice.map(|slice| slice.files));
             let horizon = ranges::safe_horizon(database, summary.time).unwrap_or(i64::MIN);
@@ -94,7 +116,8 @@ pub(super) async fn upload(
         }
         done += round.len();
     }
-    Ok(())
+    // A backup without any rows would only hide the earlier ones.
+    failure.filter(|_| slices.is_empty()).map_or(Ok(()), |why| Err(failed(why)))
 }
 
 #[derive(Clone, Copy)]
@@ -107,6 +130,7 @@ struct Exported {
     /// `None` if the window has no rows.
     slice: Option<StoredSlice>,
     parts: Vec<RangeFingerprint>,
+    omitted: Vec<OmittedRows>,
 }
 
 struct SliceUploader<'a> {
@@ -122,7 +146,7 @@ impl SliceUploader<'_> {
         DatabaseWindow { database, range }: DatabaseWindow<'_>,
         worker: &Worker,
         member: &MemberHandle,
-    ) -> Result<Exported, StepOutcome> {
+    ) -> Result<Exported, RowError> {
         let Self { run, summary, .. } = *self;
         let parts = match range {
             TimeRange::TIMELESS => vec![range],
@@ -132,7 +156,10 @@ impl SliceUploader<'_> {
             [whole] => SliceContent::new(&database.name, range, &summary.version, whole),
             _ => None,
         };
-        let before = self.read(database, &parts).await?;
+        // A table can be unreadable in only this window.
+        let (database, mut omitted) = (&mut database.clone(), Vec::new());
+        let read = async |database: &DatabaseDefinition| self.read(database, &parts).await;
+        let before = unreadable::read_others(database, &mut omitted, read).await?;
         let tables = before.iter().flat_map(|rows| rows.keys().cloned()).collect();
         let mut stored = content(&before).and_then(|content| self.store.find(&content)).cloned();
         let slice = Slice { range, tables, is_reused: stored.is_some() };
@@ -140,13 +167,12 @@ impl SliceUploader<'_> {
         if stored.is_none() && !slice.tables.is_empty() {
             let export = DataOperation::ExportSlice(database, &slice);
             let request = DataRequest::Operate(&run.action.database, member, export);
-            let response = run.context.world.access_data(&request).await;
-            let response = response.map_err(|why| failed(format!("{}: {why}", member.pod.name)))?;
+            let response = databases::request(run, request).await?;
             let after = after.insert(self.read(database, &parts).await?);
             let is_short = matches!(&response, DataResponse::Operate(lines) if lines.iter().any(|line| line == Slice::SHORT));
             // Only rows that expire or are deleted during the export explain a shortfall.
             if is_short && *after == before {
-                return Err(failed(format!(
+                return Err(RowError::Unprocessed(format!(
                     "the export of {} on {} lacks rows. Check the member's log and its free space",
                     database.name, member.pod.name
                 )));
@@ -165,14 +191,14 @@ impl SliceUploader<'_> {
             range,
             stable: StableFingerprint::between(before, after),
         });
-        Ok(Exported { slice: stored, parts: parts.collect() })
+        Ok(Exported { slice: stored, parts: parts.collect(), omitted })
     }
 
     async fn read(
         &self,
         database: &DatabaseDefinition,
         parts: &[TimeRange],
-    ) -> Result<Vec<Fingerprint>, StepOutcome> {
+    ) -> Result<Vec<Fingerprint>, RowError> {
         let mut all = Vec::new();
         for range in parts {
             all.push(databases::fingerprint(self.run, database, *range).await?);

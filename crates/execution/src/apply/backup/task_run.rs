@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use db_engine::backup::{Backups, Fingerprint, TimeRange};
+use db_engine::backup::{Backups, DatabaseDefinition, Fingerprint, TimeRange};
 use db_engine::drivers::driver;
+use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::job::OUTAGE_TIMEOUT;
 use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::task::BackupAction;
@@ -83,11 +84,11 @@ impl<'a> TaskRun<'a> {
     }
 
     /// Awaits `work`. The Jobs' deadline and the detection of stalled transfers limit the wait.
-    pub(super) async fn watch<T>(
+    pub(super) async fn watch<T, E: From<StepOutcome>>(
         self,
         activity: &str,
-        work: impl Future<Output = Result<T, StepOutcome>>,
-    ) -> Result<T, StepOutcome> {
+        work: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
         wait_loop::watch(self.context, activity, Duration::MAX, work).await?
     }
 
@@ -169,5 +170,15 @@ fn not_locked(error: LockError) -> StepOutcome {
             lock.holder, lock.purpose
         )),
         LockError::Failed(why) => failed(why),
+    }
+}
+
+pub(super) fn describe_range(database: &DatabaseDefinition, range: TimeRange) -> String {
+    let [start, end] =
+        [range.start, range.end].map(|ticks| format_time(ticks / database.ticks_per_second.max(1)));
+    if range.start < range.end {
+        format!("{} from {start} to {end}", database.name)
+    } else {
+        database.name.clone()
     }
 }

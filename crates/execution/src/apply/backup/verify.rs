@@ -4,7 +4,9 @@
 use db_engine::backup::{DatabaseDefinition, RestoreStage, TimeRange};
 use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
-use tsinfra_model::backup::task::{BackupResult, RestoreTarget};
+use tsinfra_model::backup::task::{BackupResult, RestorePolicy, RestoreTarget};
+use tsinfra_model::backup::worker::WorkerCommand;
+use tsinfra_model::inventory::history::CommandKind;
 use tsinfra_model::stack::DatabaseRestore;
 
 use super::compare::{Comparison, compare, count_values, expiring_values};
@@ -15,7 +17,7 @@ use super::{damaged_file, databases, load, repository};
 use crate::apply::outcome::StepOutcome;
 
 /// The most mismatches that an error lists.
-const MISMATCHES_SHOWN: usize = 5;
+const MISMATCHES_SHOWN: usize = 10;
 
 pub(super) async fn run(
     run: TaskRun<'_>,
@@ -24,38 +26,30 @@ pub(super) async fn run(
 ) -> Result<BackupResult, StepOutcome> {
     let member = load::loader(run).await?;
     let live = restore.live_definitions(run).await?;
-    let Comparison { mismatches, compared_values, skipped_values, suspect } =
-        compare(run, &restore, &live).await?;
-    if !mismatches.is_empty() {
-        // Clients can write to a single restored database, so its rows prove nothing about the
-        // backup.
-        if restore.part.is_none() {
-            repository::record_damage(run, catalog, &restore.manifest.backup, None).await;
-        }
-        // The next run loads every unit again, from the same backup.
-        reset_marks(run, &restore.mark).await?;
-        let mut shown = summarize(&mismatches);
-        // A failed search must not hide the mismatches.
-        if let Some(suspect) = &suspect
-            && let Ok(Some(file)) = damaged_file::describe(run, &member, &restore, suspect).await
-        {
-            shown += &format!(". {file}");
-        }
-        let overwrite = restore.consent(run, RestoreTarget::Existing);
-        let is_shared = restore.part.is_some() && restore.target != RestoreTarget::Existing;
-        let fix = if is_shared {
-            format!(
-                ". If clients wrote those rows, keep them with {overwrite}, or restore under a \
-                 different name with --as"
-            )
+    let comparison = compare(run, &restore, &live).await?;
+    let has_gaps = !comparison.is_equal() || !restore.gaps.is_empty();
+    if has_gaps && !restore.policy.accepts_gaps {
+        let problem = if restore.gaps.is_empty() && !comparison.mismatches.is_empty() {
+            record_mismatch(run, catalog, &member, &restore, &comparison).await?
         } else {
-            String::new()
+            let gaps = summarize(&[restore.gaps, comparison.unread].concat());
+            format!(
+                "backup {} was loaded, except for: {gaps}. Fix the cause, and run the command \
+                 again",
+                restore.manifest.backup.id
+            )
         };
+        if run.context.plan.command_kind == CommandKind::Drill {
+            return Err(failed(problem));
+        }
+        let cluster = format!("cluster.{}", run.context.plan.called(&run.action.database.cluster));
         return Err(failed(format!(
-            "the restored rows differ from backup {}: {shown}{fix}",
-            restore.manifest.backup.id
+            "{problem}. To finish the restore with the rows as they are, which can mean data \
+             loss, confirm with --consent {}",
+            RestorePolicy::gaps_consent(&cluster)
         )));
     }
+    let Comparison { mismatches, unread, compared_values, skipped_values, .. } = comparison;
     let database = restore.part.as_ref().map(|part| part.database.as_str());
     let omitted_rows = super::create::omitted_rows(&restore.manifest.definitions, database);
     let mut kept_values = None;
@@ -67,13 +61,15 @@ pub(super) async fn run(
             kept_values = Some(count_values(run, &restore, source, &database).await?);
         }
     }
-    let expired_values = if restore.target == RestoreTarget::Existing {
+    let expired_values = if restore.target == RestoreTarget::Existing || !unread.is_empty() {
         0
     } else {
         expiring_values(run, &restore).await?
     };
     define(run, &member, &mut restore, RestoreStage::Last, live).await?;
-    let RestoreProgress { manifest, not_restored, client_tables, .. } = restore;
+    let mut omitted = restore.manifest.not_restorable(restore.part.as_ref());
+    omitted.extend(fewer_replicas(&restore));
+    let RestoreProgress { manifest, not_restored, client_tables, gaps, .. } = restore;
     Ok(BackupResult::Restored {
         backup: manifest.backup,
         compared_values,
@@ -83,7 +79,68 @@ pub(super) async fn run(
         omitted_rows,
         not_restored,
         client_tables,
+        gaps: [gaps, unread, mismatches].concat(),
+        omitted,
     })
+}
+
+/// Lists the undeclared databases whose recorded replicas need more members than the cluster has.
+fn fewer_replicas(restore: &RestoreProgress) -> Vec<String> {
+    let policy = &restore.policy;
+    let mut found = Vec::new();
+    for (_, DatabaseDefinition { name, replicas, .. }) in restore.databases() {
+        if let Some(count) = replicas.filter(|count| *count > policy.storage_members.max(1))
+            && !policy.replicas.contains_key(&name)
+        {
+            found.push(format!(
+                "{count} replicas of {name} (add members, and declare the database with `replica \
+                 = {count}`)"
+            ));
+        }
+    }
+    found
+}
+
+/// Records that all parts were loaded but give different rows, and describes the difference.
+async fn record_mismatch(
+    run: TaskRun<'_>,
+    catalog: &mut Catalog,
+    member: &MemberHandle,
+    restore: &RestoreProgress,
+    comparison: &Comparison,
+) -> Result<String, StepOutcome> {
+    let backup = &restore.manifest.backup;
+    // Clients can write to a single restored database, so its rows prove nothing about the backup.
+    if restore.part.is_none() {
+        repository::record_damage(run, catalog, backup, None).await;
+    }
+    // The next run loads every unit again, unless the user accepts the difference.
+    reset_marks(run, &restore.mark).await?;
+    repository::command(
+        run,
+        "recording the progress",
+        WorkerCommand::Mark(restore.mismatch_mark()),
+    )
+    .await?;
+    let mut problem = format!(
+        "the restored rows differ from backup {}: {}",
+        backup.id,
+        summarize(&comparison.mismatches)
+    );
+    // A failed search must not hide the mismatches.
+    if let Some(suspect) = &comparison.suspect
+        && let Ok(Some(file)) = damaged_file::describe(run, member, restore, suspect).await
+    {
+        problem += &format!(". {file}");
+    }
+    if restore.part.is_some() && restore.target != RestoreTarget::Existing {
+        problem += &format!(
+            ". If clients wrote those rows, keep them with {}, or restore under a different name \
+             with --as",
+            restore.consent(run, RestoreTarget::Existing)
+        );
+    }
+    Ok(problem)
 }
 
 /// Compares the rows of a drill's copy after the stack's changes. The restore has matched, so a
@@ -93,7 +150,11 @@ pub(super) async fn compare_again(
     restore: RestoreProgress,
 ) -> Result<BackupResult, StepOutcome> {
     let live = restore.live_definitions(run).await?;
-    let Comparison { mismatches, compared_values, .. } = compare(run, &restore, &live).await?;
+    let Comparison { mismatches, unread, compared_values, .. } =
+        compare(run, &restore, &live).await?;
+    if let Some(why) = unread.first() {
+        return Err(failed(why));
+    }
     let backup = restore.manifest.backup;
     if mismatches.is_empty() {
         return Ok(BackupResult::Compared { backup, compared_values });

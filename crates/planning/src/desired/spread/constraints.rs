@@ -15,6 +15,9 @@ use tsinfra_model::stack::Spread;
 use super::layout::{PoolLayout, domain, required_rules};
 use crate::desired::model::PoolInput;
 
+/// The `whenUnsatisfiable` value that lets pods share a node.
+pub(super) const PREFERRED: &str = "ScheduleAnyway";
+
 /// Adds the spread rules to a StatefulSet's manifest, which already has the constraint on host
 /// names.
 pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
@@ -47,7 +50,7 @@ pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
     }
     let constraints = &mut template["spec"]["topologySpreadConstraints"];
     if shares_nodes && constraints[0]["topologyKey"] == LABEL_HOSTNAME {
-        constraints[0]["whenUnsatisfiable"] = json!(super::PREFERRED);
+        constraints[0]["whenUnsatisfiable"] = json!(PREFERRED);
     }
     if is_zone_required {
         let mut constraint = term(LABEL_ZONE);

@@ -537,7 +537,9 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
                 DataOperation::Export(..) | DataOperation::ExportSlice(..) => "export",
                 DataOperation::Import(..) => "import",
                 DataOperation::FindFiles(..) => "find data files",
-                DataOperation::Define { .. } => "create definitions",
+                DataOperation::Define { .. } | DataOperation::CreateReplicated(..) => {
+                    "create definitions"
+                }
                 DataOperation::DropExtras { .. } => "drop extra tables",
                 DataOperation::DeleteRows(..) => "delete rows",
                 DataOperation::Drop(_) => "drop a database",

@@ -10,6 +10,7 @@ use db_engine::backup::{
     DatabaseDefinition, Definition, Definitions, ExportUnit, RestoreStage, SeriesDigest, Slice,
     TableShape, TimeRange,
 };
+use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::engine::Topology;
 use db_engine::placement::layout::RegionKind;
@@ -88,8 +89,7 @@ pub(super) fn serve(
             DataResponse::Fingerprint(all.collect())
         }
         DataRequest::Operate(_, member, operation) => {
-            operate(cluster, scope, topology, member, operation)?;
-            DataResponse::Operate(Vec::new())
+            operate(cluster, scope, topology, member, operation)?
         }
         DataRequest::Definitions(..)
         | DataRequest::Query(..)
@@ -98,7 +98,8 @@ pub(super) fn serve(
         | DataRequest::Worker(..) => {
             let names = &listed(topology)
                 | &stored.into_iter().flat_map(|databases| databases.keys()).collect();
-            let databases = names.into_iter().map(|name| definition(name, topology)).collect();
+            let databases =
+                names.into_iter().map(|name| definition(name, scope, topology)).collect();
             let omitted_rows = cluster.backups.omitted_rows.clone();
             DataResponse::Definitions(Definitions { databases, omitted_rows, ..Default::default() })
         }
@@ -149,13 +150,20 @@ fn derive(
 }
 
 /// The text of the only definition is the database's [`RestoredOptions`] as JSON.
-fn definition(name: &str, topology: &Topology) -> DatabaseDefinition {
+fn definition(name: &str, scope: &DatabaseScope, topology: &Topology) -> DatabaseDefinition {
     let options = json!(RestoredOptions::of(name, topology)).to_string();
     let time_column = Some("time".to_owned());
     DatabaseDefinition {
         name: name.to_owned(),
         ticks_per_second: TICKS_PER_SECOND,
         retention_seconds: None,
+        unreadable: BTreeSet::new(),
+        csv_tables: BTreeSet::new(),
+        replicas: topology
+            .databases
+            .get(name)
+            .filter(|_| scope.engine == EngineKind::Tdengine)
+            .map(|database| database.replicas),
         tables: vec![TableShape { name: "sensors".to_owned(), time_column, columns: Vec::new() }],
         definitions: vec![Definition::new("database", RestoreStage::BeforeRows, options)],
     }
@@ -218,7 +226,7 @@ fn operate(
     topology: &Topology,
     member: &MemberHandle,
     operation: DataOperation<'_>,
-) -> Result<(), SimDataError> {
+) -> Result<DataResponse, SimDataError> {
     let staging = staging(cluster, scope, member)?;
     let name = database_key(&scope.namespace, &scope.cluster);
     cluster.record(&name, |activity| {
@@ -251,15 +259,25 @@ fn operate(
             files.insert(Slice::DIRECTORY.to_owned(), rows.collect());
         }
         DataOperation::Define { database, definitions: [definition] } if !database.is_empty() => {
-            let text = definition.statement("", "").text;
-            // Older releases stored only the number of groups.
-            let older =
-                |_| RestoredOptions { groups: text.parse().unwrap_or(0), ..Default::default() };
-            let options = serde_json::from_str(&text).unwrap_or_else(older);
+            let options = restored_options(definition);
             sim.restore_database(database, options).map_err(SimDataError::database)?;
             // Without this entry, the empty regions of the new database would count as loaded.
             let rows = backups.rows.entry(key.to_owned()).or_default();
             rows.entry(database.to_owned()).or_default();
+            cluster.revision += 1;
+        }
+        DataOperation::CreateReplicated(database, replicas) => {
+            let options = database.definitions.first().map(restored_options).unwrap_or_default();
+            let options = RestoredOptions { replicas: Some(replicas), ..options };
+            if let Err(error) = sim.restore_database(&database.name, options) {
+                return Ok(DataResponse::Unprocessed(error.to_string()));
+            }
+            backups
+                .rows
+                .entry(key.to_owned())
+                .or_default()
+                .entry(database.name.clone())
+                .or_default();
             cluster.revision += 1;
         }
         DataOperation::Import(unit, target) => {
@@ -295,7 +313,14 @@ fn operate(
         }
         _ => {}
     }
-    Ok(())
+    Ok(DataResponse::Operate(Vec::new()))
+}
+
+fn restored_options(definition: &Definition) -> RestoredOptions {
+    let text = definition.statement("", "").text;
+    // Older releases stored only the number of groups.
+    let older = |_| RestoredOptions { groups: text.parse().unwrap_or(0), ..Default::default() };
+    serde_json::from_str(&text).unwrap_or_else(older)
 }
 
 /// Returns the rows of a unit. If its directory is the ID of a region, the database's series are

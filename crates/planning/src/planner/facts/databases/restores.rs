@@ -1,7 +1,7 @@
 //! Determines whether a cluster is to be restored from a backup.
 
 use tsinfra_model::backup::summary::site;
-use tsinfra_model::backup::task::RestoreTarget;
+use tsinfra_model::backup::task::{RestorePolicy, RestoreTarget};
 use tsinfra_model::inventory::RestoreRecord;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::{BackupOwner, BackupSpec, RestoreSource};
@@ -34,7 +34,7 @@ pub fn is_recorded(input: &PlanInput<'_>, cluster: &str, database: &str) -> bool
 
 /// The consent that admits clients to a cluster whose restore is incomplete.
 pub fn skip_consent(input: &PlanInput<'_>, cluster: &str) -> String {
-    format!("{}.incomplete-restore", input.stack.cluster_address(cluster))
+    RestorePolicy::gaps_consent(&input.stack.cluster_address(cluster).to_string())
 }
 
 pub fn record<'a>(

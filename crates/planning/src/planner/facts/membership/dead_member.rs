@@ -150,7 +150,8 @@ impl<'a> DeadMember<'a> {
             || seed::empty_members_wait(input, self.pool)
     }
 
-    /// True if the user has confirmed the loss of all PVCs of a member that cannot rejoin without them.
+    /// True if the user has confirmed the loss of all PVCs of a member that cannot rejoin without
+    /// them.
     fn gets_new_volumes(&self, input: &PlanInput<'_>) -> bool {
         self.member.entry.is_some()
             && self.member.claims.is_empty()
@@ -310,7 +311,8 @@ pub fn member_being_replaced(input: &PlanInput<'_>, cluster: &str) -> Option<Obj
 }
 
 /// True if a member has new, empty volumes, and its pool only gains members or storage, or
-/// regains its StatefulSet. The replacement may need that, so the change runs first and does not wait for it.
+/// regains its StatefulSet. The replacement may need that, so the change runs first and does not
+/// wait for it.
 pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: u32) -> bool {
     let only_grows = |pool: &&PoolModel<'_>| {
         let both = input.desired.objects.get(set).zip(pool.live);

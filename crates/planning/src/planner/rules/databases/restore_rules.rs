@@ -9,7 +9,7 @@ use tsinfra_model::backup::summary::{BackupFlag, BackupSummary};
 use tsinfra_model::backup::task::RestoreTarget;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::{Cluster, DatabaseRestore, RestorePurpose, RestoreSource};
-use tsinfra_model::wording::{approximate_duration, bytes, summarize_names};
+use tsinfra_model::wording::{approximate_duration, bytes, escape_untrusted, summarize_names};
 
 use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::restores::{
@@ -56,7 +56,8 @@ pub fn check_key(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings 
                 )
             };
             let help = format!(
-                "{finish}. To admit clients to the data as it is, confirm with --consent {consent}"
+                "{finish}. To admit clients to the data as it is, without the backup's TTLs and \
+                 other remaining definitions, confirm with --consent {consent}"
             );
             found.require_consent(
                 input,
@@ -198,7 +199,7 @@ fn pin_backup(
         Some(chosen) => {
             describe(found, cluster, &chosen);
             found.merge(describe_archive(input, cluster, *part));
-
+            found.merge(describe_gaps(input, cluster, *part));
             source.id = Some(chosen.backup.id);
         }
         None if source.id.is_none() => {
@@ -310,6 +311,41 @@ fn describe(
              {ids}."
         ));
     }
+}
+
+/// Warns about the objects and the requested times that the backup does not contain.
+fn describe_gaps(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    part: Option<&DatabaseRestore>,
+) -> Findings {
+    const OMISSIONS_SHOWN: usize = 20;
+    const DAY_SECONDS: i64 = 86_400;
+    let mut found = Findings::default();
+    let Some(BackupLookup::Found(contents)) =
+        input.lookups.and_then(|lookups| lookups.get(cluster.name))
+    else {
+        return found;
+    };
+    let mut note = |text: String| found.note_for(cluster.sets(), text);
+    for omission in contents.omitted.iter().take(OMISSIONS_SHOWN) {
+        note(format!("Warning: the restore does not bring back {}.", escape_untrusted(omission)));
+    }
+    if contents.omitted.len() > OMISSIONS_SHOWN {
+        note(format!("The result lists all {} omitted objects.", contents.omitted.len()));
+    }
+    if let Some(part) = part
+        && let Some(oldest) = contents.oldest_rows.get(&part.database)
+        && part.from.is_some_and(|from| from.saturating_add(DAY_SECONDS) < *oldest)
+    {
+        note(format!(
+            "Warning: the oldest row of `{}` in this backup is from {}, which is after --from. To \
+             try an older backup, use --at.",
+            part.database,
+            format_time(*oldest)
+        ));
+    }
+    found
 }
 
 /// Notes that a restore sets no TTL, and warns if the backup has only a part of the time range.

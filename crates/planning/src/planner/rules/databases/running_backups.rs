@@ -29,7 +29,8 @@ pub fn warn(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
             found.note_for(
                 cluster.sets(),
                 format!(
-                    "Warning: this plan stops {}, which ends the running backup or restore of {}. Wait until it has finished, or run it again afterwards.",
+                    "Warning: this plan stops {}, which ends the running backup or restore of {}. \
+                     Wait until it has finished, or run it again afterwards.",
                     summarize_names(&names),
                     cluster.address
                 ),

@@ -246,7 +246,8 @@ fn check_new_voter_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &C
             &cluster.address,
             Rule::Founder,
             format!(
-                "{} would bootstrap a second cluster, because the database reports no running {} to join through",
+                "{} would bootstrap a second cluster, because the database reports no running {} \
+                 to join through",
                 pool.address, pool.title
             ),
             "revert the change, and recover the database first (see `tsinfra status STACK`)",

@@ -81,7 +81,8 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     found
 }
 
-/// New members start before the old pods restart, and the anti-affinity of those pods still applies.
+/// New members start before the old pods restart, and the anti-affinity of those pods still
+/// applies.
 fn check_old_node_spread(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     let set = &pool.stateful_set;
@@ -98,7 +99,8 @@ fn check_old_node_spread(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Finding
         found.block_with_fixes(
             &pool.address,
             Rule::Spread,
-            "the new members would stay Pending, because the running pods keep `spread = \"node\"` until they restart",
+            "the new members would stay Pending, because the running pods keep `spread = \
+             \"node\"` until they restart",
             format!("set nodes = {nodes}, and apply the change of `spread` first"),
             [StackChange::SetNodes { pool: pool.address.clone(), nodes }],
         );
@@ -189,8 +191,7 @@ fn too_few_zones(input: &PlanInput<'_>, layout: &PoolLayout<'_>) -> Option<Refus
     Some(RefusalDraft::new(
         format!("`spread = \"zone\"` requires nodes in several zones, but {found}"),
         format!(
-            "label the nodes with `{kubectl}`, add nodes in other \
-             zones, or remove `spread`",
+            "label the nodes with `{kubectl}`, add nodes in other zones, or remove `spread`",
             kubectl =
                 input.kubectl(KubectlCall::Other(format!("label node NODE {LABEL_ZONE}=ZONE")))
         ),
@@ -210,8 +211,7 @@ fn uneven_volumes(input: &PlanInput<'_>, layout: &PoolLayout<'_>) -> Option<Refu
                 member.key.name
             ),
             format!(
-                "label the node with `{kubectl}`, or remove \
-                 `spread`",
+                "label the node with `{kubectl}`, or remove `spread`",
                 kubectl =
                     input.kubectl(KubectlCall::Other(format!("label node NODE {LABEL_ZONE}=ZONE")))
             ),

@@ -40,7 +40,8 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
         found.note_for(
             [&pool.stateful_set],
             format!(
-                "{} starts on empty volumes. After this apply, follow the advice of `tsinfra status STACK`.",
+                "{} starts on empty volumes. After this apply, follow the advice of `tsinfra \
+                 status STACK`.",
                 member.pod.name
             ),
         );

@@ -187,9 +187,13 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
             &cluster.address,
             Rule::StaleClaim,
             format!(
-                "new {title}s would bootstrap a new cluster, but the undeclared pool `{pool}` still holds data of the old cluster"
+                "new {title}s would bootstrap a new cluster, but the undeclared pool `{pool}` \
+                 still holds data of the old cluster"
             ),
-            format!("do not delete any PVC, and {restore}. If you only renamed the pool, add a [[moved]] block"),
+            format!(
+                "do not delete any PVC, and {restore}. If you only renamed the pool, add a \
+                 [[moved]] block"
+            ),
             [restore],
         );
     } else {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::Role;
 use db_engine::engine::host;
 use tsinfra_model::backup::format_time;
-use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
+use tsinfra_model::backup::task::{BackupTask, RestorePolicy, RestoreTarget};
 use tsinfra_model::plan::effect::{DeletedData, Effect};
 use tsinfra_model::plan::step::StepId;
 use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
@@ -77,6 +77,7 @@ pub fn compare_again(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &Clus
         part: None,
         target: RestoreTarget::New,
         attempt: None,
+        policy: RestorePolicy::default(),
     };
     chain.then(plan, select, "read the manifest of the backup", "it has the fingerprints");
     chain.then(
@@ -86,6 +87,26 @@ pub fn compare_again(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &Clus
         "a member that starts does not prove that it has kept its data",
     );
     chain.close(plan, None);
+}
+
+fn policy(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+) -> RestorePolicy {
+    let accepts_gaps =
+        plan.findings.use_consent(input, &restores::skip_consent(input, cluster.name));
+    if accepts_gaps {
+        let warning = "Warning: possible data loss. The restore finishes even if rows are missing \
+                       or differ from the backup.";
+        plan.findings.note_for(cluster.sets(), warning.to_owned());
+    }
+    let databases = cluster.declared.databases.iter();
+    RestorePolicy {
+        replicas: databases.map(|(name, database)| (name.clone(), database.replicas)).collect(),
+        storage_members: cluster.storage_pools().map(|pool| pool.replicas()).sum(),
+        accepts_gaps,
+    }
 }
 
 fn steps(
@@ -120,6 +141,7 @@ fn steps(
         part: part.cloned(),
         target,
         attempt,
+        policy: policy(input, plan, cluster),
     };
     chain.then(
         plan,

@@ -32,13 +32,25 @@ const CHANGE_SECONDS: u64 = 4 * 3600;
 
 const PASSWORD: &str = "password";
 
-/// True if [`steps`] would send a statement to the cluster.
-pub fn has_pending(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &ClusterModel<'_>) -> bool {
+/// Adds the voters of a cluster that is about to be restored, and returns the last steps. A declared
+/// TTL would hide restored rows, so the other statements wait for the next plan.
+pub fn before_restore(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    after: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
     let seeds = seeds(cluster);
     let spec = members::spec(input.stack, cluster.declared);
-    database::expected_topology(input, &plan.changes, cluster, &seeds)
-        .and_then(|topology| database::pending_changes(cluster, &spec, &seeds, &topology).value)
-        .is_some_and(|changes| !changes.is_empty())
+    let topology = database::expected_topology(input, &plan.changes, cluster, &seeds);
+    let Some((topology, pool)) = topology.zip(cluster.seed_pool()) else { return after };
+    let changes =
+        database::pending_changes(cluster, &spec, &seeds, &topology).value.unwrap_or_default();
+    let (voters, others): (Vec<_>, Vec<_>) = changes
+        .into_iter()
+        .partition(|change| matches!(change.condition, DatabaseCondition::Voter { .. }));
+    plan.findings.has_follow_up |= !others.is_empty();
+    in_sequence(input, plan, cluster, pool, voters, after)
 }
 
 fn seeds(cluster: &ClusterModel<'_>) -> Vec<String> {
@@ -53,7 +65,7 @@ pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
-    mut after: BTreeSet<StepId>,
+    after: BTreeSet<StepId>,
 ) {
     let Some(pool) = cluster.seed_pool() else { return };
     let seeds = seeds(cluster);
@@ -82,6 +94,18 @@ pub fn steps(
             plan.add_statement(cluster.name, SPLIT, Step { expects, ..step });
         }
     }
+    in_sequence(input, plan, cluster, pool, changes, after);
+}
+
+/// Runs the changes one at a time, and returns the last steps.
+fn in_sequence(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+    changes: Vec<DatabaseChange>,
+    mut after: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
     if !changes.is_empty() {
         after = waits::wait_idle(plan, cluster, "", IDLE_TIMEOUT_SECONDS, after);
     }
@@ -90,6 +114,7 @@ pub fn steps(
         let Some(step) = step(input, cluster, pool, change, after.clone()) else { continue };
         after = [plan.add_statement(cluster.name, &change_name, step)].into();
     }
+    after
 }
 
 /// Builds the step that applies a database change to its member, or else to `pool`. `None` if a pod
