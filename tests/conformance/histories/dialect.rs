@@ -110,7 +110,9 @@ impl Dialect {
 
     fn time(self, ms: i64) -> String {
         match self {
-            KwdbTimeSeries => format!("'{}'", jiff::Timestamp::from_millisecond(ms).unwrap()),
+            KwdbTimeSeries => {
+                format!("'{}'", jiff::Timestamp::from_millisecond(ms).expect("a time in 2026"))
+            }
             _ => ms.to_string(),
         }
     }

@@ -128,7 +128,7 @@ fn combine(table: &TaosTable, sums: &[ColumnSum<'_>], by_key: &[ColumnSum<'_>]) 
     let layout =
         table.fields().map(|field| format!("{} {:?} {},", field.name, field.kind, field.bytes));
     let mut layout: String = layout.collect();
-    // A slice with rounded values must not stand in for an exact one.
+    // A backup must not reuse rounded values once the table can be exported exactly.
     layout.extend(table.has_awkward_name.then_some("csv"));
     let is_hidden = |sum: &ColumnSum<'_>| {
         sum.count > 0 && matches!(sum.column.kind, TaosType::Varbinary | TaosType::Geometry)

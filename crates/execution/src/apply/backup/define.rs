@@ -48,7 +48,8 @@ pub(super) async fn define(
     if all.iter().all(|missing| missing.definitions.is_empty()) {
         return Ok(live);
     }
-    let (mut gaps, mut not_restored) = (Vec::new(), Vec::new());
+    let mut gaps = Vec::new();
+    let mut not_restored = Vec::new();
     for missing in &mut all {
         let failures = if missing.is_required(stage) { &mut gaps } else { &mut not_restored };
         failures.extend(missing.create(run, member, restore.part.is_some()).await?);

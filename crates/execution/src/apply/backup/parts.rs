@@ -79,7 +79,8 @@ pub(super) async fn load(
 ) -> Result<Vec<String>, StepOutcome> {
     let members = databases::members(run).await?;
     let (total, started, damaged) = (pending.len(), run.context.world.elapsed(), Cell::new(None));
-    let (mut gaps, mut failed_regions) = (Vec::new(), BTreeSet::new());
+    let mut gaps = Vec::new();
+    let mut failed_regions = BTreeSet::new();
     while !pending.is_empty() {
         let done = total - pending.len();
         // The batches and replicas of one region load in their order, because the value that is

@@ -73,7 +73,8 @@ pub(super) async fn upload(
         groups.iter().map(|database| DatabaseWindow { database, range: TimeRange::TIMELESS });
     let timeless = Vec::from_iter(timeless);
     let (started, total) = (run.context.world.elapsed(), timeless.len() + timed.len());
-    let (mut done, mut failure) = (0, None);
+    let mut done = 0;
+    let mut failure = None;
     // The child tables come first. They then include each table that has rows in a reused window.
     for round in [&timeless, &timed].into_iter().flat_map(|all| all.chunks(members.len().max(1))) {
         let exports = round.iter().zip(run.workers.iter().zip(&members));
@@ -117,7 +118,10 @@ pub(super) async fn upload(
         done += round.len();
     }
     // A backup without any rows would only hide the earlier ones.
-    failure.filter(|_| slices.is_empty()).map_or(Ok(()), |why| Err(failed(why)))
+    match failure {
+        Some(why) if slices.is_empty() => Err(failed(why)),
+        _ => Ok(()),
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -157,7 +161,8 @@ impl SliceUploader<'_> {
             _ => None,
         };
         // A table can be unreadable in only this window.
-        let (database, mut omitted) = (&mut database.clone(), Vec::new());
+        let database = &mut database.clone();
+        let mut omitted = Vec::new();
         let read = async |database: &DatabaseDefinition| self.read(database, &parts).await;
         let before = unreadable::read_others(database, &mut omitted, read).await?;
         let tables = before.iter().flat_map(|rows| rows.keys().cloned()).collect();

@@ -35,7 +35,8 @@ pub(super) async fn read_others<T>(
     let mut sample = database.clone();
     let objects = Vec::from_iter(database.readable().objects().into_iter().cloned());
     let all = BTreeSet::from_iter(database.objects().into_iter().cloned());
-    let (mut suspects, mut found) = (vec![objects.as_slice()], 0);
+    let mut suspects = vec![objects.as_slice()];
+    let mut found = 0;
     while let Some(group) = suspects.pop() {
         sample.unreadable = &all - &group.iter().cloned().collect();
         let why = match read(&sample).await {
