@@ -35,7 +35,7 @@ load_csv() {
     tail -n +2 "$file" > "$result" || exit
     # For a supertable, parseDataFromFileImpl reads a pointer from the bytes after the 40th of the database's name.
     [ "$(printf %s "$target" | wc -c)" -le 40 ] ||
-      local hint='. taos can crash if the name of the database exceeds 40 bytes: use `tsinfra restore --as` with a shorter name'
+      local hint='. taos can crash if the name of the database exceeds 40 bytes: restore it under a shorter name with --as'
     sql "INSERT INTO $table (${fields[2]}) FILE '$result'" "${hint-}"
     [ "$rows" = "$expected" ] || fail "taos imported only $rows of $expected rows into $table"
   fi
