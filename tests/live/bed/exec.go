@@ -3,6 +3,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -10,6 +11,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os/exec"
+	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -19,6 +22,19 @@ import (
 
 // commandPort is the port on which the test's server accepts commands, at the path /exec.
 const commandPort = "18080"
+
+// launcher is the script with which tsinfra runs a command that is too long for a URL.
+const launcher = `IFS= read -r line && eval "exec $line"`
+
+// readCommand returns the words that the launcher would run.
+func readCommand(stdin io.Reader) ([]string, error) {
+	line, err := bufio.NewReader(stdin).ReadString('\n')
+	if err != nil {
+		return nil, err
+	}
+	words, err := exec.Command("sh", "-c", `printf '%s\0' `+line, "sh", "\n").Output()
+	return strings.Split(strings.TrimSuffix(string(words), "\x00"), "\x00"), err
+}
 
 func execCommand(client kubernetes.Interface, response http.ResponseWriter, request *http.Request) {
 	options, err := remotecommand.NewOptions(request)
@@ -38,11 +54,16 @@ type podExecutor struct {
 }
 
 // ExecInContainer posts the command as a JSON array, and copies the response to the command's output.
-func (e podExecutor) ExecInContainer(ctx context.Context, name, _, _ string, command []string, _ io.Reader,
+func (e podExecutor) ExecInContainer(ctx context.Context, name, _, _ string, command []string, stdin io.Reader,
 	stdout, _ io.WriteCloser, _ bool, _ <-chan remotecommand.TerminalSize, _ time.Duration) error {
 	pod, err := e.client.CoreV1().Pods(e.namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
 		return err
+	}
+	if len(command) > 2 && command[2] == launcher {
+		if command, err = readCommand(stdin); err != nil {
+			return err
+		}
 	}
 	body, err := json.Marshal(command)
 	if err != nil {
