@@ -79,9 +79,10 @@ fn backups_are_known_without_the_state() {
     site.run("sandbox delete ConfigMap/plant/tsinfra-plant", 0);
     site.expect("status", 0, "Backups (nightly): age of the newest");
     site.expect("status", 0, "unattended runs take no backups");
+    site.edit(&unattended("\"backup\""), "");
     site.run("apply --auto-approve", 0);
     site.run("eject --auto-approve", 0);
-    site.run("backup --auto-approve", 0);
+    assert_eq!(site.backups().len(), 1);
     site.expect("status", 0, "Backups (nightly): age of the newest");
 }
 

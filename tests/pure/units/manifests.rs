@@ -58,6 +58,16 @@ fn manifest_with_slices_opens_whole_and_narrows_to_a_time_range() {
     assert_eq!([narrow(0, 1_796_000_000_001), narrow(0, 1_796_000_000_000)], [(2, 16), (1, 4)]);
 }
 
+/// The file is from a real TDengine.
+#[test]
+fn manifest_with_replica_counts_opens_whole() {
+    let text = include_str!("../../released/backup/manifest-4.0.json");
+    let manifest = reopen(&serde_json::from_str(text).expect("format 4.0 is readable"));
+    let manifest = manifest.expect("a valid manifest");
+    assert_eq!(json!(manifest), serde_json::from_str::<Value>(text).expect("JSON"));
+    assert_eq!(manifest.definitions.databases[0].replicas, Some(1));
+}
+
 #[test]
 fn newer_major_format_asks_for_an_upgrade() {
     let newer = |major, minor| BackupManifest { format: Format { major, minor }, ..stored() };
