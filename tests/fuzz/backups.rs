@@ -10,9 +10,12 @@ pub(super) fn repository(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     drop((restic::uploaded(&text), restic::TransferProgress::parse(&text)));
     drop(BackupManifest::decode(&text));
-    if let Ok(manifest) = serde_json::from_str::<BackupManifest>(&text)
+    if let Ok(mut manifest) = serde_json::from_str::<BackupManifest>(&text)
         && let Ok(decoded) = manifest.encode().and_then(|it| BackupManifest::decode(&it))
     {
+        if let Some(engine) = db_engine::drivers::driver(manifest.engine).info().backups {
+            engine.migrate(&mut manifest.definitions);
+        }
         assert_eq!(decoded.counts(), manifest.counts());
         assert_eq!(
             (decoded.definitions, decoded.members),

@@ -69,6 +69,18 @@ fn manifest_with_replica_counts_opens_whole() {
 }
 
 #[test]
+fn replica_count_of_format_3_is_recovered_from_the_omissions() {
+    let text = include_str!("../../released/backup/manifest-3.0.json");
+    let mut stored: BackupManifest = serde_json::from_str(text).expect("format 3.0 is readable");
+    let count = "`REPLICA 3` of database `s` (a restore creates 1 replica, unless the stack sets `replica`)";
+    stored.definitions.omitted = vec![count.to_owned(), "views".to_owned()];
+    let definitions = reopen(&stored).expect("a valid manifest").definitions;
+    let counts = Vec::from_iter(definitions.databases.iter().map(|database| database.replicas));
+    assert_eq!(counts, [Some(1), Some(3)]);
+    assert_eq!(definitions.omitted, ["views"]);
+}
+
+#[test]
 fn newer_major_format_asks_for_an_upgrade() {
     let newer = |major, minor| BackupManifest { format: Format { major, minor }, ..stored() };
     assert_eq!(reopen(&newer(4, 9)).map(|it| it.counts()), Ok((759, 0)));
