@@ -187,6 +187,11 @@ fn next_for_problem(
     let Some(plan) = plan.filter(|_| !is_explained_by_plan) else {
         return advice(format!("{why}."), Subcommand::Plan);
     };
+    if let Some(pod) = member
+        && let Some(advice) = scaled_away::restore_kept_member(survey, plan, &pod.name, invocation)
+    {
+        return Some(advice);
+    }
     let remedy = member.as_ref().and_then(|pod| Some((pod, plan.remedies.get(&pod.name)?)));
     let command = remedy.and_then(|(member, remedy)| remedy.fix.steps(&member.name));
     // The member appears to be starting, but will never recover without intervention.

@@ -111,6 +111,10 @@ fn audit_pool(world: &SimCluster, document: &Value, cluster: &str, pool: &str) -
     for ordinal in 0..pool["nodes"].as_u64().unwrap_or(0) {
         let member = format!("{name}-{ordinal}");
         let pod = world.get(&key(Kind::Pod, &member)).unwrap_or(&Value::Null);
+        // A deleted pod stays on a failed node, but never runs again. Its successor gets the template.
+        let is_deleted = !pod["metadata"]["deletionTimestamp"].is_null();
+        let pod =
+            if is_deleted && !is_ready(world, &member) { &set["spec"]["template"] } else { pod };
         let container = &pod["spec"]["containers"][0];
         require(
             container["resources"]["limits"]["memory"]

@@ -1,6 +1,6 @@
 //! The fixes that an operator can apply to a member that will not recover automatically.
 
-use super::fix::{Fix, Subcommand};
+use super::fix::{Fix, StackChange, Subcommand};
 use crate::k8s::object::ObjectKey;
 
 /// The fix that a plan recommends for one failed database member, as data instead of message text.
@@ -17,6 +17,9 @@ pub enum MemberFix {
     Replace,
     /// Confirm the member's loss by passing these addresses to `--consent` in the next apply.
     Consent(Vec<String>),
+    /// The stack omits a member that the database cannot remove while it is down. This edit
+    /// declares the member again.
+    Restore(StackChange),
     /// The operator must first resolve a different problem, which the string describes.
     ResolveNote(String),
     /// If the database has abandoned the removal of the member, mark this PVC as failed again.
@@ -28,7 +31,7 @@ impl MemberFix {
     pub fn note(&self) -> Option<&str> {
         match self {
             Self::ResolveNote(note) => Some(note),
-            Self::Replace | Self::Consent(_) | Self::ResendRemoval(_) => None,
+            Self::Replace | Self::Consent(_) | Self::Restore(_) | Self::ResendRemoval(_) => None,
         }
     }
 
@@ -40,6 +43,7 @@ impl MemberFix {
             Self::Consent(consents) => {
                 Some(vec![Fix::Consent(consents.clone()), Subcommand::Apply.into()])
             }
+            Self::Restore(change) => Some(vec![change.clone().into(), Subcommand::Apply.into()]),
             Self::ResolveNote(_) | Self::ResendRemoval(_) => None,
         }
     }

@@ -3,8 +3,10 @@
 
 use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
 use tsinfra_model::names;
+use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::fix::{StackChange, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::plan::remedy::MemberFix;
 
 use super::Advice;
 use crate::health::cluster::{is_stopped, outage};
@@ -23,10 +25,9 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
             let change = StackChange::SetNodes { pool: pool.address.clone(), nodes: last + 1 };
             let why = format!(
                 "{problem}. {} was stopped outside tsinfra, and the database may still need it. \
-                 You can remove members only while the database runs. First {change} in [{}], and \
-                 run:",
+                 You can remove members only while the database runs. {}",
                 names::pod(&pool.stateful_set, last).name,
-                pool.address
+                first_edit(&change)
             );
             return Some(Advice::in_steps(
                 &survey.stack,
@@ -37,6 +38,28 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
         }
     }
     None
+}
+
+/// Advises on a member that the stack omits, and that `plan` cannot remove while it is down.
+pub(super) fn restore_kept_member(
+    survey: &StackSurvey,
+    plan: &Plan,
+    member: &str,
+    invocation: &Invocation,
+) -> Option<Advice> {
+    let MemberFix::Restore(change) = &plan.remedies.get(member)?.fix else { return None };
+    let problem = format!("The database lists {member} as down, and the stack omits it");
+    let why =
+        format!("{problem}. The member must run before it can be removed. {}", first_edit(change));
+    let fixes = vec![change.clone().into(), Subcommand::Apply.into()];
+    Some(Advice::in_steps(&survey.stack, invocation, why, fixes))
+}
+
+fn first_edit(change: &StackChange) -> String {
+    match change {
+        StackChange::SetNodes { pool, .. } => format!("First {change} in [{pool}], and run:"),
+        _ => format!("First {change}, and run:"),
+    }
 }
 
 /// Describes a failure that a stopped member can cause.

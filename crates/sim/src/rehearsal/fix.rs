@@ -135,7 +135,10 @@ impl UserAction {
     pub(super) fn after_timeout(plan: &Plan) -> Option<Self> {
         plan.remedies.values().find_map(|remedy| match &remedy.fix {
             MemberFix::ResendRemoval(claim) => Some(Self::Relabel(claim.clone())),
-            MemberFix::Replace | MemberFix::Consent(_) | MemberFix::ResolveNote(_) => None,
+            MemberFix::Replace
+            | MemberFix::Consent(_)
+            | MemberFix::Restore(_)
+            | MemberFix::ResolveNote(_) => None,
         })
     }
 }

@@ -78,7 +78,7 @@ impl<'a> PoolOperation<'a> {
         let set = &pool.stateful_set;
         let Some(change) = plan.changes.get(set).cloned() else {
             let is_stable = members::is_rolled_out(input, pool)
-                || nodes::has_quorum_despite_failed_nodes(input, pool);
+                || nodes::has_quorum_despite_losses(input, pool);
             return if is_stable {
                 Self::Nothing
             } else {

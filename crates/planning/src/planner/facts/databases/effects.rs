@@ -16,6 +16,7 @@ use tsinfra_model::plan::effect::{
     DeletedData, Effect, MovedData, Protection, Reversibility, WriteEffect,
 };
 
+use super::database;
 use super::sizes::ReplicaGrowth;
 use super::versions::ReleaseChange;
 use crate::desired::labels::quorum_domain;
@@ -144,6 +145,7 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
         effect.reversibility = ReleaseChange::new(input, cluster, pool).of_new_pods();
     }
     let has_data = cluster.topology.is_some()
+        || database::stored_id(input, cluster.name).is_some()
         || cluster.members().any(|member| member.claim_with_member_id().is_some());
     // The database moves replicas to a member that was down, and away from one that starts late.
     if cluster.engine.info().rebalances_automatically && has_data && starts_members {

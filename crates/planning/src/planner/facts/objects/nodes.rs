@@ -79,8 +79,9 @@ pub fn has_node_local_volumes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bo
 }
 
 /// Returns whether a control pool has a running majority, and its other members are down only
-/// because of failed nodes. Waiting would not restore those members, and nothing else needs them.
-pub fn has_quorum_despite_failed_nodes(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+/// because of failed nodes or lost volumes. Waiting would not restore those members, and nothing
+/// else needs them.
+pub fn has_quorum_despite_losses(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
     let members = input.model.pool(&pool.stateful_set).into_iter().flat_map(|pool| &pool.members);
     let (ready, down): (Vec<_>, Vec<_>) = members.partition(|member| member.has_ready_pod());
     pool.role == Role::Control
@@ -88,7 +89,11 @@ pub fn has_quorum_despite_failed_nodes(input: &PlanInput<'_>, pool: &DesiredPool
         && ready.len() > down.len()
         && down.into_iter().all(|member| {
             // Once the Node object is deleted, Kubernetes starts the member elsewhere.
-            is_lost_with_node(input, pool, member.ordinal) || member.failed_node().is_some()
+            let has_lost_node =
+                is_lost_with_node(input, pool, member.ordinal) || member.failed_node().is_some();
+            // The replacement of an empty member requires a database that responds.
+            let is_empty = !member.has_topology && member.has_replaced_volumes();
+            has_lost_node || is_empty
         })
 }
 

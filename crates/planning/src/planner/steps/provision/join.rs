@@ -29,7 +29,7 @@ pub fn wait_for_starting_members(
 ) {
     for pool in cluster.pools.iter().filter(|pool| !is_rolled_out(input, pool)) {
         if pool.live.is_none()
-            || nodes::has_quorum_despite_failed_nodes(input, pool)
+            || nodes::has_quorum_despite_losses(input, pool)
             || skip_lost_members(input, plan, cluster, pool)
         {
             continue;

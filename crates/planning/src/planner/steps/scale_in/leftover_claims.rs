@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::drivers::terms_for_member;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::step::{Expect, Step, StepId, StepName, Until};
+use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::wording;
 
 use crate::desired::{DesiredPool, members};
@@ -98,10 +100,12 @@ fn remove_leftover_member(
         Err(why) => {
             let member = member?;
             let holds = wording::replica_count(member.regions, terms_for_member(&member.kind));
-            let restore_help = if retired_pools::is_retired(desired) {
-                "To restore the member, add its pool back to the stack".to_owned()
+            let pool =
+                ResourceAddress::Pool(cluster.address.name().to_owned(), desired.name.clone());
+            let (restore, restore_help) = if retired_pools::is_retired(desired) {
+                (StackChange::RestorePool(pool), "add its pool back to the stack")
             } else {
-                "To restore the member, increase `nodes`".to_owned()
+                (StackChange::SetNodes { pool, nodes: ordinal + 1 }, "increase `nodes`")
             };
             let forced =
                 forced_removal::forced_removal(input, cluster.declared, topology, &address);
@@ -110,16 +114,15 @@ fn remove_leftover_member(
             let offer = offer.map(|offer| format!(" {offer}."));
             let text = format!(
                 "The database lists {} as {} ({holds}), but its StatefulSet no longer includes \
-                 that member. tsinfra keeps the member and its PVC: {}. {restore_help}.{}",
+                 that member. tsinfra keeps the member and its PVC: {}. To restore the member, \
+                 {restore_help}.{}",
                 pod.name,
                 member.status,
                 departures::refusal(input, &shrinking, why).reason,
                 offer.unwrap_or_default()
             );
-            match consents {
-                Some(consents) => kept.note_remedy(&pod.name, MemberFix::Consent(consents), text),
-                None => kept.note(text),
-            }
+            let fix = consents.map_or(MemberFix::Restore(restore), MemberFix::Consent);
+            kept.note_remedy(&pod.name, fix, text);
             return None;
         }
     };
