@@ -15,6 +15,9 @@ use crate::dice::Dice;
 use crate::options::Options;
 use crate::{Error, dump};
 
+/// With its prefix, a name then fits the limit of every engine.
+const DATABASE_NAME_BYTES_MAX: usize = 58;
+
 const CHANGES_PER_ROUND: usize = 4;
 const STATEMENTS_PER_SESSION: usize = 20;
 
@@ -32,12 +35,8 @@ fn generate(engine: EngineKind, seed: u64, histories: usize) -> Script {
     let mut queries = Vec::new();
     let dialects = Dialect::of_databases(engine);
     for (index, dialect) in dialects.into_iter().enumerate() {
-        let database = names::name(
-            dice,
-            dialect.database_alphabets(),
-            dialect.database_name_bytes_max(),
-            index,
-        );
+        let database =
+            names::name(dice, dialect.database_alphabets(), DATABASE_NAME_BYTES_MAX, index);
         first.push(dialect.create_database(&database));
         let is_recreated = index == dialects.len() - 1;
         if is_recreated {

@@ -49,11 +49,6 @@ impl Dialect {
         }
     }
 
-    pub(super) fn database_name_bytes_max(self) -> usize {
-        // The manual lists this limit: with a longer name, `taos` crashes when it imports a file.
-        if self == Tdengine { 40 } else { 58 }
-    }
-
     pub(super) fn table_name_bytes_max(self) -> usize {
         match self {
             IotdbTree | IotdbTable | KwdbRelational => 300,

@@ -10,8 +10,12 @@ out=$1.out err=$1.err result=$1.result
 login=(-h "$TAOS_FQDN" -P "$TAOS_SERVER_PORT" -u "$TSINFRA_USER" -p"$TSINFRA_PASSWORD")
 client=''
 
-trap '[ -z "$client" ] || kill -KILL "$client" 2> /dev/null; rm -f "$out" "$err" "$result"' EXIT
-trap 'exit 143' TERM INT HUP
+# The clients ignore SIGTERM. A subshell does not inherit traps, and must call this again.
+set_traps() {
+  trap '[ -z "$client" ] || kill -KILL "$client" 2> /dev/null; rm -rf "$out" "$err" "$result"' EXIT
+  trap 'exit 143' TERM INT HUP
+}
+set_traps
 
 # fail MESSAGE
 fail() {
@@ -42,12 +46,12 @@ run() {
   return $code
 }
 
-# sql STATEMENT [HINT] sets "rows" to the number of rows that the statement returned or wrote.
+# sql STATEMENT sets "rows" to the number of rows that the statement returned or wrote.
 sql() {
   local summary=$'\n''[A-Za-z]+ OK, ([0-9]+) row\(s\)[^'$'\n'']*$'
   # Without enableScience, taos prints small numbers as 0.
   TAOS_ENABLE_SCIENCE=1 run taos "${login[@]}" -s "$1"
-  [[ $(tail -n 3 "$out" | tr -d '\r') =~ $summary ]] || fail "taos failed: $(last_errors)${2-}"$'\n'"The statement was: ${1:0:300}"
+  [[ $(tail -n 3 "$out" | tr -d '\r') =~ $summary ]] || fail "taos failed: $(last_errors)"$'\n'"The statement was: ${1:0:300}"
   rows=${BASH_REMATCH[1]}
 }
 

@@ -20,6 +20,43 @@ load_dump() {
   [ "$rows" -ge "$expected" ] || fail "$(last_errors)"$'\n'"taosdump imported only $rows of $expected rows into database \`$target\`"
 }
 
+# split_rows FILE writes the rows of each child table to $result/N without their first field, and lists those fields in "children".
+split_rows() {
+  local line field='' first_field='^"([^"]|"")*",' LC_ALL=C
+  children=()
+  mkdir "$result" && tail -n +2 "$1" | LC_ALL=C sort -S 32M -T "$result" > "$result/sorted" || exit
+  while IFS= read -r line; do
+    if [[ -z $field || $line != "$field"* ]]; then
+      [[ $line =~ $first_field ]] || fail "$1 is damaged"
+      field=${BASH_REMATCH[0]}
+      exec 3> "$result/${#children[@]}"
+      children+=("${field:1:-2}")
+    fi
+    printf '%s\n' "${line:${#field}}" >&3 || exit
+  done < "$result/sorted"
+}
+
+# load_child_tables FILE COLUMNS inserts the rows of a supertable into its child tables, and sets "rows".
+load_child_tables() {
+  local children number name clauses='' total=0
+  split_rows "$1"
+  for number in "${!children[@]}"; do
+    name=${children[number]//\"\"/\"}
+    # taos would split the statement inside such a name.
+    if [[ $name = *[\`\\[:cntrl:]]* || $name = *'>>'* ]]; then
+      echo "taos cannot load child table $name into a database whose name exceeds 40 bytes. Use a shorter name with --as" >&2
+    else
+      clauses+=" \`$target\`.\`$name\` ($2) FILE '$result/$number'"
+    fi
+    # An argument can have 128 KiB, and a character four bytes.
+    if [ -n "$clauses" ] && ((${#clauses} > 16000 || number + 1 == ${#children[@]})); then
+      sql "INSERT INTO$clauses"
+      total=$((total + rows)) clauses=''
+    fi
+  done
+  rows=$total
+}
+
 # load_csv FILE.load KIND
 load_csv() {
   local fields file=${1%.load}.csv
@@ -30,15 +67,17 @@ load_csv() {
   [ "$(wc -l < "$file")" = $((expected + header)) ] || fail "$file does not contain the $expected rows of $table"
   if [ "$2" = tags ]; then
     sql "CREATE TABLE IF NOT EXISTS USING $table (${fields[2]}) FILE '$file'"
+    return
+  fi
+  # For a supertable, taos reads a pointer from the bytes after the 40th of the database's name (parseDataFromFileImpl), and crashes.
+  if [[ ${fields[2]} = 'tbname, '* ]] && [ "$(printf %s "$target" | wc -c)" -gt 40 ]; then
+    load_child_tables "$file" "${fields[2]#tbname, }"
   else
     # The header has truncated expressions. An open quote in it swallows the rows, and later releases reject the line.
     tail -n +2 "$file" > "$result" || exit
-    # For a supertable, parseDataFromFileImpl reads a pointer from the bytes after the 40th of the database's name.
-    [ "$(printf %s "$target" | wc -c)" -le 40 ] ||
-      local hint='. taos can crash if the name of the database exceeds 40 bytes: restore it under a shorter name with --as'
-    sql "INSERT INTO $table (${fields[2]}) FILE '$result'" "${hint-}"
-    [ "$rows" = "$expected" ] || fail "taos imported only $rows of $expected rows into $table"
+    sql "INSERT INTO $table (${fields[2]}) FILE '$result'"
   fi
+  [ "$rows" = "$expected" ] || fail "taos imported only $rows of $expected rows into $table"
 }
 
 mapfile -t contents < "$unit/contents" || fail "$unit is not a complete export"
@@ -48,8 +87,8 @@ status=0
 for kind in dump tags rows; do
   for name in "${contents[@]}"; do
     case $kind/$name in
-      dump/dump.rows) (load_dump) || status=1;;
-      tags/*.load | rows/*.load) (load_csv "$unit/$name" $kind) || status=1;;
+      dump/dump.rows) (set_traps; load_dump) || status=1;;
+      tags/*.load | rows/*.load) (set_traps; load_csv "$unit/$name" $kind) || status=1;;
     esac
   done
 done
