@@ -76,7 +76,14 @@ fn link_changes(address: &str, regions: &[i64]) -> [DatabaseChange; 2] {
 
 fn load(address: &str, region: i64, database: &str) -> [DatabaseChange; 3] {
     let files = format!("region {region} of {}", host(address));
-    let statement = load_statement(&format!("repair/{region}"), database);
+    let directory = format!("repair/{region}");
+    let statement = if is_tree_model(database) {
+        // The verification rejects files that disagree about the type of an altered series. These
+        // files are the cluster's own, so its queries already read them.
+        load_tree_statement(&directory, " verify=false")
+    } else {
+        load_tables_statement(&directory, database, "")
+    };
     let script = |name: &str, title: String, command: &str| {
         script_change(&format!("{name}/{region}"), title, address, &format!("{command} {region}"))
     };
@@ -95,10 +102,14 @@ fn load(address: &str, region: i64, database: &str) -> [DatabaseChange; 3] {
 /// Returns the statement that loads and deletes the files in a subdirectory of [`LOAD_DIR`].
 pub(super) fn load_statement(directory: &str, database: &str) -> Statement {
     if is_tree_model(database) {
-        Statement::long_running(format!("LOAD '{LOAD_DIR}/{directory}' onSuccess=delete"))
+        load_tree_statement(directory, "")
     } else {
         load_tables_statement(directory, database, "")
     }
+}
+
+fn load_tree_statement(directory: &str, more_options: &str) -> Statement {
+    Statement::long_running(format!("LOAD '{LOAD_DIR}/{directory}' onSuccess=delete{more_options}"))
 }
 
 /// Returns the table-model form of [`load_statement`]. Each of `more_options` follows a comma.
