@@ -320,6 +320,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::backup::request::DataRequest;
     use crate::live::client::scripted::{ScriptedResponse, server};
 
     #[test]
@@ -359,6 +360,19 @@ mod tests {
         };
         let view = tokio::task::LocalSet::new().run_until(run).await.expect("pods were listed");
         format!("{view:?}")
+    }
+
+    /// An API server that has just started denies requests.
+    #[tokio::test]
+    async fn read_of_a_backup_is_repeated_after_an_api_error() {
+        let denied = ScriptedResponse::Respond(403, json!({ "code": 403 }));
+        let no_pods = ScriptedResponse::Respond(200, json!({ "metadata": {}, "items": [] }));
+        let run = async {
+            let (api, _) = server(vec![denied, no_pods]).await;
+            execute::data::access(&api, &DataRequest::Definitions(&scope(None), None)).await
+        };
+        let error = tokio::task::LocalSet::new().run_until(run).await.err().expect("no member");
+        assert_eq!(error.to_string(), "the member is not ready");
     }
 
     /// A dead pooled connection is replaced. The fake server rejects the new port-forward, so the

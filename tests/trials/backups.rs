@@ -3,6 +3,7 @@
 
 mod gaps;
 mod rejections;
+mod running;
 mod slices;
 
 use std::cell::Cell;

@@ -226,7 +226,7 @@ impl Definitions {
         let mut items = self.omitted.clone();
         items.retain(|item| !engine.omissions().contains(&item.as_str()));
         if let Some(name) = database {
-            items.retain(|item| item.contains(name));
+            items.retain(|item| has_word(item, name));
             return items;
         }
         for user in &self.global {
@@ -246,4 +246,14 @@ impl Definitions {
     pub fn database(&self, name: &str) -> Option<&DatabaseDefinition> {
         self.databases.iter().find(|database| database.name == name)
     }
+}
+
+/// True if `text` contains `name`, other than as a part of a longer name. Manifests store their
+/// omissions only as text.
+fn has_word(text: &str, name: &str) -> bool {
+    let continues_name = |character: char| character.is_alphanumeric() || character == '_';
+    text.match_indices(name).any(|(start, _)| {
+        !text[..start].ends_with(continues_name)
+            && !text[start + name.len()..].starts_with(continues_name)
+    })
 }

@@ -81,6 +81,8 @@ pub enum OutageCause {
     Uninitialized,
     /// The database rejected all credentials that tsinfra knows.
     LoginRejected,
+    /// The database responded, but its response is malformed or too large.
+    UnusableResponse,
 }
 
 /// Why a database could not be read. It is serialized as its message.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use db_engine::engine::{MalformedOutput, Outage};
+use db_engine::engine::{MalformedOutput, Outage, OutageCause};
 use db_engine::statement::{MalformedResponse, format_code};
 
 use super::secret::SecretReadError;
@@ -91,6 +91,17 @@ pub(crate) enum QueryError {
 impl QueryError {
     pub(super) fn member(cause: impl ToString) -> Self {
         Self::Member(cause.to_string().into())
+    }
+
+    pub(super) fn of_statement(text: &str, error: &ConnectionError) -> Self {
+        let mut outage = Outage::from(format!("`{text}`: {error}"));
+        // Any other status can come from a proxy.
+        if let ConnectionError::ResponseTooLarge
+        | ConnectionError::MalformedResponse(MalformedResponse { http: 200, .. }) = error
+        {
+            outage.causes.insert(OutageCause::UnusableResponse);
+        }
+        Self::Member(outage)
     }
 
     pub(super) fn all_members(cause: impl ToString) -> Self {

@@ -151,7 +151,7 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         let shows_response = log_text == statement.text && !lists_settings;
         let logged = LoggedStatement { text: log_text, shows_response };
         let answer = self.connections.exchange(request, statement.mode, self.login, logged).await;
-        answer.map_err(|error| QueryError::member(format!("`{log_text}`: {error}")))
+        answer.map_err(|error| QueryError::of_statement(log_text, &error))
     }
 
     /// Runs read-only statements. Stops at the first that fails because the cluster is not

@@ -100,3 +100,25 @@ fn directory_outside_the_staging_directory_is_rejected() {
         assert!(error.contains("invalid snapshot ID or directory"), "{error}");
     }
 }
+
+/// The files are from a real IoTDB and a real KWDB.
+#[test]
+fn manifests_of_format_3_open_whole() {
+    for (text, values) in [
+        (include_str!("../../released/backup/manifest-3.0-iotdb.json"), 3),
+        (include_str!("../../released/backup/manifest-3.0-kaiwudb.json"), 10),
+    ] {
+        let manifest = reopen(&serde_json::from_str(text).expect("format 3.0 is readable"));
+        let manifest = manifest.expect("a valid manifest");
+        assert_eq!(json!(manifest), serde_json::from_str::<Value>(text).expect("JSON"));
+        assert_eq!(manifest.counts().0, values);
+    }
+}
+
+#[test]
+fn restore_of_one_database_lists_only_its_omissions() {
+    let mut definitions = stored().definitions;
+    definitions.omitted = ["the view root.m.v", "the view root.meters.v"].map(str::to_owned).into();
+    let engine = db_engine::drivers::driver(db_engine::cluster::EngineKind::Iotdb).info().backups;
+    assert_eq!(definitions.not_restorable(engine.unwrap(), Some("root.m")), ["the view root.m.v"]);
+}

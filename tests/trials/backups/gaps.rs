@@ -1,5 +1,6 @@
 //! Backups and restores in which one object fails.
 
+use std::borrow::Cow;
 use std::error::Error;
 
 use db_engine::backup::TableShape;
@@ -13,16 +14,32 @@ use super::slices::{ENGINES, RESTORE, back_up, loaded};
 use super::*;
 
 /// A sandbox whose first database has the unreadable table `broken` among others.
-struct WithBrokenTable(Sandbox);
+struct WithBrokenTable(Sandbox, Failing);
+
+#[derive(Clone, Copy)]
+enum Failing {
+    Query,
+    Export,
+}
 
 #[async_trait::async_trait(?Send)]
 impl World for WithBrokenTable {
     tsinfra::delegate_world!(me => me.0; target, observe, preview, perform, save_inventory, delete_inventory, compare_and_swap, timestamp, wait_for_change, elapsed);
 
     async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, Box<dyn Error>> {
-        if let DataRequest::TimeBounds(_, database) | DataRequest::Fingerprint(_, database, ..) =
-            request
-            && database.tables.iter().any(|table| table.name == "broken")
+        let database = match (self.1, request) {
+            (
+                Failing::Query,
+                DataRequest::TimeBounds(_, database) | DataRequest::Fingerprint(_, database, ..),
+            ) => Some(Cow::Borrowed(*database)),
+            (
+                Failing::Export,
+                DataRequest::Operate(.., DataOperation::ExportSlice(database, _)),
+            ) => Some(database.readable()),
+            _ => None,
+        };
+        if database
+            .is_some_and(|database| database.tables.iter().any(|table| table.name == "broken"))
         {
             return Ok(DataResponse::Unprocessed("a page is corrupt".to_owned()));
         }
@@ -63,7 +80,10 @@ impl World for WithFailingImport {
 #[test]
 fn backup_omits_only_the_unreadable_table() {
     for stack in [read(""), slices::read(ENGINES[0], ""), slices::read(ENGINES[1], "")] {
-        let world = WithBrokenTable(Sandbox::from_snapshot(back_up(&loaded(&stack), &stack)));
+        let world = WithBrokenTable(
+            Sandbox::from_snapshot(back_up(&loaded(&stack), &stack)),
+            Failing::Query,
+        );
         let request = BackupRequest::Create(vec!["nightly".to_owned()]);
         let backup = Operation::Backup { command: "backup STACK".to_owned(), request };
         let (_, problems) = reconcile(&world, &stack, backup, &[]);
@@ -75,6 +95,23 @@ fn backup_omits_only_the_unreadable_table() {
         let [complete, incomplete] = &listed(&world.0.snapshot())[..] else { panic!("{text}") };
         assert!(incomplete.has(BackupFlag::Incomplete) && incomplete.values == complete.values);
     }
+}
+
+#[test]
+fn failed_export_omits_only_its_table() {
+    let stack = slices::read(ENGINES[0], "");
+    let source = loaded(&stack);
+    let world = WithBrokenTable(Sandbox::from_snapshot(source.clone()), Failing::Export);
+    let request = BackupRequest::Create(vec!["nightly".to_owned()]);
+    let backup = Operation::Backup { command: "backup STACK".to_owned(), request };
+    let text = reconcile(&world, &stack, backup, &[]).1.concat();
+    assert!(
+        text.contains("corrupt") && text.split("; ").all(|item| item.contains("broken in ")),
+        "{text}"
+    );
+    let incomplete = &listed(&world.0.snapshot())[0];
+    assert!(incomplete.has(BackupFlag::Incomplete));
+    assert_eq!(incomplete.values, listed(&back_up(&source, &stack))[0].values);
 }
 
 fn restore_with_a_rejected_part(source: &SimCluster) -> WithFailingImport {

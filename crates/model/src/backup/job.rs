@@ -44,7 +44,9 @@ pub fn key(namespace: &str, subject: &str) -> ObjectKey {
 pub fn busy_members<'a>(observed: &'a Observed, cluster: &str) -> Vec<&'a ObjectKey> {
     let has_job = |member: &&ObjectKey| {
         let job = key(member.namespace.as_deref().unwrap_or_default(), &member.name);
-        observed.pods_of(&job).any(|(_, pod)| pod.pod_state().serves())
+        observed
+            .pods_of(&job)
+            .any(|(_, pod)| pod.as_pod().started_at().is_some() && !pod.is_terminating())
     };
     let keys = observed.objects.of_cluster(cluster).map(|(key, _)| key);
     keys.filter(|key| key.kind == Kind::Pod).filter(has_job).collect()

@@ -10,7 +10,7 @@ use db_engine::backup::{
 };
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
-use db_engine::engine::{CommandOutput, MalformedOutput, Request};
+use db_engine::engine::{CommandOutput, MalformedOutput, OutageCause, Request};
 use db_engine::statement::{Answer, Mode, Statement};
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep, timeout};
@@ -104,11 +104,17 @@ pub(crate) async fn access(
     api: &ApiClient,
     request: &DataRequest<'_>,
 ) -> Result<DataResponse, DataAccessError> {
-    let (mut budget, has_sent) = (OutageBudget::default(), Cell::new(false));
+    let mut budget = OutageBudget::default();
+    let has_sent = Cell::new(false);
     loop {
         let started = Instant::now();
         let error = match serve(api, request, &has_sent).await {
             Err(DataAccessError::Database(why)) => return Ok(DataResponse::Unprocessed(why)),
+            Err(DataAccessError::Query(QueryError::Member(why)))
+                if why.causes.contains(&OutageCause::UnusableResponse) && !has_sent.get() =>
+            {
+                return Ok(DataResponse::Unprocessed(why.message));
+            }
             Err(error) if error.is_connection_failure() => error,
             result => return result,
         };
@@ -324,7 +330,8 @@ async fn operate(
     let (mut session, mut printed) = (None, Vec::new());
     let mut pending =
         VecDeque::from(operation.instructions(engine, member.id, &password::generate()?));
-    let (total, mut failures) = (pending.len(), Vec::new());
+    let total = pending.len();
+    let mut failures = Vec::new();
     while let Some(instruction) = pending.pop_front() {
         let failure = match &instruction {
             Instruction::NextObject => continue,
@@ -374,7 +381,9 @@ async fn operate(
         return Ok(DataResponse::Operate(printed));
     }
     let hidden = failures.split_off(failures.len().min(FAILURES_SHOWN)).len();
-    failures.extend((hidden > 0).then(|| format!("and {hidden} more")));
+    if hidden > 0 {
+        failures.push(format!("and {hidden} more"));
+    }
     Ok(DataResponse::Unprocessed(failures.join("; ")))
 }
 

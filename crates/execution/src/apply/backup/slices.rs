@@ -74,7 +74,7 @@ pub(super) async fn upload(
     let timeless = Vec::from_iter(timeless);
     let (started, total) = (run.context.world.elapsed(), timeless.len() + timed.len());
     let mut done = 0;
-    let mut failure = None;
+    let mut reported = BTreeSet::new();
     // The child tables come first. They then include each table that has rows in a reused window.
     for round in [&timeless, &timed].into_iter().flat_map(|all| all.chunks(members.len().max(1))) {
         let exports = round.iter().zip(run.workers.iter().zip(&members));
@@ -91,7 +91,6 @@ pub(super) async fn upload(
                     let description = format!("{}: {why}", describe_range(database, range));
                     let omitted =
                         vec![OmittedRows { database: database.name.clone(), description }];
-                    failure = Some(why);
                     Exported { slice: None, parts: Vec::new(), omitted }
                 }
                 Err(RowError::Fatal(outcome)) => return Err(outcome),
@@ -101,7 +100,9 @@ pub(super) async fn upload(
                 // A restore must not expect these rows.
                 backup.before.remove(&database.name);
             }
-            definitions.omitted_rows.extend(omitted);
+            // A table can fail in the same way in every window.
+            let is_new = |rows: &OmittedRows| reported.insert(rows.description.clone());
+            definitions.omitted_rows.extend(omitted.into_iter().filter(is_new));
             backup.slices.extend(slice.as_ref().map(|slice| slice.number));
             slices.extend(slice.map(|slice| slice.files));
             let horizon = ranges::safe_horizon(database, summary.time).unwrap_or(i64::MIN);
@@ -118,7 +119,7 @@ pub(super) async fn upload(
         done += round.len();
     }
     // A backup without any rows would only hide the earlier ones.
-    match failure {
+    match reported.pop_first() {
         Some(why) if slices.is_empty() => Err(failed(why)),
         _ => Ok(()),
     }
@@ -135,6 +136,15 @@ struct Exported {
     slice: Option<StoredSlice>,
     parts: Vec<RangeFingerprint>,
     omitted: Vec<OmittedRows>,
+}
+
+struct StagedSlice {
+    slice: Slice,
+    /// The repository's slice with the same rows.
+    stored: Option<StoredSlice>,
+    before: Vec<Fingerprint>,
+    /// `None` if nothing was exported.
+    after: Option<Vec<Fingerprint>>,
 }
 
 struct SliceUploader<'a> {
@@ -156,32 +166,16 @@ impl SliceUploader<'_> {
             TimeRange::TIMELESS => vec![range],
             _ => windows::parts(database, range, summary.time),
         };
-        let content = |rows: &[Fingerprint]| match rows {
-            [whole] => SliceContent::new(&database.name, range, &summary.version, whole),
-            _ => None,
-        };
         // A table can be unreadable in only this window.
         let database = &mut database.clone();
         let mut omitted = Vec::new();
-        let read = async |database: &DatabaseDefinition| self.read(database, &parts).await;
-        let before = unreadable::read_others(database, &mut omitted, read).await?;
-        let tables = before.iter().flat_map(|rows| rows.keys().cloned()).collect();
-        let mut stored = content(&before).and_then(|content| self.store.find(&content)).cloned();
-        let slice = Slice { range, tables, is_reused: stored.is_some() };
-        let mut after = None;
-        if stored.is_none() && !slice.tables.is_empty() {
-            let export = DataOperation::ExportSlice(database, &slice);
-            let request = DataRequest::Operate(&run.action.database, member, export);
-            let response = databases::request(run, request).await?;
-            let after = after.insert(self.read(database, &parts).await?);
-            let is_short = matches!(&response, DataResponse::Operate(lines) if lines.iter().any(|line| line == Slice::SHORT));
-            // Only rows that expire or are deleted during the export explain a shortfall.
-            if is_short && *after == before {
-                return Err(RowError::Unprocessed(format!(
-                    "the export of {} on {} lacks rows. Check the member's log and its free space",
-                    database.name, member.pod.name
-                )));
-            }
+        let stage = async |database: &DatabaseDefinition| {
+            self.stage(DatabaseWindow { database, range }, &parts, member).await
+        };
+        let StagedSlice { slice, mut stored, before, after } =
+            unreadable::read_others(database, &mut omitted, stage).await?;
+        if let Some(after) = &after {
+            let content = |rows| self.content(DatabaseWindow { database, range }, rows);
             let stable = content(after).filter(|after| content(&before).as_ref() == Some(after));
             let number = self.next_number.replace(self.next_number.get().saturating_add(1));
             let tags = slices::tags(summary, number, stable.as_ref());
@@ -197,6 +191,43 @@ impl SliceUploader<'_> {
             stable: StableFingerprint::between(before, after),
         });
         Ok(Exported { slice: stored, parts: parts.collect(), omitted })
+    }
+
+    /// Exports a window to the member's staging directory, unless the repository has its rows.
+    async fn stage(
+        &self,
+        window: DatabaseWindow<'_>,
+        parts: &[TimeRange],
+        member: &MemberHandle,
+    ) -> Result<StagedSlice, RowError> {
+        let DatabaseWindow { database, range } = window;
+        let before = self.read(database, parts).await?;
+        let tables = before.iter().flat_map(|rows| rows.keys().cloned()).collect();
+        let stored =
+            self.content(window, &before).and_then(|content| self.store.find(&content)).cloned();
+        let slice = Slice { range, tables, is_reused: stored.is_some() };
+        if stored.is_some() || slice.tables.is_empty() {
+            return Ok(StagedSlice { slice, stored, before, after: None });
+        }
+        let export = DataOperation::ExportSlice(database, &slice);
+        let request = DataRequest::Operate(&self.run.action.database, member, export);
+        let DataResponse::Operate(lines) = databases::request(self.run, request).await? else {
+            return Err(out_of_order().into());
+        };
+        let after = self.read(database, parts).await?;
+        // Only rows that expire or are deleted during the export explain a shortfall.
+        if lines.iter().any(|line| line == Slice::SHORT) && after == before {
+            return Err(RowError::Unprocessed(format!(
+                "the export of {} on {} lacks rows. Check the member's log and its free space",
+                database.name, member.pod.name
+            )));
+        }
+        Ok(StagedSlice { slice, stored, before, after: Some(after) })
+    }
+
+    fn content(&self, window: DatabaseWindow<'_>, parts: &[Fingerprint]) -> Option<SliceContent> {
+        let [whole] = parts else { return None };
+        SliceContent::new(&window.database.name, window.range, &self.summary.version, whole)
     }
 
     async fn read(

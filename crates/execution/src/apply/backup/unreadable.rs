@@ -1,5 +1,5 @@
-//! Finds the tables or series that make a query of their database fail, so that a backup can
-//! continue without them.
+//! Finds the tables or series that make a query or an export of their database fail, so that a
+//! backup can continue without them.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,6 @@ use db_engine::backup::{DatabaseDefinition, OmittedRows};
 
 use super::databases::RowError;
 use super::task_run::failed;
-use crate::apply::outcome::StepOutcome;
 
 /// With more unreadable objects, the cause is the database's health. Each costs several queries.
 const UNREADABLE_MAX: usize = 100;
@@ -27,10 +26,10 @@ pub(super) async fn read_others<T>(
     database: &mut DatabaseDefinition,
     omitted: &mut Vec<OmittedRows>,
     read: impl AsyncFn(&DatabaseDefinition) -> Result<T, RowError>,
-) -> Result<T, StepOutcome> {
+) -> Result<T, RowError> {
     match read(database).await {
         Err(RowError::Unprocessed(_)) => {}
-        result => return Ok(result?),
+        result => return result,
     }
     let mut sample = database.clone();
     let objects = Vec::from_iter(database.readable().objects().into_iter().cloned());
@@ -42,16 +41,16 @@ pub(super) async fn read_others<T>(
         let why = match read(&sample).await {
             Ok(_) => continue,
             Err(RowError::Unprocessed(why)) => why,
-            Err(RowError::Fatal(outcome)) => return Err(outcome),
+            Err(fatal) => return Err(fatal),
         };
         match group {
             [object] if found < UNREADABLE_MAX => {
                 omitted.push(omit(database, object, &why));
                 found += 1;
             }
-            [] | [_] => return Err(failed(why)),
+            [] | [_] => return Err(RowError::Fatal(failed(why))),
             _ => suspects.extend(group.chunks(group.len().div_ceil(2)).rev()),
         }
     }
-    Ok(read(database).await?)
+    read(database).await
 }

@@ -44,8 +44,8 @@ pub fn before_restore(
     let spec = members::spec(input.stack, cluster.declared);
     let topology = database::expected_topology(input, &plan.changes, cluster, &seeds);
     let Some((topology, pool)) = topology.zip(cluster.seed_pool()) else { return after };
-    let changes =
-        database::pending_changes(cluster, &spec, &seeds, &topology).value.unwrap_or_default();
+    let checked = database::pending_changes(cluster, &spec, &seeds, &topology);
+    let Some(changes) = plan.findings.merge_checked(checked) else { return after };
     let (voters, others): (Vec<_>, Vec<_>) = changes
         .into_iter()
         .partition(|change| matches!(change.condition, DatabaseCondition::Voter { .. }));
