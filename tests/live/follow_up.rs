@@ -29,3 +29,32 @@ fn plan_that_removes_tls_includes_the_deletion_of_the_secret() {
     let deletes = |impact: &Value| impact["effects"].to_string().contains("deletes_object");
     assert!(!deletes(own) && deletes(&estimate["total"]), "{own} {estimate}");
 }
+
+#[test]
+#[ignore = ".ci/run plane"]
+fn expansion_of_a_retained_tier_forecasts_no_restart() {
+    let stage = KubernetesEnv::enter("forecast");
+    let class = json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": { "name": "forecast" },
+        "provisioner": "csi.bed.tsinfra.dev",
+        "reclaimPolicy": "Delete",
+        "volumeBindingMode": "WaitForFirstConsumer",
+        "allowVolumeExpansion": true,
+    });
+    stage.create("/apis/storage.k8s.io/v1/storageclasses", &class);
+    let stack = CLOUD
+        .replace("NAME", "forecast")
+        .replace("provisioner = \"csi.bed.tsinfra.dev\"", "class = \"forecast\"")
+        .replace("\"delete\"", "\"retain\"");
+    stage.write("stack.toml", &stack);
+    let applied = stage.tsinfra(&["apply", "--auto-approve"]);
+    assert_eq!(applied.code, Some(0), "{}", applied.text);
+    stage.write("stack.toml", &stack.replace("20Gi", "30Gi"));
+    let plan = stage.tsinfra(&["plan"]).unwrapped();
+    assert!(
+        plan.contains("30Gi") && plan.contains("no restarts") && !plan.contains("Restarts:"),
+        "{plan}"
+    );
+}

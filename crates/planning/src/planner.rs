@@ -24,6 +24,7 @@ use tsinfra_model::world::DryRunRequest;
 
 use crate::desired::{Desired, interference_warnings};
 use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::database::has_cluster_id_mismatch;
 use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::facts::objects::{differences, parts};
@@ -270,6 +271,12 @@ fn select(
         if let Some(partial) = &mut plan.selection {
             partial.refusals_left_out += unrelated.len();
         }
+        // The plan leaves out the refusal of such a cluster, so the apply must not query it either.
+        let selected = scope.clusters(input);
+        plan.databases.retain(|database| {
+            !has_cluster_id_mismatch(input, &database.cluster)
+                || selected.iter().any(|cluster| cluster.name == database.cluster)
+        });
         regions::partial::restrict_impacts(input, &mut plan, &moves);
         let is_selected =
             |key: &ObjectKey| plan.changes.contains_key(key) || selection.selects(key, parts);

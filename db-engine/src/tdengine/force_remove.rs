@@ -35,8 +35,15 @@ pub fn force_remove_statement(
             "recover the other member first, then plan again",
         ));
     }
-    check_enough_remain(topology, address, member).map_err(with_add_member_fix)?;
-    let keyword = if topology.sole_replicas.contains_key(address) { "UNSAFE" } else { "FORCE" };
+    let is_data_loss = topology.sole_replicas.contains_key(address);
+    if let Err(mut refusal) = check_enough_remain(topology, address, member) {
+        // The user may prefer to recover the volume, so report the loss before any nodes are added.
+        if is_data_loss {
+            refusal.reason += ". The member also has the only replica of a vgroup, so its removal causes data loss";
+        }
+        return Err(with_add_member_fix(refusal));
+    }
+    let keyword = if is_data_loss { "UNSAFE" } else { "FORCE" };
     Ok(Statement::long_running(format!("DROP DNODE {} {keyword}", member.id)))
 }
 

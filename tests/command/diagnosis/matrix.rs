@@ -266,9 +266,9 @@ const IOTDB_CASES: &[Case] = &[
 const TDENGINE_CASES: &[Case] = &[
     Case {
         subject: Subject::Member,
-        condition: "Joining",
-        codes: [0, 2, 4, 0, 2],
-        evidence: "not listed",
+        condition: "Joining { is_overdue: true",
+        codes: [2, 2, 4, 0, 2],
+        evidence: "has not joined the database",
         arrange: |plant| {
             // A pod registers at once in the sandbox, so undo the registration.
             plant.send(3600, MEMBER, "DROP DNODE <MEMBER>");

@@ -1,5 +1,8 @@
 //! Tests that the printed advice ends a bad condition, and that nothing else is treated as one.
 
+use tsinfra::diagnosis::pod_state::PodState;
+use tsinfra::k8s::views::PodView;
+
 use super::*;
 
 const STATUS: &str = "status --detailed-exitcode";
@@ -159,4 +162,21 @@ fn deleted_local_volume_is_recreated_under_its_running_member() {
     plant.expect("apply --auto-approve", 0);
     plant.change(15, |_| ());
     plant.expect(STATUS, 0);
+}
+
+#[test]
+fn crashing_sidecar_is_no_crash_of_the_database() {
+    let state = |crashing: &str| {
+        let status = |name: &str| {
+            let restarts = if name == crashing { 2 } else { 0 };
+            json!({ "name": name, "restartCount": restarts, "lastState": { "terminated": { "exitCode": 1 } } })
+        };
+        let pod = json!({
+            "spec": { "nodeName": "worker-1", "containers": [{ "name": "datanode" }, { "name": "agent" }] },
+            "status": { "containerStatuses": [status("agent"), status("datanode")] },
+        });
+        PodState::new(PodView(&pod))
+    };
+    assert_eq!(state("agent"), PodState::SidecarRestarting);
+    assert_eq!(state("datanode"), PodState::CrashLooping { is_backing_off: false });
 }

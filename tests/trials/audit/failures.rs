@@ -10,6 +10,7 @@ use tsinfra::names;
 use tsinfra::sandbox::{DatabaseFault, SimCluster};
 
 use super::dice::Dice;
+use super::impact::is_ready;
 use super::stacks::NAMESPACE;
 
 /// Longer than any command.
@@ -120,5 +121,16 @@ pub(super) fn leaves_one_vnode(world: &SimCluster, wiped: &[String]) -> bool {
         let (lost, kept): (Vec<_>, Vec<_>) =
             group.replicas.values().partition(|replica| wiped.contains(&replica.pod));
         !lost.is_empty() && kept.iter().any(|replica| !replica.is_complete)
+    })
+}
+
+/// True if two wiped KaiwuDB members held a majority of a range. The census has no single ranges.
+pub(super) fn loses_a_range(world: &SimCluster, wiped: &[String]) -> bool {
+    let databases =
+        world.databases.values().filter(|database| matches!(database, Simulated::Kaiwudb(_)));
+    databases.flat_map(|database| database.census().groups.into_values()).any(|group| {
+        let pods = group.replicas.values().map(|replica| &replica.pod);
+        let down = Vec::from_iter(pods.filter(|pod| !is_ready(world, pod)));
+        !group.accepts_writes && down.iter().filter(|pod| wiped.contains(pod)).count() >= 2
     })
 }

@@ -77,7 +77,11 @@ fn rounds(dice: &mut Dice, site: &mut Site) -> Audit {
         site.pass(400);
     }
     site.audit_tolerance()?;
-    if has_lost_data || failures::leaves_one_vnode(&site.sandbox.snapshot(), &wiped) {
+    let world = site.sandbox.snapshot();
+    if has_lost_data
+        || failures::leaves_one_vnode(&world, &wiped)
+        || failures::loses_a_range(&world, &wiped)
+    {
         return Ok(());
     }
     Engineer { site, versions }.recover()

@@ -52,7 +52,7 @@ impl Engineer<'_> {
             });
             let retained = advice::retained_volumes(&survey);
             let fixes = if let Some(volume) = retained.first() {
-                volume.fixes().to_vec()
+                volume.fixes()
             } else if let Some(next) = next {
                 last = format!("{} {}", next.why, next.command);
                 self.site.log.push(format!("Next: {last}"));

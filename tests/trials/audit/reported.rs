@@ -357,3 +357,27 @@ fn new_config_nodes_need_a_database_that_responds() {
     let run = site.attempt(Command::Target("cluster.east.pool.data".to_owned()), &[]);
     assert!(run.refusals.iter().any(|refusal| refusal.rule == Rule::Founder), "{:?}", run.refusals);
 }
+
+#[test]
+fn different_database_does_not_fail_an_apply_that_excludes_it() {
+    let mut document = plain("iotdb", &["east", "west"]);
+    document["cluster"]["west"]["pool"]["config"] = pool("control", 1, "kept");
+    let mut site = Site::loaded(document);
+    site.lose_claim("west-config-0");
+    site.lose_claim("west-data-0");
+    site.document["cluster"]["east"]["pool"]["data"]["nodes"] = json!(4);
+    let refusals = site.attempt(Command::Apply, &[]).refusals;
+    assert!(refusals.iter().any(|refusal| refusal.rule == Rule::Identity), "{refusals:?}");
+    site.succeed(Command::Exclude("cluster.west".to_owned()));
+}
+
+#[test]
+fn advice_reports_data_loss_before_it_asks_for_more_nodes() {
+    let mut document = plain("tdengine", &["east"]);
+    document["cluster"]["east"]["pool"]["data"] = pool("mixed", 3, "temporary");
+    document["cluster"]["east"]["database"]["old"] = json!({ "replica": 1, "vgroups": 3 });
+    let site = Site::loaded(document);
+    site.lose_claim("east-data-2");
+    let why = site.checkup().next.unwrap().why;
+    assert!(why.find("data loss").unwrap() < why.find("increase `nodes`").unwrap(), "{why}");
+}

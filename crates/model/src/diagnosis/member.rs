@@ -52,7 +52,9 @@ pub enum MemberCondition<'a> {
         status: &'a str,
     },
     /// The pod is ready, but the database does not list the member yet.
-    Joining,
+    Joining {
+        is_overdue: bool,
+    },
     /// The pod is ready, but the database no longer lists the member.
     Removed,
     /// The pod is ready, but the database did not respond.
@@ -122,7 +124,7 @@ impl MemberCondition<'_> {
             Self::Unknown => MemberAvailability::Unconfirmed,
             Self::Leaving { is_blocked: true, .. }
             | Self::Unreachable { .. }
-            | Self::Joining
+            | Self::Joining { .. }
             | Self::Removed
             | Self::Starting { .. }
             | Self::Failing { .. }
@@ -234,19 +236,25 @@ impl<'a> Member<'a> {
             | PodState::Restarting
             | PodState::ImageUnavailable
             | PodState::ContainerBlocked => {
-                let since = unix_time(&pod.condition("Ready")?["lastTransitionTime"])?;
-                let waited = self.observed.time - since;
+                let waited = self.seconds_since_readiness_change()?;
                 (waited > START_SECONDS)
                     .then(|| format!("{name} has not been ready for {} minutes", waited / 60))
             }
         }
     }
 
+    fn seconds_since_readiness_change(&self) -> Option<i64> {
+        let since = unix_time(&self.pod?.condition("Ready")?["lastTransitionTime"])?;
+        Some(self.observed.time - since)
+    }
+
     fn problem_in_database(&self, topology: &'a Topology) -> Option<MemberCondition<'a>> {
         let Some((address, entry)) = self.listed else {
             return Some(match self.claim_with_member_id() {
                 Some(_) => MemberCondition::Removed,
-                None => MemberCondition::Joining,
+                None => MemberCondition::Joining {
+                    is_overdue: self.seconds_since_readiness_change() > Some(START_SECONDS),
+                },
             });
         };
         let status = entry.status.as_str();

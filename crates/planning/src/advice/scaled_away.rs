@@ -1,7 +1,7 @@
 //! Advises on a database that cannot start fully because the stack omits members that it still
 //! expects.
 
-use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
+use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, LABEL_POOL, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::fix::{StackChange, Subcommand};
@@ -9,9 +9,9 @@ use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::remedy::MemberFix;
 
 use super::Advice;
+use crate::desired::deferred::was_scaled_externally;
 use crate::health::cluster::{is_stopped, outage};
 use crate::model::cluster::ClusterModel;
-use crate::model::pool::PoolModel;
 use crate::survey::StackSurvey;
 
 /// A pool can shrink only through a running database, so its members must first start again.
@@ -19,25 +19,39 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
     let model = survey.model();
     for cluster in model.clusters.iter().filter(|cluster| !is_stopped(survey, cluster.name)) {
         let Some(problem) = symptom(survey, cluster) else { continue };
-        // A new StatefulSet starts all members that have PVCs.
-        for pool in cluster.pools.iter().filter(|pool| pool.live.is_some()) {
-            let Some(last) = last_stopped_member(survey, pool) else { continue };
-            let change = StackChange::SetNodes { pool: pool.address.clone(), nodes: last + 1 };
-            let why = format!(
-                "{problem}. {} was stopped outside tsinfra, and the database may still need it. \
-                 You can remove members only while the database runs. {}",
-                names::pod(&pool.stateful_set, last).name,
-                first_edit(&change)
-            );
-            return Some(Advice::in_steps(
-                &survey.stack,
-                invocation,
-                why,
-                vec![change.into(), Subcommand::Apply.into()],
-            ));
-        }
+        let Some(OmittedMember { pod, change }) = omitted_member(survey, cluster) else { continue };
+        let why = format!(
+            "{problem}. {pod} was stopped outside tsinfra, and the database may still need it. You \
+             can remove members only while the database runs. {}",
+            first_edit(&change)
+        );
+        let fixes = vec![change.into(), Subcommand::Apply.into()];
+        return Some(Advice::in_steps(&survey.stack, invocation, why, fixes));
     }
     None
+}
+
+struct OmittedMember {
+    pod: String,
+    /// The edit that declares the member again.
+    change: StackChange,
+}
+
+/// Skips the pools without a StatefulSet, because a new one starts all members that have PVCs.
+fn omitted_member(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<OmittedMember> {
+    survey.observed.sets_of(cluster.name).find_map(|(set, live)| {
+        let last = last_stopped_member(survey, set)?;
+        let change = match cluster.pools.iter().find(|pool| pool.stateful_set == *set) {
+            Some(pool) if last >= pool.replicas() => {
+                StackChange::SetNodes { pool: pool.address.clone(), nodes: last + 1 }
+            }
+            None if was_scaled_externally(live) => StackChange::RestorePool(
+                survey.stack.pool_address(cluster.name, live.label(LABEL_POOL)?),
+            ),
+            _ => return None,
+        };
+        Some(OmittedMember { pod: names::pod(set, last).name, change })
+    })
 }
 
 /// Advises on a member that the stack omits, and that `plan` cannot remove while it is down.
@@ -74,15 +88,15 @@ fn symptom(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<String> {
     topology.voters.keys().any(is_omitted).then(|| format!("{} is not ready", waiting.key.name))
 }
 
-/// Returns the highest ordinal beyond the declared size that has a member's data, but no pod.
-fn last_stopped_member(survey: &StackSurvey, pool: &PoolModel<'_>) -> Option<u32> {
+/// Returns the highest ordinal that has a member's data, if that member has no pod.
+fn last_stopped_member(survey: &StackSurvey, set: &ObjectKey) -> Option<u32> {
     let observed = &survey.observed;
     let state = observed.inventory.as_ref()?;
-    let with_data = observed.claims_of(&pool.stateful_set).filter(|(key, claim)| {
+    let with_data = observed.claims_of(set).filter(|(key, claim)| {
         claim.annotation(ANNOTATION_MEMBER).is_some()
             && state.items.get(*key).is_some_and(|item| item.is_expected())
     });
     let last = with_data.filter_map(|(key, _)| names::ordinal(key)).max()?;
-    let has_pod = observed.objects.contains_key(&names::pod(&pool.stateful_set, last));
-    (last >= pool.replicas() && !has_pod).then_some(last)
+    let has_pod = observed.objects.contains_key(&names::pod(set, last));
+    (!has_pod).then_some(last)
 }

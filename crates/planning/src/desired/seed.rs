@@ -7,6 +7,7 @@ use db_engine::engine::{Topology, host};
 use serde_json::{Value, json};
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::k8s::views::{StatefulSetView, main_env_mut};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, Pool, Stack};
@@ -36,7 +37,11 @@ pub fn has_variable(set: &Value, variable: &str) -> bool {
 
 /// Returns the seed address, without the port, from `variable` in a StatefulSet's pod template.
 pub fn seed_address<'a>(set: &'a Value, variable: &str) -> Option<&'a str> {
-    let endpoint = StatefulSetView(set).template().main_container()?.variable(variable)?.value()?;
+    seed_of_pod(StatefulSetView(set).template(), variable)
+}
+
+pub fn seed_of_pod<'a>(pod: PodView<'a>, variable: &str) -> Option<&'a str> {
+    let endpoint = pod.main_container()?.variable(variable)?.value()?;
     Some(endpoint.rsplit_once(':').map_or(endpoint, |(address, _)| address))
 }
 

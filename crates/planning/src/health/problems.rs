@@ -134,7 +134,7 @@ fn member_problem(member: &MemberModel<'_>) -> Option<HealthProblem> {
     let root_cause = |why: String| HealthProblem { is_root_cause: true, ..lasting(why) };
     match member.condition() {
         MemberCondition::Serving
-        | MemberCondition::Joining
+        | MemberCondition::Joining { is_overdue: false }
         | MemberCondition::NotCreated
         | MemberCondition::Leaving { is_blocked: false, .. } => None,
         // The concerns, the drift and the outage of the database report these.
@@ -152,6 +152,14 @@ fn member_problem(member: &MemberModel<'_>) -> Option<HealthProblem> {
             Some(HealthProblem { is_transient: true, ..lasting(why) })
         }
         MemberCondition::Failing { why } if member.failed_node().is_some() => Some(root_cause(why)),
+        MemberCondition::Failing { why }
+            if !member.has_topology && member.has_replaced_volumes() =>
+        {
+            Some(lasting(format!(
+                "{why}, and has a new, empty volume. If the database has lost its quorum with the old \
+             volumes, restore those volumes or a backup"
+            )))
+        }
         MemberCondition::Failing { why } => Some(lasting(why)),
         MemberCondition::NodeLost { why, .. } => Some(root_cause(why)),
         MemberCondition::Stopped | MemberCondition::ScaledAway => {
@@ -160,6 +168,9 @@ fn member_problem(member: &MemberModel<'_>) -> Option<HealthProblem> {
         MemberCondition::Unreachable { status }
         | MemberCondition::Leaving { status, is_blocked: true } => {
             Some(lasting(format!("The database reports {name} as {status}")))
+        }
+        MemberCondition::Joining { is_overdue: true } => {
+            Some(lasting(format!("{name} is ready, but has not joined the database")))
         }
         MemberCondition::Removed => {
             let why = format!("{name} is ready, but the database no longer lists it");

@@ -154,7 +154,7 @@ pub fn of_member(pool: &PoolModel<'_>, member: &MemberModel<'_>) -> Option<Conce
         | MemberCondition::NotVoting { .. }
         | MemberCondition::Leaving { .. }
         | MemberCondition::Unreachable { .. }
-        | MemberCondition::Joining
+        | MemberCondition::Joining { .. }
         | MemberCondition::Removed
         | MemberCondition::Unknown
         | MemberCondition::Starting { .. }

@@ -9,14 +9,24 @@ use tsinfra_model::plan::Connection;
 use tsinfra_model::plan::fix::{Fix, KubectlCall};
 
 use super::cluster::ClusterModel;
+use super::member::MemberModel;
 
 pub struct RetainedVolume {
     pub pod: ObjectKey,
     /// The new, empty PVC.
     pub claim: ObjectKey,
     pub volume: ObjectKey,
-    /// True if a second database runs on the new volume, and clients may have written to it.
-    is_other_database: bool,
+    new_volume: NewVolume,
+}
+
+/// What the member's new PVC holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NewVolume {
+    /// The PVC binds the old volume as soon as that is available.
+    Unbound,
+    Empty,
+    /// A second database runs on the volume, and clients may have written to it.
+    OtherDatabase,
 }
 
 impl RetainedVolume {
@@ -25,14 +35,22 @@ impl RetainedVolume {
         let mut found = Vec::new();
         let ids = cluster.topology.zip(observed.stored_cluster_id(cluster.name));
         let is_other_database = ids.is_some_and(|(topology, known)| topology.cluster_id != known);
-        for member in cluster.members().filter(|member| {
-            (!member.is_healthy() || is_other_database) && member.has_replaced_volumes()
-        }) {
+        for member in cluster.members().filter(|member| !member.is_healthy() || is_other_database) {
+            let new_volume = if member.has_replaced_volumes() {
+                if is_other_database { NewVolume::OtherDatabase } else { NewVolume::Empty }
+            } else if awaits_volumes(observed, member) {
+                NewVolume::Unbound
+            } else {
+                continue;
+            };
             // An empty KaiwuDB member becomes ready only by joining as a new node, which then gets
             // data.
             let may_have_joined =
                 cluster.topology.is_some() || member.pod_state() != Some(PodState::Starting);
-            if cluster.engine.info().rebalances_automatically && may_have_joined {
+            if cluster.engine.info().rebalances_automatically
+                && may_have_joined
+                && new_volume != NewVolume::Unbound
+            {
                 continue;
             }
             for storage in &member.storage {
@@ -51,7 +69,7 @@ impl RetainedVolume {
                         pod: member.key.clone(),
                         claim: storage.key.clone(),
                         volume: volume.clone(),
-                        is_other_database,
+                        new_volume,
                     });
                 }
             }
@@ -60,27 +78,44 @@ impl RetainedVolume {
     }
 
     /// Returns the steps that start the member on its old volume again.
-    pub fn fixes(&self) -> [Fix; 3] {
-        [
-            KubectlCall::Rebind(self.volume.clone()).into(),
-            Fix::delete(&self.claim),
-            Fix::delete(&self.pod),
-        ]
+    pub fn fixes(&self) -> Vec<Fix> {
+        let mut fixes = vec![KubectlCall::Rebind(self.volume.clone()).into()];
+        if self.new_volume != NewVolume::Unbound {
+            fixes.extend([&self.claim, &self.pod].map(Fix::delete));
+        }
+        fixes
     }
 
     pub fn describe(&self, connection: &Connection) -> String {
         let namespace = self.pod.namespace.as_deref().unwrap_or_default();
-        let [rebind, claim, pod] = self.fixes().map(|fix| fix.render(connection, namespace));
-        let warning = if self.is_other_database {
+        let commands =
+            Vec::from_iter(self.fixes().iter().map(|fix| fix.render(connection, namespace)));
+        let rebind = format!(
+            "The released {} still holds the data of {}. To start the member on that volume \
+             again, run `{}`.",
+            self.volume, self.pod.name, commands[0]
+        );
+        let [_, claim, pod] = commands.as_slice() else { return rebind };
+        let warning = if self.new_volume == NewVolume::OtherDatabase {
             "Warning: data loss of the rows written to the new volume, which have no other copy. "
         } else {
             ""
         };
         format!(
-            "The released {} still holds the data of {}. To start the member on that volume \
-             again, run `{rebind}`. {warning}Then delete its new PVC and its pod: `{claim} \
-             --wait=false` and `{pod}`.",
-            self.volume, self.pod.name
+            "{rebind} {warning}Then delete its new PVC and its pod: `{claim} --wait=false` and `{pod}`."
         )
     }
+}
+
+/// True if all PVCs of a member that the database may expect were re-created, and none has a
+/// volume.
+fn awaits_volumes(observed: &Observed, member: &MemberModel<'_>) -> bool {
+    let Some(state) = &observed.inventory else { return false };
+    let is_removed = member.has_topology && member.entry.is_none();
+    !is_removed
+        && !member.claims.is_empty()
+        && member.claims.iter().all(|(key, claim)| {
+            claim.as_claim().volume_name().is_none()
+                && state.items.get(*key).is_some_and(|item| item.is_recreated_as(claim.uid()))
+        })
 }

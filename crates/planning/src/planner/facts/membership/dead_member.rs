@@ -12,7 +12,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
-use crate::planner::facts::membership::members::with_future_members;
+use crate::planner::facts::membership::members::{has_stopped_members, with_future_members};
 use crate::planner::facts::membership::orphans;
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::nodes::{
@@ -310,22 +310,22 @@ pub fn member_being_replaced(input: &PlanInput<'_>, cluster: &str) -> Option<Obj
     replaced.next().map(|lost| lost.pod)
 }
 
-/// True if a member has new, empty volumes, and its pool only gains members or storage, or
-/// regains its StatefulSet. The replacement may need that, so the change runs first and does not
-/// wait for it.
+/// True if a member has new, empty volumes, and its pool only gains members or storage, or a pool
+/// of its cluster regains its members. The replacement may need that, so the change runs first and
+/// does not wait for it.
 pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: u32) -> bool {
-    let only_grows = |pool: &&PoolModel<'_>| {
-        let both = input.desired.objects.get(set).zip(pool.live);
-        let fields = both.map(|(object, live)| object.changed_fields(live)).unwrap_or_default();
-        pool.role.stores_data()
-            && pool.live_replicas() <= i64::from(pool.replicas())
-            && (!fields.is_empty() || orphans::has_any(input, pool))
-            && fields.iter().all(|path| path == ".spec.replicas" || is_size_field(path))
-    };
-    let lost = || DeadMember::from_pod(input, names::pod(set, ordinal));
-    input.model.pool(set).filter(only_grows).is_some()
-        && lost()
-            .is_some_and(|member| member.has_new_volumes(input) || member.gets_new_volumes(input))
+    let Some(member) = DeadMember::from_pod(input, names::pod(set, ordinal)) else { return false };
+    if !member.has_new_volumes(input) && !member.gets_new_volumes(input) {
+        return false;
+    }
+    let DeadMember { pool, cluster, .. } = member;
+    let both = input.desired.objects.get(set).zip(pool.live);
+    let fields = both.map(|(object, live)| object.changed_fields(live)).unwrap_or_default();
+    let only_grows = pool.live_replicas() <= i64::from(pool.replicas())
+        && fields.iter().all(|path| path == ".spec.replicas" || is_size_field(path));
+    let has_own_change =
+        pool.role.stores_data() && (!fields.is_empty() || orphans::has_any(input, pool));
+    only_grows && (has_own_change || cluster.pools.iter().any(has_stopped_members))
 }
 
 /// The addresses of a pool's members whose nodes are down, or that wait for their replacement on

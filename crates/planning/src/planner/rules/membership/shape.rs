@@ -4,7 +4,7 @@
 use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
 use db_engine::engine::{OutageCause, TopologyMember, host};
-use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::fix::{Fix, StackChange};
 use tsinfra_model::plan::rule::Rule;
@@ -17,6 +17,8 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::missing_seed::has_other_voters;
 use crate::planner::facts::membership::seed::{seeds_are_stopped, uses_temporary_seed};
+use crate::planner::facts::membership::{orphans, retired_pools};
+use crate::planner::facts::objects::ownership;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::removals;
@@ -30,8 +32,13 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
         let name = cluster.name;
         let is_uninitialized =
             cluster.outage.is_some_and(|why| why.causes.contains(&OutageCause::Uninitialized));
+        // New members also wait while the others have no quorum.
+        let has_initialized_member = cluster
+            .members()
+            .any(|member| member.has_ready_pod() && member.claim_with_member_id().is_some());
         // No database responds, so a destroy deletes nothing that belongs to a different one.
         let is_lost = is_uninitialized
+            && !has_initialized_member
             && input.purpose() != PlanPurpose::Destroy
             && !seeds_are_stopped(input, cluster);
         if is_lost && let Some(known) = database::stored_id(input, name) {
@@ -99,6 +106,7 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
         found.merge(refuse_seed_change(input, cluster));
         check_seed_pool(input, &mut found, cluster);
         check_new_voter_pool(input, &mut found, cluster);
+        check_empty_seed(input, &mut found, cluster);
         let service = ObjectKey::namespaced(Kind::Service, &input.stack.namespace, cluster.name);
         let is_relevant = input.observed.objects.contains_key(&service)
             || cluster.pools.iter().all(|pool| pool.live.is_none());
@@ -192,7 +200,11 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
     let Some(variable) = cluster.engine.info().fixed_seed_variable else { return found };
     let wanted = members::spec(input.stack, cluster.declared).seed_host;
     let named = database::live_sets_of(input, cluster.name);
-    let mut seeds = named.filter_map(|(_, live)| seed::seed_address(&live.value, variable));
+    let of_sets = named.filter_map(|(_, live)| seed::seed_address(&live.value, variable));
+    let orphaned = ownership::pods_of_cluster(input, cluster.name)
+        .filter(|(_, pod)| orphans::is_orphaned(pod));
+    let of_pods = orphaned.filter_map(|(_, pod)| seed::seed_of_pod(pod.as_pod(), variable));
+    let mut seeds = of_sets.chain(of_pods);
     let Some(first) = seeds.find(|first| *first != wanted) else { return found };
     let (was, would_be) = (host(first), host(&wanted));
     found.block(
@@ -215,9 +227,13 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
 fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
     let pool = cluster.pools.iter().find(|pool| pool.is_seed);
     let Some(pool) = pool.filter(|_| cluster.engine.info().joins_through_seed_pool) else { return };
-    let old = undeclared_sets(input, cluster).find_map(|live| live.label(LABEL_POOL));
-    if let Some(old) = old.filter(|_| pool.live.is_none()) {
-        let [old, new] = [old, &pool.name].map(|name| input.stack.pool_address(cluster.name, name));
+    if retired_pools::exists(input, &pool.stateful_set) {
+        return;
+    }
+    let retired = retired_pools::pools(input, cluster);
+    if let Some(old) = retired.iter().find(|old| retired_pools::exists(input, &old.stateful_set)) {
+        let [old, new] =
+            [&old.name, &pool.name].map(|name| input.stack.pool_address(cluster.name, name));
         found.block(
             &new,
             Rule::Founder,
@@ -249,6 +265,32 @@ fn check_new_voter_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &C
                 "{} would bootstrap a second cluster, because the database reports no running {} \
                  to join through",
                 pool.address, pool.title
+            ),
+            "revert the change, and recover the database first (see `tsinfra status STACK`)",
+        );
+    }
+}
+
+/// Refuses new members that may join a second cluster. If the database responds, its ID and its
+/// member list decide instead.
+fn check_empty_seed(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
+    if cluster.topology.is_some() || cluster.engine.info().seed_variable.is_none() {
+        return;
+    }
+    let Some(pool) = cluster.seed_pool().filter(|pool| !uses_temporary_seed(input, pool)) else {
+        return;
+    };
+    let Some(seed) = pool.members.first().filter(|seed| seed.has_replaced_volumes()) else {
+        return;
+    };
+    let has_data = cluster.members().any(|member| member.claim_with_member_id().is_some());
+    if has_data && let Some(new) = cluster.members().find(|member| member.claims.is_empty()) {
+        found.block(
+            &cluster.address,
+            Rule::Founder,
+            format!(
+                "{} could join a second cluster, because the seed node {} has a new volume",
+                new.key.name, seed.key.name
             ),
             "revert the change, and recover the database first (see `tsinfra status STACK`)",
         );

@@ -90,8 +90,10 @@ impl<'a> Relocation<'a> {
         }
         let after = self.delete_claims_and_pod(input, plan, after);
         let name = &member.key.name;
-        let title =
-            format!("wait for {} {name} to join the database from another node", pool.title);
+        let title = format!(
+            "wait for {} {name} to join the database from another Kubernetes node",
+            pool.title
+        );
         let until = waits::until_serving(input, cluster.name, [member.address.clone()].into());
         let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
         let because = "an empty member replaces the drained member";

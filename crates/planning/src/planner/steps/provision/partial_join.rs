@@ -80,17 +80,17 @@ pub fn wait_for_survivors(
     waits::add_join(plan, pool, step);
 }
 
-/// If a pool has members on failed nodes, adds a wait for its other starting members and returns
-/// true.
+/// If a pool has lost members, adds a wait for its other starting members and returns true.
 pub fn skip_lost_members(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
 ) -> bool {
+    let skipped = BTreeSet::from_iter(lost_members(input, pool));
     let down = pool.members.iter().filter(|member| member.is_impaired());
     let (lost, starting): (Vec<&MemberModel<'_>>, Vec<&MemberModel<'_>>) =
-        down.partition(|member| nodes::is_lost_with_node(input, pool, member.ordinal));
+        down.partition(|member| skipped.contains(member.address));
     if lost.is_empty() {
         return false;
     }

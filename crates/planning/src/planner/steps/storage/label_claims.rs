@@ -65,6 +65,14 @@ fn unidentified_claims(
 ) -> ClaimOwners {
     let topology = pool.topology;
     let mut claims = all_claims(pool);
+    // The IDs would hide that a seed node has lost its data. The next plan has a member list.
+    if topology.is_none()
+        && pool.members.iter().any(|member| member.claim_with_member_id().is_some())
+    {
+        for member in pool.members.iter().filter(|member| member.has_replaced_volumes()) {
+            claims.retain(|_, address| address != member.address);
+        }
+    }
     claims.retain(|claim, address| {
         let Some(live) = input.observed.objects.get(claim) else { return include_future };
         if dead_member::is_force_removed(input, claim) {
