@@ -65,7 +65,7 @@ const CONTROLLERS: [(WakeCondition, Controller); CONTROLLER_COUNT] = {
         Job, Namespace, Node, PersistentVolume as Volume, PersistentVolumeClaim as Claim, Pod,
         Service, StatefulSet, StorageClass,
     };
-    use WakeCondition::{Always, OnChange, OnChangeOrFault, OnMemberChange};
+    use WakeCondition::{Always, OnChange, OnChangeOrFault, OnClaimChange, OnMemberChange};
     [
         (OnChange(&Kind::ALL), empty_terminating_namespaces),
         (OnChange(&[StatefulSet, Job, Pod]), stateful_sets::collect_orphans),
@@ -77,7 +77,7 @@ const CONTROLLERS: [(WakeCondition, Controller); CONTROLLER_COUNT] = {
         (OnChange(&[Node, Pod]), nodes::remove_pods_of_deleted_nodes),
         (Always, nodes::run),
         (OnChangeOrFault(&[Volume, Claim]), volumes::reconcile_volumes),
-        (OnChangeOrFault(&[StorageClass, Volume, Claim, Pod]), volumes::reconcile_claims),
+        (OnClaimChange, volumes::reconcile_claims),
         (OnChange(&[Service]), services::run),
         (OnMemberChange(&[StatefulSet, Volume, Claim]), databases::drop_deleted_databases),
         (OnMemberChange(&[StatefulSet]), stateful_sets::update_status),
@@ -96,6 +96,8 @@ enum WakeCondition {
     /// The controller runs after an object of these kinds changes, and also while a fault is
     /// active, because faults expire.
     OnChangeOrFault(&'static [Kind]),
+    /// Like `OnChangeOrFault` for storage. Pods count only if the last pass has read them.
+    OnClaimChange,
 }
 
 /// Runs one tick. Skips a controller if its last pass changed nothing and the kinds that it watches
@@ -116,7 +118,14 @@ pub(crate) fn tick(cluster: &mut SimCluster, ms: u64) {
             WakeCondition::OnMemberChange(kinds) => {
                 cluster.idle_tracker.is_idle_for_members(index, kinds)
             }
-            WakeCondition::OnChangeOrFault(_) if has_faults => false,
+            WakeCondition::OnChangeOrFault(_) | WakeCondition::OnClaimChange if has_faults => false,
+            WakeCondition::OnClaimChange => {
+                let tracker = &cluster.idle_tracker;
+                let storage =
+                    [Kind::StorageClass, Kind::PersistentVolume, Kind::PersistentVolumeClaim];
+                tracker.is_idle(index, &storage)
+                    && (!tracker.claims_read_pods || tracker.is_idle(index, &[Kind::Pod]))
+            }
             WakeCondition::OnChange(kinds) | WakeCondition::OnChangeOrFault(kinds) => {
                 cluster.idle_tracker.is_idle(index, kinds)
             }

@@ -274,6 +274,7 @@ pub(crate) fn reconcile_claims(cluster: &mut SimCluster) {
     for key in cluster.keys_of(Kind::PersistentVolumeClaim) {
         reconcile_claim(cluster, &key, &users);
     }
+    cluster.idle_tracker.claims_read_pods = users.0.get().is_some();
 }
 
 /// For each PVC, the nodes of the pods that use it. Computed lazily, and at most once per
