@@ -255,7 +255,11 @@ fn status_needs_attention_after_max_age() {
     let keys = "repository = \"s3:https://s3.example/${inputs.bucket}\"\nmax_age = \"${inputs.age}\"\n\
                 [inputs.bucket]\ntype = \"string\"\ndefault = \"plant\"\n[inputs.age]\ntype = \"string\"\ndefault = \"26h\"";
     let site = Site::new("quickstart", "demo", keys);
-    site.expect("status --detailed-exitcode", 2, "backup.nightly has no backup of cluster.demo");
+    site.expect(
+        "status --detailed-exitcode",
+        2,
+        "backup.nightly has no known backup of cluster.demo",
+    );
     site.expect("backup --auto-approve", 0, "open s3:https://s3.example/plant");
     site.run("status --detailed-exitcode", 0);
     let sandbox = Sandbox::open(&site.0.path().join(".tsinfra")).expect("the sandbox");

@@ -141,8 +141,9 @@ pub(super) fn check_enough_remain(
         let vnodes = member.regions;
         return Err(Unsupported::new(
             format!(
-                "this dnode holds {vnodes} vnodes, but the other dnodes have capacity for only \
-                 {capacity} more"
+                "{vnodes} vnodes must leave dnode {}, but the other dnodes have capacity for only \
+                 {capacity} more",
+                member.id
             ),
             "add storage members, or increase `supportVnodes`",
         ));

@@ -96,3 +96,47 @@ fn restored_cluster_has_its_voters_and_replicas_before_its_service() {
     assert!(!output.contains("ALTER DATABASE"), "{output}");
     assert_eq!(site.run("status", 0).matches("Failure tolerance: any one").count(), 2);
 }
+
+fn kaiwudb() -> String {
+    tdengine().replace("tdengine", "kaiwudb").replace("3.3.6.6", "3.2.1")
+}
+
+#[test]
+fn retention_pauses_if_the_state_of_a_restore_is_lost() {
+    let site = Site::backed_up(&tdengine(), "keep = { last = 1 }");
+    let first = site.id(0);
+    site.declare_copy(&format!("{RESTORE}\nimage = {{ tag = \"3.3.6.6-does-not-exist\" }}"));
+    site.run("apply --auto-approve", 5);
+    site.run("sandbox delete ConfigMap/plant/tsinfra-plant", 0);
+    site.expect("backup --auto-approve", 0, &format!("keeps {first} beyond `keep`"));
+    assert_eq!(site.id(0), first);
+}
+
+#[test]
+fn degraded_backup_does_not_plan_to_delete_the_last_whole_one() {
+    let site = Site::backed_up(&kaiwudb(), "keep = { last = 1 }");
+    site.run("sandbox fail db-data-1", 0);
+    let output = site.run("backup --auto-approve", 0);
+    assert!(output.contains("degraded") && !output.contains("expired backup"), "{output}");
+}
+
+#[test]
+fn restored_kaiwudb_is_replicated_before_its_service() {
+    let site = Site::backed_up(&kaiwudb(), "");
+    site.declare_copy(RESTORE);
+    site.edit("tdengine", "kaiwudb");
+    site.edit("3.3.6.6", "3.2.1");
+    let output = site.run("apply --auto-approve --full", 0);
+    let (before, _) = output.split_once("create Service/plant/copy: done").expect(&output);
+    let (_, after_the_load) = before.rsplit_once("stop restic: done").expect(&output);
+    assert!(after_the_load.contains("sync its replicas: done"), "{output}");
+}
+
+#[test]
+fn built_in_database_is_overwritten_with_consent() {
+    let site = Site::backed_up(&kaiwudb(), "");
+    let restore = "restore db --database defaultdb --auto-approve";
+    let consent = "--consent cluster.db.database.defaultdb.overwrite";
+    site.expect(restore, 3, consent);
+    site.expect(&format!("{restore} {consent}"), 0, "Restore complete");
+}

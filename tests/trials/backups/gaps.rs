@@ -146,3 +146,18 @@ fn consent_admits_clients_and_names_the_missing_rows() {
         "{problems:?}"
     );
 }
+
+#[test]
+fn adopted_cluster_with_an_unfinished_restore_admits_no_clients() {
+    let world = restore_with_a_rejected_part(&backed_up());
+    let stack = read(RESTORE);
+    world.sandbox.modify_cluster(|cluster| {
+        cluster.delete(&tsinfra::inventory::Inventory::key(&stack.namespace, &stack.name))
+    });
+    assert_eq!(reconcile(&world, &stack, Operation::Adopt, &[]).0, ReconcileEnd::Complete);
+    let (end, problems) = reconcile(&world, &stack, Operation::Apply, &[]);
+    assert!(
+        end == ReconcileEnd::Refused && problems[0].contains("may be incomplete"),
+        "{problems:?}"
+    );
+}

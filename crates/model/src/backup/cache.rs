@@ -210,10 +210,21 @@ impl KnownBackups {
 
     /// Returns the IDs of the backups that `keep` deletes after the next backup, which is from this
     /// version of the database.
-    pub fn expiring(&self, keep: Retention, version: &str) -> BTreeSet<String> {
+    pub fn expiring(
+        &self,
+        keep: Retention,
+        version: &str,
+        flags: BTreeSet<BackupFlag>,
+    ) -> BTreeSet<String> {
         let (series, version) = (self.series.clone(), version.to_owned());
         let mut all = self.all.clone();
-        all.push(BackupSummary { series, version, time: self.now, ..BackupSummary::default() });
+        all.push(BackupSummary {
+            series,
+            version,
+            flags,
+            time: self.now,
+            ..BackupSummary::default()
+        });
         all.sort_by_key(|backup| backup.time);
         let mut ids = retention::expired(&all, &self.series, keep, self.now);
         ids.remove("");

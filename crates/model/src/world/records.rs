@@ -89,6 +89,24 @@ impl StackRecords<'_> {
         change: impl Fn(&mut BackupCache),
     ) -> Result<(), RecordError> {
         let key = cache::key(self.namespace, self.stack, name);
+        let set = self.first_set(cluster).await?;
+        self.swap(&key, |live, state| {
+            let mut cache = BackupCache::parse(live, repository);
+            change(&mut cache);
+            let mut manifest = cache.manifest(&key, repository, state, set.as_ref());
+            // The lookup for a new cluster must not take the backed-up cluster's place as an owner.
+            if set.is_none()
+                && let Some(owners) =
+                    live.and_then(|live| live.value["metadata"].get("ownerReferences"))
+            {
+                manifest["metadata"]["ownerReferences"] = owners.clone();
+            }
+            Ok(Some(manifest))
+        })
+        .await
+    }
+
+    async fn first_set(self, cluster: &str) -> Result<Option<LiveObject>, RecordError> {
         let labels = [(LABEL_STACK, self.stack), (LABEL_CLUSTER, cluster)];
         let sets = ListRequest {
             kind: Kind::StatefulSet,
@@ -97,13 +115,7 @@ impl StackRecords<'_> {
         };
         let sets =
             self.world.observe(&ReadScope { lists: vec![sets], ..ReadScope::default() }).await?;
-        let set = sets.of_kind(Kind::StatefulSet).next().map(|(_, set)| set);
-        self.swap(&key, |live, state| {
-            let mut cache = BackupCache::parse(live, repository);
-            change(&mut cache);
-            Ok(Some(cache.manifest(&key, repository, state, set)))
-        })
-        .await
+        Ok(sets.of_kind(Kind::StatefulSet).next().map(|(_, set)| set.clone()))
     }
 
     /// Writes the ConfigMap that `replace` derives from its current version and from the state.

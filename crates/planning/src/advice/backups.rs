@@ -1,6 +1,6 @@
 //! The findings of `status` about backups, drills and unfinished restores.
 
-use tsinfra_model::backup::cache::KnownBackups;
+use tsinfra_model::backup::cache::{self, KnownBackups};
 use tsinfra_model::backup::job::LABEL_BACKUP;
 use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::backup::{format_time, scratch, unix_seconds};
@@ -109,7 +109,14 @@ fn outdated(
 ) -> Option<Advice> {
     let (limit, address) = (backup.max_age_seconds?, backup.address());
     survey.observed.topology(&backup.cluster)?;
+    let list = cache::key(&survey.stack.namespace, &survey.stack.name, &backup.name);
+    let has_list = survey.observed.objects.contains_key(&list);
     let why = match known.newest() {
+        None if !has_list => format!(
+            "{address} has no known backup of {}. To read the repository, run `tsinfra \
+             backups STACK`. To take a backup, run:",
+            survey.stack.cluster_address(&backup.cluster)
+        ),
         None => {
             format!("{address} has no backup of {}.", survey.stack.cluster_address(&backup.cluster))
         }

@@ -121,7 +121,7 @@ fn remaining_dnodes_need_vnode_capacity() {
     };
     assert_refused(
         full(1),
-        "holds 2 vnodes, but the other dnodes have capacity for only 1 more",
+        "2 vnodes must leave dnode 4, but the other dnodes have capacity for only 1 more",
         "`supportVnodes`",
     );
     assert!(full(2).is_ok());

@@ -135,7 +135,8 @@ async fn check_target(
     match restore.target {
         RestoreTarget::New => Err(failed(format!(
             "database `{name}` exists, and this restore did not create it. Use --as to restore the \
-             backup under a different name"
+             backup under a different name. To overwrite its rows, confirm with {}",
+            restore.consent(run, RestoreTarget::Existing)
         ))),
         RestoreTarget::Resumed if client_rows::exist(run, restore, found).await? => {
             let overwrite = restore.consent(run, RestoreTarget::Existing);

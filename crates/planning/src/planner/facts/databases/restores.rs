@@ -60,11 +60,20 @@ pub fn cluster_restore<'a>(
     cluster: &ClusterModel<'a>,
 ) -> ClusterRestore<'a> {
     let ClusterModel { name, declared, .. } = *cluster;
-    let service = input.observed.objects.get(&services::client_key(input.stack, declared));
+    let service_key = services::client_key(input.stack, declared);
+    let service = input.observed.objects.get(&service_key);
     let is_unfinished = service.map_or_else(|| is_recorded(input, name, ""), is_closed);
     let is_unknown = || {
+        // `adopt` creates a state that lacks the record of the restore.
+        let has_had_service = input
+            .observed
+            .inventory
+            .as_ref()
+            .is_some_and(|state| state.items.contains_key(&service_key));
         service.is_none()
-            && input.cluster_state(name).is_none()
+            && input.desired.objects.contains_key(&service_key)
+            && !has_had_service
+            && record(input, name, "").is_none()
             && input.observed.sets_of(name).next().is_some()
     };
     let restarts =
@@ -81,6 +90,18 @@ pub fn cluster_restore<'a>(
         None if is_unfinished && !is_new(input, cluster) => abandoned(),
         Some(_) | None => ClusterRestore::None,
     }
+}
+
+/// True if a restore from the backup's repository may be unfinished, and the state does not name
+/// its backup.
+pub fn has_unrecorded_restore(input: &PlanInput<'_>, backup: &BackupSpec) -> bool {
+    input.model.clusters.iter().any(|cluster| {
+        let Some(source) = &cluster.declared.restore else { return false };
+        source.repository.title() == backup.repository.title()
+            && !is_new(input, cluster)
+            && cluster_restore(input, cluster) != ClusterRestore::None
+            && record(input, cluster.name, "").is_none()
+    })
 }
 
 /// Returns the `[backup.NAME]` of this stack that a restore reads.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::pins;
+use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::k8s::object::{ANNOTATION_SCHEDULES, ObjectKey};
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::policy::STORED_KEY;
@@ -13,17 +14,34 @@ use tsinfra_model::wording::count;
 
 use crate::desired::unattended::cron_job_key;
 use crate::model::cluster::ClusterModel;
+use crate::planner::facts::databases::restores;
 use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
 /// Returns the IDs of the backups that the next backup deletes.
 pub fn expiring(input: &PlanInput<'_>, backup: &BackupSpec) -> BTreeSet<String> {
+    expiry(input, backup, BTreeSet::new()).deleted
+}
+
+/// The backups that `keep` does not cover.
+pub struct Expiry {
+    pub deleted: BTreeSet<String>,
+    /// A restore or an upgrade depends on these.
+    pub pinned: BTreeSet<String>,
+}
+
+/// `flags` are those of the next backup.
+pub fn expiry(input: &PlanInput<'_>, backup: &BackupSpec, flags: BTreeSet<BackupFlag>) -> Expiry {
     let version = input.observed.topology(&backup.cluster).map_or("", |topology| &topology.version);
     let known = KnownBackups::read(input.stack, input.observed, backup);
+    let expired = known.expiring(backup.keep, version, flags);
+    if expired.is_empty() || restores::has_unrecorded_restore(input, backup) {
+        return Expiry { deleted: BTreeSet::new(), pinned: expired };
+    }
     let own = Vec::from_iter(known.own().cloned());
-    let pinned = &pins::of_state(input.observed.inventory.as_ref(), &own)
+    let pins = &pins::of_state(input.observed.inventory.as_ref(), &own)
         | &pins::of_stack(input.stack, &own);
-    &known.expiring(backup.keep, version) - &pinned
+    Expiry { deleted: &expired - &pins, pinned: &expired & &pins }
 }
 
 fn declared_for<'a>(input: &PlanInput<'a>, cluster: &str, name: &str) -> Option<&'a BackupSpec> {

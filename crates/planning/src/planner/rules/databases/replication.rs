@@ -184,7 +184,7 @@ fn repair<'a>(
     let engine = cluster.engine.info().replication.ok_or_else(|| {
         RefusalDraft::new(
             "this database engine replicates synchronously, so an unclean stop needs no repair",
-            "specify an IoTDB DataNode. To rebuild stuck replicas, specify no member",
+            "run `tsinfra status STACK`, which reports stuck replicas with their fix",
         )
     })?;
     let topology = reachable_topology(cluster)?;

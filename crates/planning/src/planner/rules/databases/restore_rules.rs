@@ -1,5 +1,6 @@
 //! The conditions for restoring a cluster or a database, and the choice of its backup.
 
+use db_engine::backup::UnsupportedName;
 use db_engine::engine::host;
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::choice::{BackupChoiceError, ChosenBackup, choose};
@@ -439,7 +440,12 @@ fn target(
     part: &DatabaseRestore,
 ) -> Result<RestoreTarget, RefusalDraft> {
     let name = &part.target;
-    if !cluster.topology.is_some_and(|topology| topology.has_database(name)) {
+    let is_listed = cluster.topology.is_some_and(|topology| topology.has_database(name));
+    // The topology omits the built-in databases, so only the restore can see their tables.
+    let is_built_in = cluster.engine.info().backups.is_some_and(|engine| {
+        matches!(engine.check_rename(name, name), Err(UnsupportedName::BuiltIn(_)))
+    });
+    if !is_listed && !is_built_in {
         return Ok(RestoreTarget::New);
     }
     let [overwrite, restart] = [RestoreTarget::Existing, RestoreTarget::Restarted]
@@ -466,6 +472,9 @@ fn target(
             .is_none_or(|record| record.part.as_ref() == Some(part))
     {
         return Ok(RestoreTarget::Resumed);
+    }
+    if !is_listed {
+        return Ok(RestoreTarget::New);
     }
     let mut help = if part.database != part.target {
         "choose a different name for --as"

@@ -52,7 +52,7 @@ pub fn refusal(
                  is waiting for. Otherwise, {FIX_RESCHEDULE}. Warning: deleting a PVC causes data \
                  loss of the rows that no other member has. {copy}. Only if the volume is \
                  permanently lost, check that `tsinfra status STACK` reports no lost quorum, and \
-                 run `tsinfra backup STACK`. Then delete the member's PVCs and its pod, and \
+                 try `tsinfra backup STACK`. Then delete the member's PVCs and its pod, and \
                  replace the member",
                 copy = copies::describe(input, lost.cluster, &lost.address)
             ),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use db_engine::backup::ExportMethod;
 use tsinfra_model::backup::cache::KnownBackups;
+use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::plan::effect::{DeletedData, Effect};
 use tsinfra_model::plan::operation::Operation;
@@ -16,6 +17,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::replication::unrepaired;
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::backup_changes::Expiry;
 use crate::planner::rules::databases::backups::StorageMembers;
 use crate::planner::rules::databases::{backup_changes, durations};
 
@@ -61,6 +63,7 @@ pub fn steps(
              replica of each region that has one."
         ));
     }
+    let flags = if down.is_empty() { BTreeSet::new() } else { [BackupFlag::Degraded].into() };
     let cut = BackupTask::Cut { every_replica: may_differ || !suspect.is_empty(), down };
     let engine = cluster.engine.info().backups;
     let estimate = plan.findings.merge_checked(durations::of_backup(input, backup));
@@ -85,7 +88,7 @@ pub fn steps(
     // Only `tsinfra backup` deletes backups. Before a risky step, the older ones are the most
     // valuable.
     if is_requested {
-        expire(input, plan, backup, &mut chain);
+        expire(input, plan, backup, flags, &mut chain);
     }
     if !suspect.is_empty() {
         let names: Vec<&str> = suspect.iter().map(String::as_str).collect();
@@ -106,6 +109,7 @@ fn expire(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     backup: &BackupSpec,
+    flags: BTreeSet<BackupFlag>,
     chain: &mut TaskChain<'_>,
 ) {
     let known = KnownBackups::read(input.stack, input.observed, backup);
@@ -126,7 +130,14 @@ fn expire(
     }
     let reviewed =
         known.suspects().into_iter().filter(|_| is_confirmed).map(|suspect| suspect.id).collect();
-    let ids = backup_changes::expiring(input, backup);
+    let Expiry { deleted: ids, pinned } = backup_changes::expiry(input, backup, flags);
+    if !pinned.is_empty() {
+        plan.findings.note(format!(
+            "{} keeps {} beyond `keep`, for a restore or an upgrade.",
+            backup.address(),
+            summarize_names(&Vec::from_iter(pinned.iter().map(String::as_str)))
+        ));
+    }
     let names: Vec<&str> = ids.iter().map(String::as_str).collect();
     let (title, effect) = match names.len() {
         0 => ("delete the files of old failed backups, if any".to_owned(), Effect::HARMLESS),

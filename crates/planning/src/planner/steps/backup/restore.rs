@@ -11,7 +11,7 @@ use db_engine::engine::host;
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::task::{BackupTask, RestorePolicy, RestoreTarget};
 use tsinfra_model::plan::effect::{DeletedData, Effect};
-use tsinfra_model::plan::step::StepId;
+use tsinfra_model::plan::step::{StepId, StepName};
 use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
 use tsinfra_model::wording::summarize_names;
 
@@ -44,7 +44,13 @@ pub fn cluster(
 
     let mut request = RestoreRequest { source: source.clone(), part: None, target, loaders };
     plan.findings.merge(restore_rules::check_cluster(input, cluster, &mut request));
-    Some(steps(input, plan, cluster, &request, after))
+    let verified = steps(input, plan, cluster, &request, after);
+    if !cluster.engine.info().rebalances_automatically {
+        return Some(verified);
+    }
+    let because = "the restored rows need all their replicas before clients are admitted";
+    let step = waits::sync_step(cluster, because, [verified].into());
+    Some(plan.add_step(StepName::Idle(cluster.name, "restored"), step))
 }
 
 /// Plans `tsinfra restore`.

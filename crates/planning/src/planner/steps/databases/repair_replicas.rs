@@ -35,11 +35,13 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, named: &BTreeSet<Strin
         }
     }
     if plan.steps.all().next().is_none() && plan.findings.refusals.is_empty() {
-        plan.findings.note(
-            "No member has a recorded unclean stop or a stuck TDengine replica. To repair an IoTDB \
-             member anyway, run `tsinfra repair STACK MEMBER`."
-                .to_owned(),
-        );
+        let mut note =
+            "No member has a recorded unclean stop, or a replica that `repair` can rebuild."
+                .to_owned();
+        if input.model.clusters.iter().any(|cluster| cluster.engine.info().replication.is_some()) {
+            note += " To repair an IoTDB member anyway, run `tsinfra repair STACK MEMBER`.";
+        }
+        plan.findings.note(note);
     }
 }
 
