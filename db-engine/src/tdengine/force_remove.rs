@@ -39,7 +39,8 @@ pub fn force_remove_statement(
     if let Err(mut refusal) = check_enough_remain(topology, address, member) {
         // The user may prefer to recover the volume, so report the loss before any nodes are added.
         if is_data_loss {
-            refusal.reason += ". The member also has the only replica of a vgroup, so its removal causes data loss";
+            refusal.reason += ". The member also has the only replica of a vgroup, so its removal \
+                               causes data loss";
         }
         return Err(with_add_member_fix(refusal));
     }

@@ -53,6 +53,15 @@ async fn simulate(
     }
     let stack = request.planning.stack;
     let observed = forecast::observe(world, stack, &request.planning.operation).await.ok()?;
+    // The sizes of a stopped member's replicas are unknown, and they decide what later plans move.
+    let mut members = first
+        .databases
+        .iter()
+        .filter_map(|database| observed.topology(&database.cluster))
+        .flat_map(|topology| topology.members.values());
+    if members.any(|member| member.regions > 0 && !member.is_reachable()) {
+        return None;
+    }
     // The copy's replicas would all be current, and a plan moves no group with a stuck replica.
     if first.databases.iter().any(|database| !stuck_followers(&observed, database).is_empty()) {
         return None;
@@ -88,6 +97,15 @@ async fn simulate(
         .flat_map(|plan| plan.steps.values())
         .filter(|step| matches!(step.action, Action::Execute { .. }));
     if statements.any(|step| step.database().is_some_and(has_unknown_data)) {
+        return None;
+    }
+    // The moves that no plan has announced depend on where the scheduler puts restarted pods.
+    let follows_restarts = |pair: &[Plan]| {
+        pair[0].follow_up.is_none()
+            && pair[0].impact().restarts > 0
+            && pair[1].steps.values().any(|step| step.moved_group().is_some())
+    };
+    if later.windows(2).any(follows_restarts) {
         return None;
     }
     let has_last_plan =

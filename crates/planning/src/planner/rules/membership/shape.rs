@@ -13,10 +13,11 @@ use tsinfra_model::wording::replica_count;
 
 use crate::desired::{DesiredCluster, labels, members, seed};
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::missing_seed::has_other_voters;
-use crate::planner::facts::membership::seed::{seeds_are_stopped, uses_temporary_seed};
+use crate::planner::facts::membership::seed::uses_temporary_seed;
 use crate::planner::facts::membership::{orphans, retired_pools};
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::Findings;
@@ -32,15 +33,15 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
         let name = cluster.name;
         let is_uninitialized =
             cluster.outage.is_some_and(|why| why.causes.contains(&OutageCause::Uninitialized));
-        // New members also wait while the others have no quorum.
-        let has_initialized_member = cluster
-            .members()
-            .any(|member| member.has_ready_pod() && member.claim_with_member_id().is_some());
+        // Empty members also wait while the others are stopped or have no quorum.
+        let is_intact = |member: &MemberModel<'_>| {
+            let is_stopped = member.pod.is_none_or(LiveObject::is_terminating);
+            member.claim_with_member_id().is_some() && (is_stopped || member.has_ready_pod())
+        };
         // No database responds, so a destroy deletes nothing that belongs to a different one.
         let is_lost = is_uninitialized
-            && !has_initialized_member
             && input.purpose() != PlanPurpose::Destroy
-            && !seeds_are_stopped(input, cluster);
+            && !cluster.members().any(is_intact);
         if is_lost && let Some(known) = database::stored_id(input, name) {
             found.block_with_fixes(
                 input.stack.cluster_address(name),

@@ -8,7 +8,7 @@ use tsinfra_model::plan::{Plan, PlanPurpose};
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::planner::draft::delete_id;
-use crate::planner::facts::membership::retired_pools;
+use crate::planner::facts::membership::{members, retired_pools};
 use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
@@ -23,6 +23,8 @@ pub fn check(input: &PlanInput<'_>, plan: &Plan, scope: &PlanScope<'_>) -> Findi
             "the selection would upgrade other members before the control members"
         } else if plan.steps.is_empty() && waits_for_other_pools(input, scope, cluster) {
             "the selected pool can be removed only after the other pools are ready"
+        } else if plan.steps.is_empty() && waits_for_topology(input, scope, cluster) {
+            "the control members can restart only after the other pools have started"
         } else {
             continue;
         };
@@ -58,4 +60,16 @@ fn waits_for_other_pools(
     retired.iter().any(|pool| is_selected(&pool.stateful_set))
         && !cluster.sets().all(is_selected)
         && retired_pools::is_deferred(input, cluster)
+}
+
+fn waits_for_topology(
+    input: &PlanInput<'_>,
+    scope: &PlanScope<'_>,
+    cluster: &ClusterModel<'_>,
+) -> bool {
+    let is_selected = |set| scope.selection.selects(set, &scope.owners);
+    let mut control = cluster.pools.iter().filter(|pool| pool.role == Role::Control);
+    cluster.topology.is_none()
+        && !cluster.sets().all(is_selected)
+        && control.any(|pool| is_selected(&pool.stateful_set) && members::is_rolling(input, pool))
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use tsinfra_model::diagnosis::member::MemberCondition;
+use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
@@ -73,7 +74,14 @@ impl<'a> RollingRestart<'a> {
             .filter(|(_, pod)| has_old_template(input, pool, pod, because.is_some()));
         let unreachable = unreachable_members(cluster);
         let is_healthy = |(key, pod): &OldPod<'_>| {
-            pod.pod_state().passes_probe() && !unreachable.contains(address(input, key).as_str())
+            // A member can vote before its pod is Ready.
+            let has_just_joined = pod.pod_state() == PodState::Starting
+                && input.model.member(key).is_some_and(|(_, member)| {
+                    matches!(member.condition(), MemberCondition::Starting { .. })
+                        && member.entry.is_some_and(|entry| entry.is_active())
+                });
+            (pod.pod_state().passes_probe() || has_just_joined)
+                && !unreachable.contains(address(input, key).as_str())
         };
         let (ready, broken): (Vec<OldPod<'_>>, Vec<OldPod<'_>>) = old.partition(is_healthy);
         if ready.is_empty() && broken.is_empty() {

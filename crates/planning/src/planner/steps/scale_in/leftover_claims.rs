@@ -15,6 +15,7 @@ use crate::desired::{DesiredPool, members};
 use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::departures::ShrinkingPool;
+use crate::planner::facts::membership::members::shrinks;
 use crate::planner::facts::membership::{forced_removal, retired_pools};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
@@ -121,6 +122,8 @@ fn remove_leftover_member(
                 departures::refusal(input, &shrinking, why).reason,
                 offer.unwrap_or_default()
             );
+            // A scale-in is refused while any other member is down.
+            let consents = consents.filter(|_| !shrinks(input, desired));
             let fix = consents.map_or(MemberFix::Restore(restore), MemberFix::Consent);
             kept.note_remedy(&pod.name, fix, text);
             return None;
