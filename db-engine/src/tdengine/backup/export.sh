@@ -42,7 +42,7 @@ check_dump() {
   done < <(cat "$err" "$out")
   # taosdump counts the child tables before it lists them, and skips the tables beyond that count.
   problem="it counted $counted child tables, but listed $dumped, because clients created or dropped tables"
-  [ $counted = $dumped ] || return
+  [ $counted = $dumped ] || { has_new_tables=1; return 1; }
   problem='it ended without a summary'
   reported_rows out || return
   problem='its files are missing'
@@ -58,14 +58,37 @@ clean_schema() {
   done < "$1" > "$result" && mv "$result" "$1"
 }
 
+# Sets "names" to the child tables and normal tables of the slice. taosdump does not count tables that it gets by name.
+list_tables() {
+  local table name select='DISTINCT' filter="WHERE _c0 BETWEEN ${options[1]} AND ${options[3]}"
+  [ "${options[1]}" != "${options[3]}" ] || select=TAGS filter=''
+  names=()
+  for table in "${tables[@]}"; do
+    rm -f "$result"
+    sql "SELECT $select tbname FROM \`$database\`.\`$table\` $filter >> $result"
+    [ "$rows" != 0 ] || continue
+    while IFS= read -r name; do
+      [[ $name = '"'[^-]*$'"\r' ]] || fail "clients are creating tables, and taosdump cannot export the table $name by its name"
+      name=${name:1:-2}
+      names+=("${name//\"\"/\"}")
+    done < <(tail -n +2 "$result")
+  done
+  # Without a name, taosdump would export the whole database.
+  [ ${#names[@]} != 0 ] || names=("${tables[@]}")
+  # Linux allows 2 MiB of arguments, including a pointer to each.
+  [ "$(printf '%s         ' "${names[@]}" | wc -c)" -lt 1900000 ] ||
+    fail "clients are creating tables in \`$database\`, which has too many tables for slices. Set \`method = \"files\"\` for this backup"
+}
+
 dump() {
-  local attempt code
+  local attempt code names=("${tables[@]}") has_new_tables=''
   for attempt in 1 2 3; do
     is_short=''
+    [ -z "$has_new_tables" ] || list_tables
     rm -rf "$unit/dump"
     mkdir "$unit/dump" || exit
     # Two threads instead of eight, because taosdump shares the CPU and memory limits of taosd.
-    run taosdump "${login[@]}" -e -T 2 -r "$result" -o "$unit/dump" "${options[@]}" -- "$database" "${tables[@]}"
+    run taosdump "${login[@]}" -e -T 2 -r "$result" -o "$unit/dump" "${options[@]}" -- "$database" "${names[@]}"
     code=$?
     if check_dump; then
       [ $code = 0 ] && clean_schema "$unit"/dump/taosdump.*/dbs.sql && echo "$rows" > "$unit/dump.rows" && return
