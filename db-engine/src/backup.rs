@@ -5,6 +5,7 @@
 //! directory, and is not part of this crate.
 
 mod answers;
+pub mod cluster_files;
 mod definitions;
 mod export;
 pub mod fingerprint;
@@ -79,6 +80,11 @@ pub trait Backups: Sync {
         }
     }
 
+    /// True if a query fails with this code only while its region group elects a leader or moves.
+    fn is_leader_change(&self, _code: i64) -> bool {
+        false
+    }
+
     /// Converts the definitions that an earlier release of tsinfra has stored.
     fn migrate(&self, _definitions: &mut Definitions) {}
 
@@ -101,6 +107,17 @@ pub trait Backups: Sync {
     fn remove_ttls(&self, database: &mut DatabaseDefinition);
 
     fn export_method(&self) -> ExportMethod;
+
+    /// The engine's second method, which copies its data directories.
+    fn cluster_files(&self) -> Option<&'static dyn cluster_files::ClusterFiles> {
+        None
+    }
+
+    /// True if every backup of some method has this omission.
+    fn is_general_omission(&self, text: &str) -> bool {
+        self.omissions().contains(&text)
+            || self.cluster_files().is_some_and(|files| files.omissions().contains(&text))
+    }
 
     /// The instructions with which a member loads `STAGING/files/UNIT` into `target`. The database
     /// was named `unit.database` at the time of the backup. Running the instructions again on a

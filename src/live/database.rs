@@ -371,7 +371,7 @@ mod tests {
             let (api, _) = server(vec![denied, no_pods]).await;
             execute::data::access(&api, &DataRequest::Definitions(&scope(None), None)).await
         };
-        let error = tokio::task::LocalSet::new().run_until(run).await.err().expect("no member");
+        let error = tokio::task::LocalSet::new().run_until(run).await.expect_err("no member");
         assert_eq!(error.to_string(), "the member is not ready");
     }
 

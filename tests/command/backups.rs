@@ -1,6 +1,8 @@
 //! `backup`, `backups`, `restore` and `drill` in the sandbox, as a user runs them.
 
 mod disasters;
+mod file_scripts;
+mod files;
 mod safety;
 
 use std::fs;

@@ -33,6 +33,8 @@ pub(crate) struct Options {
     pub(crate) bulk_rows: u64,
     /// The number of generated histories, or 0.
     pub(crate) histories: usize,
+    /// The backup `method` of TDengine.
+    pub(crate) tdengine_method: String,
     pub(crate) seed: u64,
 }
 
@@ -120,6 +122,7 @@ impl Options {
             repository: get("REPOSITORY"),
             repository_login,
             bulk_rows: bulk_rows.map_err(|_| "TSINFRA_CONFORMANCE_ROWS must be a number")?,
+            tdengine_method: get("TDENGINE_METHOD").unwrap_or_else(|| "slices".to_owned()),
             histories: histories.map_err(|_| "TSINFRA_CONFORMANCE_HISTORIES must be a number")?,
             seed: seed.map_err(|_| "TSINFRA_SEED must be a number")?,
         }))

@@ -94,6 +94,9 @@ pub(crate) fn text(options: &Options, engine: &EngineOptions, shape: &Shape) -> 
         Some(mut backup) => {
             backup.insert("cluster".into(), cluster_name.into());
             backup.insert("drill_path".into(), format!("{LOCAL_ROOT}/{name}/drill").into());
+            if engine.kind == EngineKind::Tdengine {
+                backup.insert("method".into(), options.tdengine_method.clone().into());
+            }
             child(&mut stack, "backup").insert(BACKUP.into(), backup.into());
         }
         None => {}

@@ -1,6 +1,7 @@
 //! Trials of `backup`, the `restore` key and `drill`, with a fault at each of their effects.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod files;
 mod gaps;
 mod rejections;
 mod running;
@@ -219,8 +220,8 @@ impl BackupTrial {
     }
 }
 
-pub(crate) fn subjects() -> [Subject; 4] {
-    [backup(), restore(), drill(), slices::backup()]
+pub(crate) fn subjects() -> [Subject; 6] {
+    [backup(), restore(), drill(), slices::backup(), files::backup(), files::restore()]
 }
 
 /// Returns the Jobs, pods and staging files that remain.
@@ -286,9 +287,13 @@ fn backup() -> Subject {
 
 fn restore() -> Subject {
     let (source, stack) = (backed_up(), read("restore = { from = \"backup.nightly\" }"));
+    restore_of("iotdb: restore", elsewhere(&source), stack, source)
+}
+
+fn restore_of(name: &str, base: SimCluster, stack: Stack, source: SimCluster) -> Subject {
     let faults = [CrashAfter, RequestLost, AnswerLost, LookFails, MemberCrashes, PodDeleted];
-    let trial = BackupTrial::new(elsewhere(&source), stack, Command::Apply);
-    trial.into_subject("iotdb: restore", &faults, move |cluster, run| {
+    let trial = BackupTrial::new(base, stack, Command::Apply);
+    trial.into_subject(name, &faults, move |cluster, run| {
         let is_open = cluster.get(&ObjectKey::namespaced(Kind::Service, "tsdb", "db")).is_some();
         match (is_open, run.end == Some(ReconcileEnd::Complete)) {
             (true, _) if !run.has_verified => {

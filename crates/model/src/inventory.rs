@@ -23,6 +23,7 @@ use crate::k8s::object::{FIELD_MANAGER, Kind, LABEL_MANAGED_BY, LABEL_STACK, Obj
 use crate::names::{self, NameIndex};
 use crate::sealed::{self, Format, SealError};
 use crate::stack::addresses::RenameMap;
+use crate::stack::recorded_cluster::RecordedCluster;
 use crate::stack::{DatabaseRestore, Retention};
 
 /// The state format that this program writes. It reads any state with the same major version.
@@ -207,6 +208,9 @@ pub struct RestoreRecord {
     pub part: Option<DatabaseRestore>,
     /// When the restore of a database was first planned, in Unix seconds.
     pub attempt: Option<i64>,
+    /// The members to create, if the backup has their data directories.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<RecordedCluster>,
     /// The command that continues the restore of a database.
     pub command: Option<String>,
 }

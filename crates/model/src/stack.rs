@@ -13,6 +13,7 @@ pub mod jobs;
 pub mod network;
 mod tls;
 pub mod pod_patch;
+pub mod recorded_cluster;
 pub mod schedule;
 pub mod unattended;
 

@@ -148,6 +148,9 @@ fn next_for_problem(
         ));
         return advice(why, Subcommand::Start(address.to_string()));
     }
+    if let Some(advice) = backups::awaited_files(survey, invocation) {
+        return Some(advice);
+    }
     if let Some(why) = rejected_login(survey) {
         return advice(format!("{why}. Then run:"), Subcommand::Apply);
     }

@@ -11,6 +11,7 @@ pub mod names;
 pub mod placement;
 pub mod requested;
 pub mod takeover;
+mod restored;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +20,7 @@ use db_engine::engine::{Login, Topology};
 use futures_util::{StreamExt, stream};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
+use tsinfra_model::plan::follow_up::FollowUp;
 use tsinfra_model::plan::graph::DependencyCycle;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::destroy::PartialDestroyError;
@@ -282,7 +284,24 @@ pub async fn plan_for_advice(
     plan_with_progress(world, request, &Selection::default(), Some(&health.observed)).await
 }
 
+/// Plans again if a restore needs other members or another release than the stack declares.
 async fn plan_with_progress(
+    world: &dyn World,
+    request: &PlanRequest<'_>,
+    selection: &Selection,
+    progress: Option<&Observed>,
+) -> Result<Plan, PlanError> {
+    let plan = plan_once(world, request, selection, progress).await?;
+    let Some(stack) = &restored::interim_stack(request.stack, &plan) else { return Ok(plan) };
+    let request = &PlanRequest { stack, ..request.clone() };
+    let mut interim = Box::pin(plan_once(world, request, selection, progress)).await?;
+    if interim.refusals.is_empty() {
+        interim.follow_up.get_or_insert(FollowUp { estimate: None });
+    }
+    Ok(interim)
+}
+
+async fn plan_once(
     world: &dyn World,
     request: &PlanRequest<'_>,
     selection: &Selection,

@@ -7,6 +7,7 @@
 mod after_restart;
 pub mod checkup;
 pub mod drill;
+mod from_copy;
 pub mod journal;
 mod limits;
 mod lookup;
@@ -193,6 +194,9 @@ impl Reconciler<'_> {
     ) -> Result<(Plan, ReconcileEnd), PlanError> {
         let mut request = request.clone();
         let plan = Box::pin(self.plan_with_lookups(&mut request)).await?;
+        if let Some(copy) = Box::pin(self.temporary_copy(&request, &plan)).await? {
+            return Box::pin(self.restore_from_copy(&request, plan, &copy)).await;
+        }
         Box::pin(self.run_from(request, plan)).await
     }
 

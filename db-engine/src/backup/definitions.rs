@@ -204,6 +204,20 @@ impl DatabaseDefinition {
         })
     }
 
+    /// Takes the statement of each definition that `other` has too.
+    #[must_use]
+    pub fn with_statements_of(mut self, other: &Self) -> Self {
+        let others = BTreeMap::from_iter(
+            other.definitions.iter().map(|definition| (&definition.key, definition)),
+        );
+        for definition in &mut self.definitions {
+            if let Some(other) = others.get(&definition.key) {
+                definition.parts.clone_from(&other.parts);
+            }
+        }
+        self
+    }
+
     /// Converts seconds to the database's precision.
     pub fn ticks(&self, seconds: i64) -> i64 {
         seconds.saturating_mul(self.ticks_per_second)
@@ -224,7 +238,7 @@ impl Definitions {
     /// Lists the objects that a restore of the cluster, or of one database, does not bring back.
     pub fn not_restorable(&self, engine: &dyn Backups, database: Option<&str>) -> Vec<String> {
         let mut items = self.omitted.clone();
-        items.retain(|item| !engine.omissions().contains(&item.as_str()));
+        items.retain(|item| !engine.is_general_omission(item));
         if let Some(name) = database {
             items.retain(|item| has_word(item, name));
             return items;

@@ -133,6 +133,8 @@ impl Slice {
 pub enum Unexportable {
     #[error("IoTDB did not list its regions")]
     UnknownRegions,
+    #[error("TDengine did not list all its vnodes and snodes")]
+    UnknownPlacement,
     #[error("{host} is down, and has the only replica of a vgroup of `{database}`")]
     SoleReplicaDown { host: String, database: String },
     #[error("no running member has a replica of region {region} of `{database}`")]

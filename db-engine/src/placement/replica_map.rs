@@ -148,6 +148,18 @@ impl ReplicaMap {
         Some(&self.databases[self.layout.group(index).database as usize])
     }
 
+    /// Returns the addresses of the members that hold each group, by the group's ID.
+    pub fn holders_by_id(&self) -> BTreeMap<i64, Vec<&String>> {
+        let holders = |index| {
+            let members = self.layout.holders(index).iter();
+            let mut addresses =
+                Vec::from_iter(members.map(|member| &self.members[*member as usize]));
+            addresses.sort();
+            addresses
+        };
+        self.groups.iter().copied().zip(self.layout.groups().map(holders)).collect()
+    }
+
     /// A copy without the replicas at these layout indexes. Groups with no remaining replica are
     /// dropped.
     ///

@@ -1,5 +1,5 @@
 //! Backups of TDengine: taosdump moves the rows, one time window at a time, and SQL statements
-//! carry the definitions.
+//! carry the definitions. [`files`] is the second method.
 //!
 //! Every assumption in these modules was checked against TDengine 3.3.6.6 (taosdata/TDengine at
 //! 80e229ce).
@@ -12,10 +12,13 @@ mod databases;
 mod global;
 mod digest;
 mod checksums;
+mod counts;
 mod transfer;
+mod files;
 
 use std::collections::BTreeMap;
 
+use crate::backup::cluster_files::ClusterFiles;
 use crate::backup::windows::RangeSize;
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, Fingerprint,
@@ -73,7 +76,7 @@ impl Backups for TdengineBackups {
     }
 
     fn definitions(&self, answers: &Answers) -> QueryResult<Definitions> {
-        let mut all = databases::read(answers)?;
+        let mut all = databases::read(answers, tables::Detail::ChildTables)?;
         all.global = global::read(answers, &mut all.omitted)?;
         Ok(all)
     }
@@ -98,8 +101,16 @@ impl Backups for TdengineBackups {
                 digest::child_tables(database, answers)
             }
             FingerprintMethod::Checksums => checksums::fingerprint(database, range, answers),
+            FingerprintMethod::Statistics | FingerprintMethod::Decoded => {
+                counts::fingerprint(method, database, range, answers)
+            }
             _ => digest::fingerprint(database, range, answers),
         }
+    }
+
+    /// "Vnode is closed or removed" and "Sync leader is unreachable".
+    fn is_leader_change(&self, code: i64) -> bool {
+        matches!(code, 0x0503 | 0x090C)
     }
 
     fn migrate(&self, definitions: &mut Definitions) {
@@ -117,6 +128,10 @@ impl Backups for TdengineBackups {
 
     fn export_method(&self) -> ExportMethod {
         ExportMethod::Slices(&Self)
+    }
+
+    fn cluster_files(&self) -> Option<&'static dyn ClusterFiles> {
+        Some(&files::TdengineFiles)
     }
 
     fn import(&self, _: i64, unit: &ExportUnit, target: &DatabaseDefinition) -> Vec<Instruction> {

@@ -19,6 +19,7 @@ mod process;
 mod errors;
 mod timelines;
 mod adopt;
+mod files;
 mod start;
 mod statements;
 mod tables;
@@ -31,6 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster::TdengineCluster;
 use dnodes::PORT;
 use errors::TdengineError;
+pub use files::MnodeFiles;
 use hosts::{CHECK_MS, DnodeIdentity, Host};
 use serde::{Deserialize, Serialize};
 pub use start::Entrypoint;
@@ -91,6 +93,9 @@ pub struct TdengineSim {
     /// The global settings in the environment of the first member.
     #[serde(rename = "first_settings", default, skip_serializing_if = "BTreeMap::is_empty")]
     seed_settings: BTreeMap<String, String>,
+    /// True if the cluster's ID is that of a backup, so that no member bootstraps.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_files: bool,
 }
 
 impl TdengineSim {
@@ -104,6 +109,7 @@ impl TdengineSim {
             entrypoint_polls: BTreeSet::new(),
             waiting: BTreeSet::new(),
             seed_settings: BTreeMap::new(),
+            awaits_files: false,
         }
     }
 

@@ -3,7 +3,7 @@
 use super::Site;
 use super::safety::{STACK, unattended};
 
-fn tdengine() -> String {
+pub(super) fn tdengine() -> String {
     let lines = STACK.lines().filter(|line| !line.starts_with("pool.config"));
     let text = String::from_iter(lines.flat_map(|line| [line, "\n"]));
     text.replace("iotdb", "tdengine").replace("2.0.12", "3.3.6.6")
@@ -16,7 +16,7 @@ fn cluster_table() -> String {
 }
 
 impl Site {
-    fn declare_copy(&self, keys: &str) {
+    pub(super) fn declare_copy(&self, keys: &str) {
         let copy = cluster_table().replace("cluster.db", "cluster.copy");
         self.edit("[backup", &format!("{copy}{keys}\n[backup"));
     }
@@ -28,7 +28,7 @@ impl Site {
     }
 }
 
-const RESTORE: &str = "restore = { from = \"backup.nightly\" }";
+pub(super) const RESTORE: &str = "restore = { from = \"backup.nightly\" }";
 
 #[test]
 fn retention_spares_the_backup_of_a_restore_until_it_has_finished() {
@@ -97,7 +97,7 @@ fn restored_cluster_has_its_voters_and_replicas_before_its_service() {
     assert_eq!(site.run("status", 0).matches("Failure tolerance: any one").count(), 2);
 }
 
-fn kaiwudb() -> String {
+pub(super) fn kaiwudb() -> String {
     tdengine().replace("tdengine", "kaiwudb").replace("3.3.6.6", "3.2.1")
 }
 

@@ -12,6 +12,7 @@ mod expire;
 mod databases;
 mod unreadable;
 mod slices;
+mod cut_directories;
 mod cut;
 mod create;
 mod restore_progress;
@@ -19,6 +20,8 @@ mod client_rows;
 mod define;
 mod select;
 mod parts;
+mod from_copy;
+mod install;
 mod load;
 mod compare;
 mod damaged_file;
@@ -164,8 +167,10 @@ impl Handover<'_> {
         }
         let (site, catalog) = (&listing.site, listing.catalog.as_mut().ok_or_else(out_of_order)?);
         match (task, std::mem::take(output)) {
-            (BackupTask::Survey { name, is_safety_backup }, _) => {
-                let backup = create::survey(run, catalog, site, name, *is_safety_backup).await?;
+            (BackupTask::Survey { name, is_safety_backup, files }, _) => {
+                let backup =
+                    create::survey(run, catalog, site, name, *is_safety_backup, files.as_ref())
+                        .await?;
                 *output = TaskOutput::Surveyed(backup);
             }
             (BackupTask::Cut { every_replica, down }, TaskOutput::Surveyed(backup)) => {

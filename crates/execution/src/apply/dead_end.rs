@@ -145,7 +145,9 @@ impl DeadEnd {
 
 fn is_awaited(until: &Until, pod: &ObjectKey) -> bool {
     match until {
-        Until::RolledOut { object, .. } | Until::Started { object, .. } => {
+        Until::RolledOut { object, .. }
+        | Until::Started { object, .. }
+        | Until::ContainersRunning { object, .. } => {
             tsinfra_model::names::set_of_pod(pod).as_ref() == Some(object)
         }
         Until::MemberRejoined { object, .. } | Until::Restarted { object, .. } => object == pod,

@@ -34,7 +34,9 @@ pub fn scope(until: &Until, plan: &Plan) -> ReadScope {
             events_in,
             ..ReadScope::default()
         },
-        Until::RolledOut { object, .. } | Until::Started { object, .. } => ReadScope {
+        Until::RolledOut { object, .. }
+        | Until::Started { object, .. }
+        | Until::ContainersRunning { object, .. } => ReadScope {
             gets: vec![object.clone()],
             pods_of: vec![object.clone()],
             claims_of: vec![object.clone()],
@@ -86,7 +88,15 @@ pub fn evaluate(until: &Until, observed: &Observed) -> StepProgress {
         // The caller handles elapsed time.
         Until::Accepted | Until::Elapsed { .. } => StepProgress::Done,
         Until::RolledOut { object, replicas } => rollout_progress(object, *replicas, observed),
-        Until::Started { object, replicas } => startup_progress(object, *replicas, observed),
+        // A sidecar may start only after the database is initialized.
+        Until::Started { object, replicas } => {
+            startup_progress(object, *replicas, observed, |pod| {
+                pod.as_pod().main_status().is_some_and(|status| status.has_started())
+            })
+        }
+        Until::ContainersRunning { object, replicas } => {
+            startup_progress(object, *replicas, observed, |pod| pod.as_pod().started_at().is_some())
+        }
         Until::ControllerSynced { object } => controller_sync_progress(object, observed),
         Until::Gone { object } => deletion_progress(object, observed),
         Until::UidGone { object, uid } => uid_gone_progress(object, uid, observed),
@@ -144,10 +154,12 @@ fn rollout_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> Step
 
 /// Reports whether enough pods of a StatefulSet have passed their startup probe. The pods need not
 /// be ready.
-fn startup_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> StepProgress {
-    // A sidecar may start only after the database is initialized.
-    let has_started =
-        |pod: &LiveObject| pod.as_pod().main_status().is_some_and(|status| status.has_started());
+fn startup_progress(
+    set: &ObjectKey,
+    replicas: u32,
+    observed: &Observed,
+    has_started: fn(&LiveObject) -> bool,
+) -> StepProgress {
     let running =
         observed.pods_of(set).filter(|(_, pod)| !pod.is_terminating() && has_started(pod)).count();
     if running >= replicas as usize {

@@ -1,6 +1,8 @@
 //! Checks that each backup and each `restore` key concerns a cluster whose engine supports backups.
 
+use db_engine::backup::ExportMethod;
 use db_engine::drivers::driver;
+use tsinfra_model::stack::backup::BackupMethod;
 use tsinfra_model::stack::nearest::nearest;
 use tsinfra_model::stack::{Cluster, Stack, Tier, TierKind, is_within};
 
@@ -56,6 +58,11 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
             continue;
         };
         check_cluster(cluster, &path("cluster"), findings);
+        if let Some(method) = backup.method
+            && findings.is_valid(&["cluster", &cluster.name, "engine"])
+        {
+            check_method(cluster, method, &path("method"), findings);
+        }
     }
     for cluster in stack.clusters.values().filter(|cluster| cluster.restore.is_some()) {
         let path = ["cluster", &cluster.name, "restore"];
@@ -105,5 +112,21 @@ fn check_cluster(cluster: &Cluster, path: &[&str], findings: &ErrorLog) {
     };
     findings.report_conflict(
         StackError::new(message).label(findings.key_span(path), "not supported").help(help),
+    );
+}
+
+fn check_method(cluster: &Cluster, method: BackupMethod, path: &[&str], findings: &ErrorLog) {
+    let Some(engine) = driver(cluster.engine).info().backups else { return };
+    let only = match (engine.export_method(), method) {
+        (ExportMethod::Files(_), BackupMethod::Slices) => "files",
+        (ExportMethod::Slices(_), BackupMethod::Files) if engine.cluster_files().is_none() => {
+            "slices"
+        }
+        _ => return,
+    };
+    let error =
+        StackError::new(format!("{} has only the backup method `{only}`", cluster.engine.title()));
+    findings.report_conflict(
+        error.label(findings.value_span(path), "not supported").help("remove `method`"),
     );
 }

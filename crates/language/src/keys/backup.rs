@@ -1,6 +1,11 @@
 //! The keys of `[backup.NAME]` and of `[cluster.NAME.restore]`.
 
-use super::key::{Key, ValueType};
+use tsinfra_model::stack::backup::BackupMethod;
+
+use super::key::{Key, ValueType, words};
+
+pub(crate) const METHODS: [(&str, BackupMethod); 2] =
+    [("files", BackupMethod::Files), ("slices", BackupMethod::Slices)];
 
 pub(super) const BACKUP: Key = Key::new(
     "backup",
@@ -56,7 +61,7 @@ pub(crate) const CLAIM_KEYS: [Key; 1] =
         .required()
         .error_example("\"backups\"")];
 
-const KEYS: [Key; 12] = [
+const KEYS: [Key; 13] = [
     Key::new("cluster", ValueType::Text, "The name of the cluster to back up.")
         .required()
         .example("\"history\""),
@@ -102,6 +107,13 @@ const KEYS: [Key; 12] = [
     )
     .default("only `tsinfra drill` verifies backups")
     .example("\"0 4 * * 0\""),
+    Key::new(
+        "method",
+        ValueType::Keyword(|| words(&METHODS)),
+        "How the backup reads the data. `files` copies the data files (IoTDB, TDengine 3.3.6). \
+         `slices` exports the rows through queries (TDengine, KaiwuDB), which is much slower.",
+    )
+    .default("`files` for IoTDB, and `slices` for the other engines"),
     Key::new(
         "drill_path",
         ValueType::Text,

@@ -10,7 +10,7 @@ use tsinfra_model::stack::backup::{
 use tsinfra_model::stack::schedule::CronSchedule;
 
 use super::{engine_tables, image, storage};
-use crate::keys::backup::{CLAIM_KEYS, KEEP_KEYS};
+use crate::keys::backup::{CLAIM_KEYS, KEEP_KEYS, METHODS};
 use crate::names::{self, SUBDOMAIN, TextError};
 use crate::reader::{TomlTable, Value};
 
@@ -30,6 +30,7 @@ pub(super) fn read(name: String, table: &TomlTable<'_>) -> BackupSpec {
             upload_limit: table.read("upload_limit", read_upload_limit),
             ..read_repository(table)
         },
+        method: table.keyword("method", "backup method", &METHODS),
         keep: table.read("keep", read_retention),
         max_age_seconds: table.read("max_age", Value::seconds),
         before_risky_steps: table.flag("before_risky_steps"),

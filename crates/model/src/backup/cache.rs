@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::summary::series_id;
 use super::summary::{BackupFlag, BackupSeries, BackupSummary, site};
 use super::{format_time, retention};
 use crate::inventory::Inventory;
@@ -174,7 +175,7 @@ impl KnownBackups {
         let series = BackupSeries::new(
             &stack.name,
             &backup.name,
-            cluster_id,
+            &series_id(observed.inventory.as_ref(), &backup.cluster, cluster_id),
             &site(observed, &stack.namespace),
         );
         Self { all: backups, series, problem, now: observed.time }

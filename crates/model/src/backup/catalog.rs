@@ -56,6 +56,13 @@ impl ResticSnapshot {
         self.tag(name)?.parse().ok()
     }
 
+    fn pools(&self) -> impl Iterator<Item = (String, u32)> {
+        self.tags.iter().filter_map(|tag| {
+            let (name, nodes) = tag.strip_prefix("pool=")?.split_once(':')?;
+            Some((name.to_owned(), nodes.parse().ok()?))
+        })
+    }
+
     pub(super) fn series(&self) -> Option<BackupSeries> {
         let [stack, name, cluster_id] = ["stack", "name", "cluster-id"].map(|name| self.tag(name));
         Some(BackupSeries::new(stack?, name?, cluster_id?, self.tag("site").unwrap_or_default()))
@@ -132,6 +139,7 @@ impl BackupSummary {
                 tags.extend(self.seconds.map(|seconds| format!("seconds={seconds}")));
                 tags.push(format!("version={}", version.replace(',', "_")));
                 tags.extend(flags.iter().map(|flag| flag.tag()));
+                tags.extend(self.pools.iter().map(|(name, nodes)| format!("pool={name}:{nodes}")));
             }
             (SnapshotKind::Drill, Some(Verification { time, restore_seconds })) => {
                 tags.extend([
@@ -191,6 +199,7 @@ impl Catalog {
                 bytes: manifest.number("bytes")?,
                 values: manifest.number("values")?,
                 seconds: manifest.number("seconds"),
+                pools: manifest.pools().collect(),
                 verified: drills.get(id).copied(),
                 version: manifest.tag("version").unwrap_or_default().to_owned(),
                 flags: manifest

@@ -6,6 +6,7 @@ use std::io::Read as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use db_engine::backup::cluster_files::RecordedMember;
 use db_engine::backup::fingerprint::StableFingerprint;
 use db_engine::backup::{
     DatabaseDefinition, Definitions, ExportUnit, FingerprintMethod, TimeRange,
@@ -22,7 +23,10 @@ use crate::stack::DatabaseRestore;
 
 /// A manifest with a later major version is rejected. Unknown fields of a later minor version are
 /// ignored.
-pub const MANIFEST_FORMAT: Format = Format { major: 4, minor: 0 };
+pub const MANIFEST_FORMAT: Format = Format { major: 5, minor: 0 };
+
+/// The format of a manifest without `layout`, which earlier releases can restore.
+pub const FORMAT_WITHOUT_LAYOUT: Format = Format { major: 4, minor: 0 };
 
 /// The limit for an uncompressed manifest. A series takes about 700 bytes, including its
 /// fingerprints.
@@ -42,6 +46,9 @@ pub struct BackupManifest {
     pub definitions: Definitions,
     /// The files of each member, by the member's address.
     pub members: BTreeMap<String, MemberFiles>,
+    /// The members to create again, if the units are parts of their data directories.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub layout: Vec<RecordedMember>,
     /// The slices, each in a snapshot of its own, in the order in which a restore loads them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slices: Vec<MemberFiles>,

@@ -1,6 +1,7 @@
 //! The requests through which a backup, a restore or a comparison of replicas accesses a database,
 //! and the pods of Jobs.
 
+use db_engine::backup::cluster_files::FileTask;
 use db_engine::backup::windows::WindowRequest;
 use db_engine::backup::{
     Backups, DatabaseDefinition, Definition, Definitions, ExportMethod, ExportUnit, Fingerprint,
@@ -23,6 +24,8 @@ pub enum DataRequest<'a> {
     Command(&'a DatabaseScope, &'a str, &'a Statement),
     /// Reads the definitions of the cluster, or at least those that the named database needs.
     Definitions(&'a DatabaseScope, Option<&'a str>),
+    /// Reads the definitions that a backup of data directories needs.
+    FileDefinitions(&'a DatabaseScope),
     TimeBounds(&'a DatabaseScope, &'a DatabaseDefinition),
     Windows(&'a DatabaseScope, &'a WindowRequest<'a>),
     Fingerprint(&'a DatabaseScope, &'a DatabaseDefinition, TimeRange, FingerprintMethod),
@@ -77,6 +80,7 @@ pub enum DataOperation<'a> {
     Export(&'a [ExportUnit]),
     /// Writes a slice of a database to the member's staging directory.
     ExportSlice(&'a DatabaseDefinition, &'a Slice),
+    Files(FileTask<'a>),
     /// Loads a unit from the member's staging directory into a database.
     Import(&'a ExportUnit, &'a DatabaseDefinition),
     /// Lists the data files of a unit that have values of a series in a time range.
@@ -126,6 +130,12 @@ impl DataOperation<'_> {
                     (Self::BeforeExport, ExportMethod::Files(files)) => files.before_export(),
                     _ => Vec::new(),
                 }
+            }
+            Self::Files(task) => {
+                return engine
+                    .cluster_files()
+                    .map(|files| files.instructions(task))
+                    .unwrap_or_default();
             }
             Self::Import(unit, target) => return engine.import(member_id, unit, target),
             Self::Clean => {

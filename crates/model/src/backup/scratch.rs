@@ -14,7 +14,7 @@ use crate::observed::{LiveObject, Observed};
 use crate::stack::addresses::ResourceAddress;
 use crate::stack::{
     AllowedSources, BackupAt, BackupSpec, Cluster, JobOptions, LocalVolume, PodOptions, Pool,
-    PrepareMode, Stack, Tier, TierKind, TlsSource,
+    PrepareMode, Stack, Tier, TierKind, TlsSource, TrafficSource,
 };
 
 /// Holds the name of a local tier that the cluster uses.
@@ -93,6 +93,25 @@ pub fn stack(
         names: Default::default(),
         ..original.clone()
     })
+}
+
+/// Lets the members of `reader` log in to the copy with their own credentials, and read every row
+/// of its files.
+pub fn open_to(mut copy: Stack, original: &Stack, reader: &Cluster) -> Stack {
+    for cluster in copy.clusters.values_mut() {
+        cluster.credentials.clone_from(&reader.credentials);
+        cluster.generates_password = false;
+        // A declared `keep` would delete the expired rows.
+        cluster.databases.clear();
+        if let Some(source) = &mut cluster.restore {
+            source.keeps_expired_rows = true;
+        }
+        if let Some(policy) = &mut cluster.network_policy {
+            let labels = [(LABEL_STACK.to_owned(), original.name.clone())].into();
+            policy.clients.push(TrafficSource::Pods { namespaces: None, labels });
+        }
+    }
+    copy
 }
 
 /// Returns `consents`, with each consent for the cluster `original` also given for its copy in the

@@ -1,13 +1,15 @@
 //! What the list of a repository shows about one backup, and which cluster the backup belongs to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use crate::inventory::{Inventory, RestoreRecord};
 use crate::k8s::fields::hex;
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::observed::Observed;
+use crate::stack::recorded_cluster::RecordedCluster;
 
 /// The difference between two clocks that counts as normal, in seconds.
 pub const CLOCK_SKEW_SECONDS: i64 = 300;
@@ -18,6 +20,17 @@ pub fn site(observed: &Observed, namespace: &str) -> String {
     let live = observed.objects.get(&ObjectKey::cluster_scoped(Kind::Namespace, namespace));
     live.map(|live| format!("{namespace}-{}", &hex(&Sha256::digest(live.uid()))[..6]))
         .unwrap_or_default()
+}
+
+/// Returns the cluster ID for the backups of `cluster`, whose database reports `id`. A cluster that
+/// was restored from data files reports the ID of its original, but must not share its backups.
+pub fn series_id(state: Option<&Inventory>, cluster: &str, id: &str) -> String {
+    match state.and_then(|state| state.clusters.get(cluster)?.restores.get("")) {
+        Some(RestoreRecord { cluster: Some(_), backup: Some(backup), .. }) => {
+            format!("{id}+{cluster}+{backup}")
+        }
+        _ => id.to_owned(),
+    }
 }
 
 /// The backups to which one retention policy applies. A re-created cluster has a new ID, so its
@@ -89,6 +102,9 @@ pub struct BackupSummary {
     pub version: String,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub flags: BTreeSet<BackupFlag>,
+    /// The size of each pool, if the backup has the cluster's data directories. Otherwise empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pools: BTreeMap<String, u32>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -140,6 +156,15 @@ impl BackupFlag {
 }
 
 impl BackupSummary {
+    /// Returns `None` if a running cluster of any size can load the backup.
+    pub fn recorded_cluster(&self) -> Option<RecordedCluster> {
+        if self.pools.is_empty() {
+            return None;
+        }
+        let id = self.series.cluster_id.split('+').next()?.to_owned();
+        Some(RecordedCluster { id, version: self.version.clone(), pools: self.pools.clone() })
+    }
+
     pub fn has(&self, flag: BackupFlag) -> bool {
         self.flags.contains(&flag)
     }

@@ -11,6 +11,7 @@ use super::contents::BackupLookup;
 use super::database_names::DatabaseNames;
 use super::summary::BackupSummary;
 use crate::observed::DatabaseScope;
+use crate::stack::recorded_cluster::RecordedCluster;
 use crate::stack::{
     DatabaseRestore, JobOptions, Repository, RestorePurpose, RestoreSource, Retention,
 };
@@ -41,6 +42,9 @@ pub enum BackupTask {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         #[serde(rename = "requires_all_rows")]
         is_safety_backup: bool,
+        /// Set if the backup copies the cluster's data directories.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        files: Option<FileSources>,
     },
     /// Takes the stack lock, waits for replicas to catch up, and exports the data to the members'
     /// staging directories. For an export in slices, only divides the rows into time windows.
@@ -103,6 +107,27 @@ pub enum JobPlacement {
     Anywhere(Value),
 }
 
+/// The addresses of each pool's members, in the order of their ordinals.
+pub type PoolAddresses = BTreeMap<String, Vec<String>>;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FileSources {
+    pub pools: PoolAddresses,
+    /// The addresses of the replicas that are not current, by region group.
+    pub lagging: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// How a backup of data directories is restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum FileRestore {
+    /// New members get the directories before their first start.
+    Install { cluster: RecordedCluster, pools: PoolAddresses, keeps_expired_rows: bool },
+    /// A running cluster reads one database from a temporary copy.
+    FromCopy(DatabaseScope),
+}
+
 /// What the stack and the consents decide about a restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -113,9 +138,18 @@ pub struct RestorePolicy {
     pub storage_members: u32,
     /// True if the restore finishes although rows are missing or differ.
     pub accepts_gaps: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<Box<FileRestore>>,
 }
 
 impl RestorePolicy {
+    pub fn recorded_cluster(&self) -> Option<&RecordedCluster> {
+        match self.files.as_deref()? {
+            FileRestore::Install { cluster, .. } => Some(cluster),
+            FileRestore::FromCopy(_) => None,
+        }
+    }
+
     /// Returns the declared replica count, or else the recorded one if the cluster has enough
     /// members. `None` if the engine has no count for each database.
     pub fn replicas_of(&self, database: &DatabaseDefinition) -> Option<u32> {

@@ -178,6 +178,7 @@ pub fn typical_seconds(step: &Step) -> u64 {
         Until::Elapsed { seconds } => *seconds,
         Until::RolledOut { .. }
         | Until::Started { .. }
+        | Until::ContainersRunning { .. }
         | Until::UidGone { .. }
         | Until::Expanded { .. }
             if acts =>

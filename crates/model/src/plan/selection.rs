@@ -396,6 +396,7 @@ fn objects_of_step(step: &Step, owners: &ObjectOwners) -> BTreeSet<ObjectKey> {
         Until::Expanded { claim: object, .. }
         | Until::RolledOut { object, .. }
         | Until::Started { object, .. }
+        | Until::ContainersRunning { object, .. }
         | Until::ControllerSynced { object }
         | Until::Gone { object }
         | Until::UidGone { object, .. }

@@ -21,6 +21,9 @@ pub struct BackupSpec {
     pub name: String,
     pub cluster: String,
     pub repository: Repository,
+    /// `None` selects slices, if the engine has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub method: Option<BackupMethod>,
     pub keep: Retention,
     pub max_age_seconds: Option<u64>,
     pub before_risky_steps: bool,
@@ -30,6 +33,13 @@ pub struct BackupSpec {
     pub schedule: Option<CronSchedule>,
     /// When unattended runs verify the newest backup with a drill.
     pub drill: Option<CronSchedule>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupMethod {
+    Files,
+    Slices,
 }
 
 /// A restic repository, and the way to access it.
@@ -122,6 +132,9 @@ pub struct RestoreSource {
     /// Whose backups to choose from if there is no `id`. The planner sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<BackupOwner>,
+    /// True for the temporary copy from which one database is read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_expired_rows: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,6 +4,7 @@ use tsinfra_model::backup::cache::{self, KnownBackups};
 use tsinfra_model::backup::job::LABEL_BACKUP;
 use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::backup::{format_time, scratch, unix_seconds};
+use tsinfra_model::inventory::RestoreRecord;
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::fix::{Fix, Subcommand};
@@ -27,17 +28,33 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
                    repairs. To create the state again, run:";
         return Some(Advice::new(stack, invocation, why.to_owned(), Subcommand::Apply));
     }
-    let mut states = observed.inventory.iter().flat_map(|inventory| &inventory.clusters);
-    if let Some((name, _)) = states
-        .find(|(name, state)| state.restoring.contains("") && stack.clusters.contains_key(*name))
-    {
-        let why = format!(
-            "The restore of {} is not complete, so the cluster admits no clients.",
-            stack.cluster_address(name)
-        );
-        return Some(Advice::new(&survey.stack, invocation, why, Subcommand::Apply));
-    }
-    problems(survey, invocation).into_iter().next()
+    unfinished_cluster(survey, invocation, |_| true)
+        .or_else(|| problems(survey, invocation).into_iter().next())
+}
+
+/// Advises on a cluster whose members wait for the files of a backup, and so are not ready.
+pub(super) fn awaited_files(survey: &StackSurvey, invocation: &Invocation) -> Option<Advice> {
+    unfinished_cluster(survey, invocation, |record| {
+        record.is_some_and(|record| record.cluster.is_some())
+    })
+}
+
+fn unfinished_cluster(
+    survey: &StackSurvey,
+    invocation: &Invocation,
+    is_selected: fn(Option<&RestoreRecord>) -> bool,
+) -> Option<Advice> {
+    let StackSurvey { stack, observed, .. } = survey;
+    let (name, _) = observed.inventory.as_ref()?.clusters.iter().find(|(name, state)| {
+        state.restoring.contains("")
+            && stack.clusters.contains_key(*name)
+            && is_selected(state.restores.get(""))
+    })?;
+    let why = format!(
+        "The restore of {} is not complete, so the cluster admits no clients.",
+        stack.cluster_address(name)
+    );
+    Some(Advice::new(stack, invocation, why, Subcommand::Apply))
 }
 
 /// Returns each problem with a backup or a drill, the most serious of a backup first.

@@ -5,6 +5,7 @@
 mod maintenance;
 pub mod operation;
 mod pool_order;
+mod file_restore;
 pub mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +23,6 @@ use crate::planner::draft::{
     PlanDraft, after_namespace, after_reconcile, create_id, delete_id, join_id, ready_id,
     reconcile_ids,
 };
-use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::facts::databases::versions::{
     ALL_POOLS, incompatible_versions, needs_full_restart,
 };
@@ -199,13 +199,19 @@ fn change_cluster(
     cluster: &ClusterModel<'_>,
     replacement: Option<&MemberReplacement<'_>>,
 ) -> Option<EvacuationForecast> {
+    let restore = restore::due(input, plan, cluster);
+    if let Some(request) = restore.as_ref().filter(|request| request.files.is_some()) {
+        let verified = file_restore::steps(input, plan, cluster, request);
+        admit_clients_after(input, plan, cluster, verified);
+        return None;
+    }
     change_database::add_password_step(input, plan, cluster);
     admit_members::steps(input, plan, cluster);
     // Statements may need the new members, and the members that are about to be removed.
     let staying = cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
     let joined = staying.clone().flat_map(join_steps).collect();
     let mut joined = initial_password::set(input, plan, cluster, joined);
-    if matches!(cluster_restore(input, cluster), ClusterRestore::Due(..)) {
+    if restore.is_some() {
         joined = change_database::before_restore(input, plan, cluster, joined);
     } else {
         // A resumed upgrade has no join steps, and its statements must not reach the old version.
@@ -264,9 +270,9 @@ fn change_cluster(
     plan.steps.order_after(opening, secured);
     // Clients must not reach a database whose restore is not verified.
     let has_login = joined.into_iter().chain([login_id(cluster.name)]).collect();
-    if let Some(verified) = restore::cluster(input, plan, cluster, has_login) {
-        let services = services::keys_for_clients(input.stack, cluster.declared);
-        plan.steps.order_after(services.iter().flat_map(reconcile_ids), [verified]);
+    if let Some(request) = &restore {
+        let verified = restore::cluster(input, plan, cluster, request, has_login);
+        admit_clients_after(input, plan, cluster, verified);
     }
     // A value that a member rejects must not reach a pod template, where it would keep new pods
     // from starting.
@@ -284,6 +290,16 @@ fn change_cluster(
         }
     }
     evacuation
+}
+
+fn admit_clients_after(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    step: StepId,
+) {
+    let services = services::keys_for_clients(input.stack, cluster.declared);
+    plan.steps.order_after(services.iter().flat_map(reconcile_ids), [step]);
 }
 
 /// Returns the readiness and join steps to skip before a scale-in that force-removes a member.

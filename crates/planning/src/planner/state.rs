@@ -204,7 +204,7 @@ fn note_restores(plan: &mut Plan) {
     let restored: BTreeSet<String> =
         plan.restores().map(|(cluster, ..)| cluster.to_owned()).collect();
     for action in plan.steps.values().filter_map(|step| step.action.backup()) {
-        let BackupTask::Select { source, part, target, attempt, .. } = &action.task else {
+        let BackupTask::Select { source, part, target, attempt, policy } = &action.task else {
             continue;
         };
         let Some(name) = restored.get(&action.database.cluster) else { continue };
@@ -217,10 +217,16 @@ fn note_restores(plan: &mut Plan) {
         } else {
             let (backup, part, command) =
                 (source.id.clone(), part.clone(), plan.requested_by.clone());
+            let cluster = policy.recorded_cluster().cloned();
+            // With an ID in the state, members wait on their empty volumes instead of bootstrapping.
+            if let Some(recorded) = &cluster {
+                state.cluster_id.clone_from(&recorded.id);
+            }
             state.restoring.insert(database.clone());
-            state
-                .restores
-                .insert(database, RestoreRecord { backup, part, attempt: *attempt, command });
+            state.restores.insert(
+                database,
+                RestoreRecord { backup, part, attempt: *attempt, cluster, command },
+            );
         }
     }
 }

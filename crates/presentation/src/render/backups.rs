@@ -50,7 +50,7 @@ fn full_list(title: &str, items: &[String]) -> String {
 /// True if every backup of an engine has this omission. The plan of `tsinfra backup` lists those.
 fn is_general(omission: &str) -> bool {
     let mut engines = EngineKind::ALL.into_iter().filter_map(|kind| driver(kind).info().backups);
-    engines.any(|engine| engine.omissions().contains(&omission))
+    engines.any(|engine| engine.is_general_omission(omission))
 }
 
 pub fn result(result: &BackupResult, paint: Paint) -> String {

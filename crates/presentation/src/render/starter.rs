@@ -150,7 +150,7 @@ fn unformatted_text(starter: &StarterOptions) -> String {
     if is_production {
         let is_local = matches!(disks, VolumeSource::Local(_));
         let drill_path = is_local.then(|| format!("/data/{word}/drill"));
-        text.push_str(&production::operations(name, drill_path.as_deref()));
+        text.push_str(&production::operations(name, driver.info().backups, drill_path.as_deref()));
     }
     text
 }

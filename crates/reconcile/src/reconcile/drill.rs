@@ -33,7 +33,7 @@ const TEARDOWN_PLANS_MAX: usize = 6;
 
 const CAUSE_CHARS_MAX: usize = 600;
 
-const REMOVING_LEFTOVERS: &str = "Removing what an earlier drill has left.";
+pub(super) const REMOVING_LEFTOVERS: &str = "Removing what an earlier drill has left.";
 
 #[derive(Clone, Debug)]
 pub struct DrillRequest<'a> {
@@ -334,11 +334,11 @@ fn discredits_backup(end: &ReconcileEnd) -> bool {
 }
 
 #[derive(Clone, Copy)]
-struct DrillParts<'a> {
-    reconciler: Reconciler<'a>,
-    original: &'a ReconcileRequest<'a>,
-    command: &'a str,
-    on_part: &'a dyn Fn(&str),
+pub(super) struct DrillParts<'a> {
+    pub(super) reconciler: Reconciler<'a>,
+    pub(super) original: &'a ReconcileRequest<'a>,
+    pub(super) command: &'a str,
+    pub(super) on_part: &'a dyn Fn(&str),
 }
 
 impl DrillParts<'_> {
@@ -347,7 +347,7 @@ impl DrillParts<'_> {
         ReconcileRequest { planning, ..self.original.clone() }
     }
 
-    async fn apply(&self, stack: &Stack) -> Result<ReconcileEnd, PlanError> {
+    pub(super) async fn apply(&self, stack: &Stack) -> Result<ReconcileEnd, PlanError> {
         let request = self.request(stack, Operation::Drill { command: self.command.to_owned() });
         Ok(self.reconciler.run(&request).await?.1)
     }
@@ -358,7 +358,7 @@ impl DrillParts<'_> {
         Ok(self.reconciler.run(&request).await?.1)
     }
 
-    async fn tear_down(
+    pub(super) async fn tear_down(
         &self,
         stack: &Stack,
         announcement: &str,

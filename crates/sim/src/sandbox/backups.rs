@@ -6,13 +6,14 @@
 pub(super) mod state;
 pub(super) mod workers;
 mod rows;
+mod cluster_files;
 mod restic;
 
 use std::slice;
 use std::time::Duration;
 
 use db_engine::engine::CommandOutput;
-use tsinfra_model::backup::request::{DataRequest, DataResponse};
+use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse};
 use tsinfra_model::observed::ReadScope;
 use tsinfra_model::world::World;
 
@@ -62,7 +63,13 @@ impl Sandbox {
                 stdout: String::new(),
                 stderr: String::new(),
             })),
+            DataRequest::Operate(scope, member, DataOperation::Files(task)) => {
+                let view = self.views.view(&cluster, scope);
+                cluster_files::run(&mut cluster, scope, &view, member, task)
+                    .map(DataResponse::Operate)
+            }
             DataRequest::Query(scope, _)
+            | DataRequest::FileDefinitions(scope)
             | DataRequest::Command(scope, ..)
             | DataRequest::Definitions(scope, _)
             | DataRequest::TimeBounds(scope, _)

@@ -15,6 +15,7 @@ use db_engine::simulated::{
 };
 use db_engine::statement::{Answer, Statement};
 use serde_json::{Value, json};
+use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::observed::replication::metrics_port;
@@ -178,7 +179,11 @@ pub(super) fn notify_started(cluster: &mut SimCluster, key: &ObjectKey, pod: &Va
     let now = cluster.clock_ms;
     let id = cluster.next_uid();
     if !cluster.databases.contains_key(&name) {
-        cluster.databases.insert(name.clone(), Simulated::new(&process, &id, "sandbox"));
+        let mut sim = Simulated::new(&process, &id, "sandbox");
+        if let Simulated::Tdengine(sim) = &mut sim {
+            sim.awaits_files = is_restored_from_files(cluster, key, pod).unwrap_or(false);
+        }
+        cluster.databases.insert(name.clone(), sim);
     }
     if let Some(sim) = cluster.databases.get_mut(&name) {
         sim.member_up(&process, now);
@@ -187,6 +192,13 @@ pub(super) fn notify_started(cluster: &mut SimCluster, key: &ObjectKey, pod: &Va
     if cluster.backups.lossy_tag.is_some() {
         cluster.backups.lose_rows(&name, &process.image);
     }
+}
+
+fn is_restored_from_files(cluster: &SimCluster, key: &ObjectKey, pod: &Value) -> Option<bool> {
+    let stack = pod["metadata"]["labels"][object::LABEL_STACK].as_str()?;
+    let state = cluster.get(&Inventory::key(key.namespace.as_deref()?, stack))?;
+    let state = Inventory::from_config_map(state).ok()?.clusters.remove(cluster_label(pod)?)?;
+    Some(state.restoring.contains("") && state.restores.get("")?.cluster.is_some())
 }
 
 /// Notifies the database that a pod's containers have exited. The pod's DNS name still resolves.

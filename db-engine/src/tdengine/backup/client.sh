@@ -1,4 +1,4 @@
-# The start of export.sh and import.sh: runs taosdump and taos, neither of which has a dependable exit code.
+# The start of the other scripts: runs taosdump and taos, neither of which has a dependable exit code.
 #
 # It needs only bash and coreutils. The working directory is the staging directory.
 # shellcheck shell=bash
@@ -7,7 +7,7 @@ set -u
 unit=files/$1
 # The logs stay outside the directory that is uploaded.
 out=$1.out err=$1.err result=$1.result
-login=(-h "$TAOS_FQDN" -P "$TAOS_SERVER_PORT" -u "$TSINFRA_USER" -p"$TSINFRA_PASSWORD")
+login=(-h "${TSINFRA_SERVER:-$TAOS_FQDN}" -P "$TAOS_SERVER_PORT" -u "$TSINFRA_USER" -p"$TSINFRA_PASSWORD")
 client=''
 
 # The clients ignore SIGTERM. A subshell does not inherit traps, and must call this again.

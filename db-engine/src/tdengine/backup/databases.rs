@@ -27,7 +27,7 @@ const OTHER_OPTIONS: [&str; 3] = ["vgroups", "wal_level", "wal_fsync_period"];
 type Row<'a> = BTreeMap<&'a str, String>;
 
 /// Reads the databases, and what a backup omits of them.
-pub(super) fn read(answers: &Answers) -> QueryResult<Definitions> {
+pub(super) fn read(answers: &Answers, detail: tables::Detail) -> QueryResult<Definitions> {
     let response = answers.table(&Statement::read(DATABASES))?;
     // The system databases have no replica count.
     let user_rows = response.values(["replica"])?.into_iter().zip(&response.table.rows);
@@ -36,7 +36,7 @@ pub(super) fn read(answers: &Answers) -> QueryResult<Definitions> {
         let text = |cell: &Value| cell.as_str().map_or_else(|| cell.to_string(), str::to_owned);
         let row: Row<'_> = named.map(|(name, cell)| (name.as_str(), text(cell))).collect();
         let mut database = define(&row, response)?;
-        let mut omissions = tables::read(&mut database, answers)?;
+        let mut omissions = tables::read(&mut database, answers, detail)?;
         omissions.objects.splice(..0, omitted_options(&database.name, &row));
         Ok((database, omissions))
     };

@@ -10,19 +10,21 @@ use crate::statement::Statement;
 /// `ins_topics` truncates a statement near this length, in bytes (`TSDB_SHOW_SQL_LEN` is 2,048).
 const TRUNCATED_BYTES: usize = 2040;
 
+const STREAMS: &str = "SELECT stream_name, `sql` FROM information_schema.ins_streams";
+
 /// Not paged: 16 MiB hold 7,000 topics with the longest statement, or 100,000 privileges.
 const QUERIES: [&str; 5] = [
     "SELECT * FROM information_schema.ins_users",
     "SELECT topic_name, `sql` FROM information_schema.ins_topics",
     "SELECT * FROM information_schema.ins_user_privileges",
-    "SELECT stream_name, `sql` FROM information_schema.ins_streams",
+    STREAMS,
     "SELECT name FROM information_schema.ins_functions",
 ];
 
 pub(super) fn read(answers: &Answers, omitted: &mut Vec<String>) -> QueryResult<Vec<Definition>> {
     let queries = QUERIES.map(Statement::read);
     answers.require(queries.clone())?;
-    let [users, topics, privileges, streams, functions] =
+    let [users, topics, privileges, _, functions] =
         queries.each_ref().map(|query| answers.table(query));
     let (mut definitions, users) = (Vec::new(), users?);
 
@@ -62,15 +64,18 @@ pub(super) fn read(answers: &Answers, omitted: &mut Vec<String>) -> QueryResult<
         }
     }
 
-    // A stream's state cannot be exported, and a new stream could compute the restored rows a
-    // second time.
-    let streams = sorted(streams?.texts(["stream_name", "sql"])?);
-    omitted
-        .extend(streams.iter().map(|[name, text]| format!("stream {} ({text})", identifier(name))));
+    omitted.extend(streams(answers)?);
     omitted.extend(
         functions.iter().map(|[name]| format!("user-defined function {}", identifier(name))),
     );
     Ok(definitions)
+}
+
+/// Describes each stream. Its state cannot be exported, and a new stream could compute the restored
+/// rows a second time.
+pub(super) fn streams(answers: &Answers) -> QueryResult<Vec<String>> {
+    let rows = sorted(answers.table(&Statement::read(STREAMS))?.texts(["stream_name", "sql"])?);
+    Ok(rows.iter().map(|[name, text]| format!("stream {} ({text})", identifier(name))).collect())
 }
 
 fn sorted<T: Ord>(mut rows: Vec<T>) -> Vec<T> {

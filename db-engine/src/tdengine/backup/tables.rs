@@ -26,6 +26,14 @@ struct TableListing {
     parents_of_quoted: BTreeSet<String>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Detail {
+    /// Only supertables and normal tables.
+    Tables,
+    /// Also the child tables that taosdump does not reproduce.
+    ChildTables,
+}
+
 /// What a backup omits of one database.
 pub(super) struct Omissions {
     pub(super) objects: Vec<String>,
@@ -36,9 +44,13 @@ pub(super) struct Omissions {
 ///
 /// The shapes have no columns, because the definitions contain them. The shape of an omitted table
 /// has no time column.
-pub(super) fn read(database: &mut DatabaseDefinition, answers: &Answers) -> QueryResult<Omissions> {
+pub(super) fn read(
+    database: &mut DatabaseDefinition,
+    answers: &Answers,
+    detail: Detail,
+) -> QueryResult<Omissions> {
     let name = &database.name;
-    let listing = list(name, answers)?;
+    let listing = list(name, answers, detail)?;
     let describe = |(table, comment): (&String, &String)| {
         let (mut table, definition) = describe(name, table, comment, answers)?;
         // taosdump puts names between single quotes without escaping them.
@@ -48,6 +60,9 @@ pub(super) fn read(database: &mut DatabaseDefinition, answers: &Answers) -> Quer
         // No export of BLOB values has been verified. The other tables must still get a backup.
         if table.fields().any(|field| field.kind == TaosType::Blob) {
             return Ok((table, None));
+        }
+        if detail == Detail::Tables {
+            return Ok((table, Some(vec![definition])));
         }
         let none = ChildOptions::new();
         let options = listing.children.get(&table.name).unwrap_or(&none);
@@ -88,17 +103,20 @@ fn is_option(name: &str) -> bool {
         .is_some_and(|rest| rest.len() <= 2 || rest.starts_with(['-', 'p', 'D', 'V']))
 }
 
-fn list(database: &str, answers: &Answers) -> QueryResult<TableListing> {
+fn list(database: &str, answers: &Answers, detail: Detail) -> QueryResult<TableListing> {
     let own = format!("db_name = {}", sql::literal(database));
     let select = "SELECT * FROM information_schema.ins_stables";
     let supertables = PagedList { select, filter: &own, key: "stable_name", row_bytes: ROW_BYTES };
+    let children = match detail {
+        Detail::Tables => "",
+        Detail::ChildTables => {
+            " OR `ttl` > 0 OR LENGTH(table_comment) > 0 OR table_name LIKE \"%'%\""
+        }
+    };
     let tables = PagedList {
         select: "SELECT table_name, stable_name, `ttl`, table_comment, type FROM \
                  information_schema.ins_tables",
-        filter: &format!(
-            "{own} AND (stable_name IS NULL OR `ttl` > 0 OR LENGTH(table_comment) > 0 OR \
-             table_name LIKE \"%'%\")"
-        ),
+        filter: &format!("{own} AND (stable_name IS NULL{children})"),
         key: "table_name",
         row_bytes: ROW_BYTES,
     };

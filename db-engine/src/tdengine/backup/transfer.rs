@@ -11,6 +11,8 @@ use super::sql;
 use crate::backup::{DatabaseDefinition, ExportUnit, Instruction, Slice, TimeRange, Unexportable};
 
 const EXPORT: &str = concat!(include_str!("client.sh"), include_str!("export.sh"));
+const EXPORT_FROM: &str =
+    concat!("TSINFRA_SERVER=$1; shift\n", include_str!("client.sh"), include_str!("export.sh"));
 const IMPORT: &str = concat!(include_str!("client.sh"), include_str!("import.sh"));
 
 pub(super) fn unexportable_tables(database: &DatabaseDefinition) -> BTreeMap<String, Unexportable> {
@@ -40,8 +42,21 @@ fn is_safe(name: &str) -> bool {
     !name.contains(['`', '\\']) && !name.contains(">>") && !name.contains(char::is_control)
 }
 
-/// See `export.sh` for the arguments.
 pub(super) fn export(database: &DatabaseDefinition, slice: &Slice) -> Instruction {
+    Instruction::Script { text: EXPORT, arguments: export_arguments(database, slice) }
+}
+
+pub(super) fn export_from(
+    address: &str,
+    database: &DatabaseDefinition,
+    slice: &Slice,
+) -> Instruction {
+    let arguments = [vec![address.to_owned()], export_arguments(database, slice)].concat();
+    Instruction::Script { text: EXPORT_FROM, arguments }
+}
+
+/// See `export.sh`.
+fn export_arguments(database: &DatabaseDefinition, slice: &Slice) -> Vec<String> {
     let mut tables = schema::tables(database);
     tables.retain(|table| slice.tables.contains(&table.name));
     let dumped = tables.iter().filter(|table| !table.needs_csv());
@@ -55,7 +70,7 @@ pub(super) fn export(database: &DatabaseDefinition, slice: &Slice) -> Instructio
         vec![Slice::DIRECTORY.to_owned(), database.name.clone(), options, dumped.len().to_string()];
     arguments.extend(dumped);
     arguments.extend(tables.iter().flat_map(|table| csv_files(table, slice.range)).flatten());
-    Instruction::Script { text: EXPORT, arguments }
+    arguments
 }
 
 pub(super) fn import(unit: &ExportUnit, target: &str) -> Instruction {

@@ -53,7 +53,8 @@ impl TdengineSim {
         let entrypoint = self.hosts.get(address).map(|host| host.entrypoint);
         let is_recorded = entrypoint == Some(Entrypoint::Tsinfra { has_cluster_id: true });
         address == self.bootstrap.seed
-            && (self.clusters.is_empty() || !is_recorded && self.running_seed().is_none())
+            && (self.clusters.is_empty() && !self.awaits_files
+                || !is_recorded && self.running_seed().is_none())
     }
 
     /// Checks ordinals 0 to 2 of the seed node's pool, and returns the cluster index of the first

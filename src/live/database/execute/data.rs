@@ -125,7 +125,9 @@ pub(crate) async fn access(
             | DataRequest::Operate(.., DataOperation::Clean) => false,
             DataRequest::Operate(
                 ..,
-                DataOperation::ExportSlice(..) | DataOperation::BeforeExport,
+                DataOperation::ExportSlice(..)
+                | DataOperation::BeforeExport
+                | DataOperation::Files(_),
             ) => true,
             _ => !has_sent.get(),
         };
@@ -158,6 +160,14 @@ async fn serve(
         DataRequest::Definitions(scope, Some(database)) => DataResponse::Definitions(
             read(api, scope, 1, |engine, answers| engine.definitions_of(database, answers)).await?,
         ),
+        DataRequest::FileDefinitions(scope) => {
+            let files = engine(scope)?
+                .cluster_files()
+                .ok_or(DataAccessError::UnsupportedEngine(scope.engine))?;
+            DataResponse::Definitions(
+                read(api, scope, 1, |_, answers| files.definitions(answers)).await?,
+            )
+        }
         DataRequest::TimeBounds(scope, database) => DataResponse::TimeBounds(
             read(api, scope, SESSIONS_MAX, |engine, answers| engine.time_bounds(database, answers))
                 .await?,
@@ -307,6 +317,14 @@ async fn read<T>(
             let mut received = Vec::new();
             while let Some(query) = take() {
                 let answer = send(session, &query).await?;
+                // The read is then repeated like one without a connection. No table is at fault.
+                if let Answer::Refused { code, message } = &answer
+                    && engine.is_leader_change(*code)
+                {
+                    return Err(
+                        QueryError::member(format!("`{}`: {message}", query.redacted())).into()
+                    );
+                }
                 received.push((query, answer));
             }
             Ok::<_, DataAccessError>(received)

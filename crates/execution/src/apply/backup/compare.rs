@@ -67,6 +67,13 @@ pub(super) async fn compare(
     for (source, database) in restore.databases() {
         let retention_seconds =
             live.database(&database.name).and_then(|found| found.retention_seconds);
+        let database = match live.database(&database.name) {
+            // Data files bring their own columns, which a client may have altered before the cut.
+            Some(found) if restore.part.is_none() && !restore.manifest.layout.is_empty() => {
+                database.with_statements_of(found)
+            }
+            _ => database,
+        };
         let database = DatabaseDefinition { retention_seconds, ..database };
         for wanted in restore.manifest.fingerprints.get(source).into_iter().flatten() {
             let RangeFingerprint { range, stable } = wanted;

@@ -7,17 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::backup::fingerprint::StableFingerprint;
 use db_engine::backup::{
-    DatabaseDefinition, Definition, Definitions, ExportMethod, TimeRange, ranges,
+    DatabaseDefinition, Definitions, ExportMethod, FingerprintMethod, TimeRange, ranges,
 };
 use db_engine::engine::host;
 use futures_util::future::{try_join, try_join_all};
 use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
 use tsinfra_model::backup::manifest::{
-    BackupManifest, MANIFEST_FORMAT, MemberFiles, RangeFingerprint,
+    BackupManifest, FORMAT_WITHOUT_LAYOUT, MANIFEST_FORMAT, MemberFiles, RangeFingerprint,
 };
 use tsinfra_model::backup::slices::SliceNumbers;
-use tsinfra_model::backup::summary::{BackupFlag, BackupSeries, BackupSummary};
-use tsinfra_model::backup::task::BackupResult;
+use tsinfra_model::backup::summary::{BackupFlag, BackupSeries, BackupSummary, series_id};
+use tsinfra_model::backup::task::{BackupResult, FileSources};
 use tsinfra_model::backup::{database_names, retention};
 use tsinfra_model::inventory::history::CommandKind;
 
@@ -31,24 +31,31 @@ pub(super) async fn survey(
     site: &str,
     name: &str,
     is_safety_backup: bool,
+    files: Option<&FileSources>,
 ) -> Result<PendingBackup, StepOutcome> {
     let (plan, scope) = (run.context.plan, &run.action.database);
     let (topology, _) = databases::observe(run).await?;
-    let series = BackupSeries::new(&plan.stack, name, &topology.cluster_id, site);
+    let cluster_id = series_id(Some(&plan.inventory), &scope.cluster, &topology.cluster_id);
+    let series = BackupSeries::new(&plan.stack, name, &cluster_id, site);
     let time = run.context.world.now();
     let id = series.backup_id(time);
     if catalog.manifest(&id).is_some() {
         return Err(failed(format!("backup {id} already exists. Check this computer's clock")));
     }
-    let mut definitions = databases::watch_definitions(run, None).await?;
-    definitions
-        .omitted
-        .extend(run.engine()?.omissions().iter().map(|omission| (*omission).to_owned()));
-    let copies_files = matches!(run.engine()?.export_method(), ExportMethod::Files(_));
+    let mut definitions =
+        run.watch("reading the definitions", read_definitions(run, files)).await?;
+    let (omissions, method) = match files {
+        Some(_) => (run.cluster_files()?.omissions(), FingerprintMethod::Statistics),
+        None => (run.engine()?.omissions(), run.engine()?.fingerprint_method()),
+    };
+    definitions.omitted.extend(omissions.iter().map(|omission| (*omission).to_owned()));
+    let copies_files = method == FingerprintMethod::Statistics;
     let (mut before, mut extents) = (BTreeMap::new(), BTreeMap::new());
     for database in &mut definitions.databases {
         let omitted = &mut definitions.omitted_rows;
-        if let ExportMethod::Slices(engine) = run.engine()?.export_method() {
+        if let ExportMethod::Slices(engine) = run.engine()?.export_method()
+            && !copies_files
+        {
             for (table, why) in engine.unexportable_tables(database) {
                 omitted.push(unreadable::omit(database, &table, &why.to_string()));
             }
@@ -60,7 +67,7 @@ pub(super) async fn survey(
             let timed = bounds.filter(|_| copies_files);
             let timed = timed.into_iter().flat_map(|bounds| ranges::divide(database, bounds, time));
             for range in [TimeRange::TIMELESS].into_iter().chain(timed) {
-                all.push((range, databases::fingerprint(run, database, range).await?));
+                all.push((range, databases::fingerprint_by(run, method, database, range).await?));
             }
             Ok((bounds, all))
         };
@@ -74,7 +81,8 @@ pub(super) async fn survey(
     flags.extend(is_safety_backup.then_some(BackupFlag::BeforeRiskyStep));
     flags.extend((plan.command_kind == CommandKind::Restore).then_some(BackupFlag::BeforeRestore));
     let manifest = BackupManifest {
-        format: MANIFEST_FORMAT,
+        format: if files.is_some() { MANIFEST_FORMAT } else { FORMAT_WITHOUT_LAYOUT },
+        layout: Vec::new(),
         backup: BackupSummary { id, series, time, version, flags, ..BackupSummary::default() },
         cluster: plan.called(&scope.cluster),
         engine: scope.engine,
@@ -84,13 +92,29 @@ pub(super) async fn survey(
         members: BTreeMap::new(),
         slices: Vec::new(),
         fingerprints: BTreeMap::new(),
-        method: run.engine()?.fingerprint_method(),
+        method,
         has_every_replica: false,
         down_members: BTreeSet::new(),
         extents,
     };
     check_safety_backup(&manifest)?;
-    Ok(PendingBackup { manifest, before, windows: BTreeMap::new(), slices: BTreeSet::new() })
+    Ok(PendingBackup {
+        manifest,
+        before,
+        windows: BTreeMap::new(),
+        slices: BTreeSet::new(),
+        files: files.cloned(),
+    })
+}
+
+async fn read_definitions(
+    run: TaskRun<'_>,
+    files: Option<&FileSources>,
+) -> Result<Definitions, StepOutcome> {
+    match files {
+        Some(_) => databases::file_definitions(run).await,
+        None => databases::definitions(run, None).await,
+    }
 }
 
 fn check_safety_backup(
@@ -121,7 +145,8 @@ pub(super) async fn upload(
     catalog: &Catalog,
     mut backup: PendingBackup,
 ) -> Result<PendingBackup, StepOutcome> {
-    let has_slices = matches!(run.engine()?.export_method(), ExportMethod::Slices(_));
+    let has_slices =
+        backup.files.is_none() && matches!(run.engine()?.export_method(), ExportMethod::Slices(_));
     if has_slices {
         slices::upload(run, catalog, &mut backup).await?;
     }
@@ -130,7 +155,7 @@ pub(super) async fn upload(
         members.iter().map(|(address, files)| upload_member(run, summary, address, files));
     let rows = async {
         let fingerprints = compare_with_before(run, &backup).await?;
-        let mut later = databases::definitions(run, None).await?;
+        let mut later = read_definitions(run, backup.files.as_ref()).await?;
         for database in &mut later.databases {
             if let Some(surveyed) = backup.manifest.definitions.database(&database.name) {
                 database.unreadable.clone_from(&surveyed.unreadable);
@@ -199,7 +224,8 @@ async fn compare_with_before(
     for database in &backup.manifest.definitions.databases {
         let mut stable = Vec::new();
         for (range, before) in backup.before.get(&database.name).into_iter().flatten() {
-            let after = databases::fingerprint(run, database, *range).await?;
+            let after =
+                databases::fingerprint_by(run, backup.manifest.method, database, *range).await?;
             // Queries hide expired rows, but the files may still have them.
             if !ranges::has_expired_rows(database, *range, run.context.world.now()) {
                 let between = StableFingerprint::between(before, &after);
@@ -215,14 +241,8 @@ async fn compare_with_before(
 /// the values in the exported rows.
 fn update_statements(definitions: &mut Definitions, later: &Definitions) {
     for database in &mut definitions.databases {
-        let later =
-            later.database(&database.name).into_iter().flat_map(|database| &database.definitions);
-        let later: BTreeMap<&str, &Definition> =
-            later.map(|definition| (definition.key.as_str(), definition)).collect();
-        for definition in &mut database.definitions {
-            if let Some(later) = later.get(definition.key.as_str()) {
-                definition.parts.clone_from(&later.parts);
-            }
+        if let Some(later) = later.database(&database.name) {
+            *database = std::mem::take(database).with_statements_of(later);
         }
     }
 }

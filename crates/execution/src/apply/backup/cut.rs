@@ -15,7 +15,7 @@ use tsinfra_model::observed::ReadScope;
 use tsinfra_model::plan::step::{GroupSelection, GroupSelector};
 
 use super::task_run::{PendingBackup, TaskRun, failed};
-use super::{databases, jobs, slices};
+use super::{cut_directories, databases, jobs, slices};
 use crate::apply::catch_up;
 use crate::apply::outcome::StepOutcome;
 use crate::apply::wait_loop::{self, Polled};
@@ -30,6 +30,10 @@ pub(super) async fn run(
     let manifest = &mut backup.manifest;
     manifest.down_members.clone_from(down);
     manifest.backup.flags.extend((!down.is_empty()).then_some(BackupFlag::Degraded));
+    if let Some(sources) = &backup.files {
+        run.locked(async |run| cut_directories::run(run, manifest, sources).await).await?;
+        return Ok(backup);
+    }
     let engine = match run.engine()?.export_method() {
         ExportMethod::Files(engine) => engine,
         ExportMethod::Slices(engine) => {

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use db_engine::backup::cluster_files::FileTask;
 use db_engine::backup::{
     DatabaseDefinition, Definitions, Fingerprint, FingerprintMethod, TimeRange,
 };
@@ -167,4 +168,40 @@ pub(super) async fn operate(
     run.confirm_lock().await?;
     run.watch(what, request(run, DataRequest::Operate(&run.action.database, member, operation)))
         .await
+}
+
+/// Runs a task on the member beside a Job, whose database need not be running. Returns the printed
+/// lines.
+pub(super) async fn file_task(
+    run: TaskRun<'_>,
+    worker: &Worker,
+    task: FileTask<'_>,
+) -> Result<Vec<String>, RowError> {
+    let operate = DataRequest::Operate(
+        &run.action.database,
+        &container_of(worker)?,
+        DataOperation::Files(task),
+    );
+    match request(run, operate).await? {
+        DataResponse::Operate(lines) => Ok(lines),
+        _ => Err(out_of_order().into()),
+    }
+}
+
+/// Returns the member beside a Job, for operations that need neither its ID nor its version.
+pub(super) fn container_of(worker: &Worker) -> Result<MemberHandle, StepOutcome> {
+    let process = worker.member.clone().ok_or_else(out_of_order)?;
+    Ok(MemberHandle {
+        pod: process.pod,
+        container: process.container,
+        id: 0,
+        version: String::new(),
+    })
+}
+
+pub(super) async fn file_definitions(run: TaskRun<'_>) -> Result<Definitions, StepOutcome> {
+    match request(run, DataRequest::FileDefinitions(&run.action.database)).await? {
+        DataResponse::Definitions(definitions) => Ok(definitions),
+        _ => Err(out_of_order()),
+    }
 }

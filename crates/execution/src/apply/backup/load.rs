@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use db_engine::backup::{DatabaseDefinition, RestoreStage};
 use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
-use tsinfra_model::backup::task::RestoreTarget;
+use tsinfra_model::backup::task::{FileRestore, RestoreTarget};
 
 use super::define::{create_replicated, define};
 use super::restore_progress::{RestoreProgress, marks, reset_marks};
 use super::task_run::{TaskRun, failed};
-use super::{client_rows, databases, parts};
+use super::{client_rows, databases, from_copy, install, parts};
 use crate::apply::outcome::StepOutcome;
 
 /// Deletes what an unfinished restore has created.
@@ -41,6 +41,23 @@ pub(super) async fn run(
     catalog: &mut Catalog,
     mut restore: RestoreProgress,
 ) -> Result<RestoreProgress, StepOutcome> {
+    let copied = match restore.policy.files.clone().as_deref() {
+        Some(FileRestore::Install { pools, keeps_expired_rows, .. }) => {
+            install::run(run, catalog, &restore.manifest, pools, *keeps_expired_rows).await?;
+            return Ok(restore);
+        }
+        Some(FileRestore::FromCopy(copy)) => {
+            Some(from_copy::survey(run, copy, &mut restore).await?)
+        }
+        None if restore.manifest.layout.is_empty() => None,
+        None => {
+            return Err(failed(format!(
+                "backup {} has data files, but this plan was made without reading the backup. \
+                 Create a new plan",
+                restore.manifest.backup.id
+            )));
+        }
+    };
     let member = loader(run).await?;
     if restore.target == RestoreTarget::Restarted {
         start_over(run, &member, &restore).await?;
@@ -64,15 +81,19 @@ pub(super) async fn run(
              precision of its source"
         )));
     }
-    let mut pending = parts::list(run, catalog, &restore, &selected).await?;
-    let is_accepted = restore.policy.accepts_gaps && marks.contains(&restore.mismatch_mark());
-    pending.retain(|part| {
-        let name = &part.target.name;
-        let is_loaded =
-            (is_accepted || part.is_loaded(&marks)) && existing.database(name).is_some();
-        !is_loaded && live.database(name).is_some()
-    });
-    let gaps = parts::load(run, catalog, &restore.manifest.backup, pending).await?;
+    let gaps = if let Some((copied, target)) = copied.zip(selected.values().next()) {
+        copied.load(run, &member, target).await?
+    } else {
+        let mut pending = parts::list(run, catalog, &restore, &selected).await?;
+        let is_accepted = restore.policy.accepts_gaps && marks.contains(&restore.mismatch_mark());
+        pending.retain(|part| {
+            let name = &part.target.name;
+            let is_loaded =
+                (is_accepted || part.is_loaded(&marks)) && existing.database(name).is_some();
+            !is_loaded && live.database(name).is_some()
+        });
+        parts::load(run, catalog, &restore.manifest.backup, pending).await?
+    };
     restore.gaps.extend(gaps);
     let live = restore.live_definitions(run).await?;
     for wanted in selected.values().filter(|_| restore.target != RestoreTarget::Existing) {

@@ -69,6 +69,9 @@ impl RestoreProgress {
         &self,
         run: TaskRun<'_>,
     ) -> Result<Definitions, StepOutcome> {
+        if self.part.is_none() && !self.manifest.layout.is_empty() {
+            return run.watch("reading the definitions", databases::file_definitions(run)).await;
+        }
         databases::watch_definitions(run, self.part.as_ref().map(|part| part.target.as_str())).await
     }
 

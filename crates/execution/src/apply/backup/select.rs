@@ -83,8 +83,11 @@ pub(super) async fn run(
         chosen.map_err(|error| failed(format!("{error}. How to fix: {}", error.help())))?;
     let mut manifest = read_manifest(run, catalog, &chosen.backup).await?;
     let contents = BackupContents::new(chosen, &manifest, part);
-    let (topology, _) = databases::observe(run).await?;
-    let checked = contents.check(run.action.database.engine, &topology.version, part);
+    let version = match policy.recorded_cluster() {
+        Some(waiting) => waiting.version.clone(),
+        None => databases::observe(run).await?.0.version,
+    };
+    let checked = contents.check(run.action.database.engine, &version, part);
     checked.map_err(|error| failed(format!("{error}. How to fix: {}", error.help())))?;
     // Without a mark, a database of this name is not the work of an interrupted restore. A new
     // cluster has no other databases.

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use db_engine::backup::cluster_files::ClusterFiles;
 use db_engine::backup::{Backups, DatabaseDefinition, Fingerprint, TimeRange};
 use db_engine::drivers::driver;
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::job::OUTAGE_TIMEOUT;
 use tsinfra_model::backup::manifest::BackupManifest;
-use tsinfra_model::backup::task::BackupAction;
+use tsinfra_model::backup::task::{BackupAction, FileSources};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::ReadScope;
 use tsinfra_model::wording::approximate_duration;
@@ -45,6 +46,8 @@ pub(super) struct PendingBackup {
     pub(super) windows: BTreeMap<String, Vec<TimeRange>>,
     /// The numbers of the manifest's slices.
     pub(super) slices: BTreeSet<u64>,
+    /// Set if the backup copies the data directories.
+    pub(super) files: Option<FileSources>,
 }
 
 #[derive(Clone, Copy)]
@@ -66,6 +69,10 @@ pub(super) fn out_of_order() -> StepOutcome {
 impl<'a> TaskRun<'a> {
     pub(super) fn engine(self) -> Result<&'static dyn Backups, StepOutcome> {
         driver(self.action.database.engine).info().backups.ok_or_else(out_of_order)
+    }
+
+    pub(super) fn cluster_files(self) -> Result<&'static dyn ClusterFiles, StepOutcome> {
+        self.engine()?.cluster_files().ok_or_else(out_of_order)
     }
 
     /// Returns the Job that runs the commands that need no particular member.

@@ -30,6 +30,11 @@ pub enum Until {
         object: ObjectKey,
         replicas: u32,
     },
+    /// The main container of each pod is running, whatever its probes report.
+    ContainersRunning {
+        object: ObjectKey,
+        replicas: u32,
+    },
     /// The StatefulSet controller has observed the latest generation, so new pods use the latest
     /// template.
     #[serde(rename = "heard")]

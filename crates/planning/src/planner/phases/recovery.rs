@@ -5,6 +5,7 @@ use tsinfra_model::plan::operation::Operation;
 
 use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::restores;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::databases::unblock_database;
 use crate::planner::steps::storage::{rebind, unprovisioned};
@@ -26,7 +27,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, clusters: &[&ClusterMo
     }
     if input.operation.converges() {
         for cluster in remaining(plan) {
-            if unblock_database::steps(input, plan, cluster) {
+            // Members that wait for the files of a backup do not respond, and no restart helps.
+            let record = restores::record(input, cluster.name, "");
+            let awaits_files = restores::is_recorded(input, cluster.name, "")
+                && record.is_some_and(|record| record.cluster.is_some());
+            if !awaits_files && unblock_database::steps(input, plan, cluster) {
                 plan.recovering.insert(cluster.address.name().to_owned());
             }
         }

@@ -6,6 +6,7 @@ pub mod clients;
 pub mod certificates;
 pub mod client_tls;
 pub mod versions;
+pub mod cluster_files;
 pub mod colocation;
 pub mod database_identity;
 pub mod fixed_settings;

@@ -25,7 +25,7 @@ use crate::planner::rules::databases::backup_changes;
 use crate::planner::rules::membership::rollout;
 use crate::planner::steps::provision::partial_join;
 use crate::planner::steps::restart::recreate_set;
-use crate::planner::steps::restart::rolling_restart::RollingRestart;
+use crate::planner::steps::restart::rolling_restart::{RollingRestart, restart_broken};
 use crate::planner::steps::scale_in::shrink_pool;
 use crate::planner::steps::{repairs, stateful_set, waits};
 
@@ -245,4 +245,43 @@ fn add_change_step(
     let step = Step::immediate(action, effect, title, because, after, timeout_seconds);
     let step = Step { expects, until, repair, ..step };
     Some(stateful_set::add_step(input, plan, key, id, step))
+}
+
+/// Starts the pods of a pool whose members wait for the files of a backup. Returns the step after
+/// which their containers run.
+pub fn start_containers(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    pool: &PoolModel<'_>,
+    mut after: BTreeSet<StepId>,
+) -> StepId {
+    let set = &pool.stateful_set;
+    let because = "the files are placed before the database starts";
+    let mut changes_pods = false;
+    if let Some(change) = plan.changes.get(set).cloned() {
+        changes_pods = any_restarts_members(input, set, &change.fields);
+        let synced = Completion::quick(Until::ControllerSynced { object: set.clone() });
+        after =
+            add_change_step(input, plan, set, &change, after, synced, false).into_iter().collect();
+    }
+    // An edit may correct what has kept these pods from starting.
+    let outdated = input.observed.pods_of(set).filter(|(_, pod)| {
+        !pod.is_terminating()
+            && !pod.pod_state().passes_probe()
+            && members::has_old_template(input, pool, pod, changes_pods)
+    });
+    let after = restart_broken(
+        input,
+        plan,
+        pool,
+        &Vec::from_iter(outdated),
+        "its pod template is outdated",
+        after,
+    );
+    let title = format!("wait for the containers of `{}` to start", set.name);
+    let until = Until::ContainersRunning { object: set.clone(), replicas: pool.replicas() };
+    plan.add_step(
+        StepName::Started(set),
+        Step::waiting(title, because, after, until, durations::ready_seconds(pool)),
+    )
 }

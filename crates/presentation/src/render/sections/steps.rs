@@ -281,6 +281,7 @@ pub fn until(until: &Until) -> String {
         Until::RolledOut { replicas: 0, .. } => "the StatefulSet has no pods left".to_owned(),
         Until::RolledOut { replicas: 1, .. } => "the StatefulSet's pod is ready".to_owned(),
         Until::RolledOut { replicas, .. } => format!("all {replicas} pods are ready"),
+        Until::ContainersRunning { .. } => "the container of each pod is running".to_owned(),
         Until::Started { replicas: 1, .. } => "the StatefulSet's pod has started".to_owned(),
         Until::Started { replicas, .. } => format!("all {replicas} pods have started"),
         Until::ControllerSynced { .. } => {

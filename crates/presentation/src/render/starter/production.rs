@@ -1,5 +1,6 @@
 //! The parts that `init --production` adds to a starter stack.
 
+use db_engine::backup::Backups;
 use db_engine::cluster::EngineKind;
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -33,7 +34,13 @@ vgroups = 4 # cannot be changed later
 }
 
 /// Returns the tables of the backups and of the unattended runs.
-pub(super) fn operations(stack: &str, drill_path: Option<&str>) -> String {
+pub(super) fn operations(
+    stack: &str,
+    engine: Option<&dyn Backups>,
+    drill_path: Option<&str>,
+) -> String {
+    let has_choice = engine.and_then(Backups::cluster_files).is_some();
+    let method = if has_choice { "method = \"files\"\n" } else { "" };
     let drill_path =
         drill_path.map(|path| format!("drill_path = \"{path}\"\n")).unwrap_or_default();
     format!(
@@ -43,7 +50,7 @@ pub(super) fn operations(stack: &str, drill_path: Option<&str>) -> String {
 cluster = "db"
 repository = "s3:https://s3.example.com/backups/{stack}"
 secret = "backup-login"
-schedule = "30 2 * * *"
+{method}schedule = "30 2 * * *"
 drill = "0 4 * * sun" # a trial restore
 {drill_path}keep = {{ daily = 7, weekly = 4, monthly = 12 }}
 max_age = "26h"

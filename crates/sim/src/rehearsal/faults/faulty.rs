@@ -525,7 +525,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
         | DataRequest::TimeBounds(..)
         | DataRequest::Windows(..)
         | DataRequest::Fingerprint(..) => None,
-        DataRequest::Definitions(scope, _) => {
+        DataRequest::Definitions(scope, _) | DataRequest::FileDefinitions(scope) => {
             Some(format!("read the definitions of {}", scope.cluster))
         }
         DataRequest::Worker(pod, command) => {
@@ -543,6 +543,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
                 DataOperation::DropExtras { .. } => "drop extra tables",
                 DataOperation::DeleteRows(..) => "delete rows",
                 DataOperation::Drop(_) => "drop a database",
+                DataOperation::Files(_) => "copy data directories",
                 DataOperation::Clean => "delete the staging files",
             };
             Some(format!("{verb} on {}", member.pod))

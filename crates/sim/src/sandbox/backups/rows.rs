@@ -19,6 +19,7 @@ use serde_json::json;
 use tsinfra_model::backup::job::StagingVolume;
 use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::{DatabaseScope, DatabaseView};
 
 use super::state::{SimRows, SimSeries};
@@ -92,6 +93,7 @@ pub(super) fn serve(
             operate(cluster, scope, topology, member, operation)?
         }
         DataRequest::Definitions(..)
+        | DataRequest::FileDefinitions(..)
         | DataRequest::Query(..)
         | DataRequest::Command(..)
         | DataRequest::ProcessLabel(..)
@@ -182,7 +184,7 @@ fn digest(series: &SimSeries, range: TimeRange) -> Option<SeriesDigest> {
 }
 
 /// Returns the part of a series in a range. The first part has the size of the whole series.
-fn clip(series: &SimSeries, range: TimeRange) -> Option<SimSeries> {
+pub(super) fn clip(series: &SimSeries, range: TimeRange) -> Option<SimSeries> {
     let [start, end] = seconds(range);
     let bytes = if start <= series.start { series.bytes } else { 0 };
     let (start, end) = (start.max(series.start), end.min(series.end));
@@ -200,13 +202,13 @@ fn append(known: &mut SimSeries, next: &SimSeries) {
 }
 
 /// Returns the key of a running member's staging directory.
-fn staging(
+pub(super) fn staging(
     cluster: &SimCluster,
     scope: &DatabaseScope,
     member: &MemberHandle,
 ) -> Result<String, SimDataError> {
     let find = || {
-        let pod = cluster.get(&member.pod).filter(|_| cluster.is_serving(&member.pod))?;
+        let pod = cluster.get(&member.pod).filter(|pod| PodView(pod).started_at().is_some())?;
         let directory =
             driver(scope.engine).info().backups.map(|backups| backups.staging_directory());
         let claim = match directory.and_then(|directory| StagingVolume::find(pod, directory)) {
@@ -220,13 +222,16 @@ fn staging(
     find().ok_or_else(|| SimDataError::MemberStopped { pod: member.pod.name.clone() })
 }
 
-fn operate(
+pub(super) fn operate(
     cluster: &mut SimCluster,
     scope: &DatabaseScope,
     topology: &Topology,
     member: &MemberHandle,
     operation: DataOperation<'_>,
 ) -> Result<DataResponse, SimDataError> {
+    if !cluster.is_serving(&member.pod) {
+        return Err(SimDataError::MemberStopped { pod: member.pod.name.clone() });
+    }
     let staging = staging(cluster, scope, member)?;
     let name = database_key(&scope.namespace, &scope.cluster);
     cluster.record(&name, |activity| {

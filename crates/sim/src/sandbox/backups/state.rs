@@ -68,6 +68,9 @@ pub struct SimSnapshot {
 pub struct SimStaging {
     pub files: SimFiles,
     pub marks: BTreeSet<String>,
+    /// The units that a restore of data directories has moved aside.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub received: SimFiles,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

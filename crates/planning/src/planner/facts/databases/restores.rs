@@ -1,6 +1,6 @@
 //! Determines whether a cluster is to be restored from a backup.
 
-use tsinfra_model::backup::summary::site;
+use tsinfra_model::backup::summary::{series_id, site};
 use tsinfra_model::backup::task::{RestorePolicy, RestoreTarget};
 use tsinfra_model::inventory::RestoreRecord;
 use tsinfra_model::observed::LiveObject;
@@ -120,7 +120,10 @@ pub fn owner(input: &PlanInput<'_>, source: &RestoreSource) -> BackupOwner {
     let cluster = cluster.filter(|cluster| {
         !is_new(input, cluster) && cluster_restore(input, cluster) == ClusterRestore::None
     });
-    let cluster_id = cluster.and_then(|cluster| database::known_id(input, cluster.name));
+    let cluster_id = cluster.and_then(|cluster| {
+        let id = database::known_id(input, cluster.name)?;
+        Some(series_id(input.observed.inventory.as_ref(), cluster.name, id))
+    });
     BackupOwner {
         site: site(input.observed, &input.stack.namespace),
         cluster_id: cluster_id.map(|id| id.replace(',', "_")),

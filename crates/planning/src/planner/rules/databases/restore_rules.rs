@@ -7,7 +7,7 @@ use tsinfra_model::backup::choice::{BackupChoiceError, ChosenBackup, choose};
 use tsinfra_model::backup::contents::{BackupLookup, BackupMismatch};
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSummary};
-use tsinfra_model::backup::task::RestoreTarget;
+use tsinfra_model::backup::task::{FileRestore, RestoreTarget};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::{Cluster, DatabaseRestore, RestorePurpose, RestoreSource};
 use tsinfra_model::wording::{approximate_duration, bytes, escape_untrusted, summarize_names};
@@ -20,7 +20,7 @@ use crate::planner::facts::databases::versions;
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::backups::{SEE_STATUS, storage_members};
-use crate::planner::rules::databases::release_limits;
+use crate::planner::rules::databases::{cluster_files, release_limits};
 
 pub struct RestoreRequest<'a> {
     /// The source, with the ID of its backup if that is known.
@@ -30,6 +30,8 @@ pub struct RestoreRequest<'a> {
     pub target: RestoreTarget,
     /// The pods that can load the data. The first one stores the progress.
     pub loaders: Vec<String>,
+    /// Set if the backup has the cluster's data directories.
+    pub files: Option<FileRestore>,
 }
 
 /// Reports a `restore` key that has no effect, and refuses to admit clients to a cluster whose
@@ -166,8 +168,13 @@ pub fn check_database<'a>(
     let mut found = Findings::default();
     let request = loaders(input, cluster, part).and_then(|loaders| {
         let target = target(input, &mut found, cluster, part)?;
-        let mut request =
-            RestoreRequest { source: source.clone(), part: Some(part), target, loaders };
+        let mut request = RestoreRequest {
+            source: source.clone(),
+            part: Some(part),
+            target,
+            loaders,
+            files: None,
+        };
         pin_backup(input, &mut found, cluster, &mut request).map(|()| request)
     });
     // A refused restore may need its consent later.
@@ -186,9 +193,12 @@ fn pin_backup(
     cluster: &ClusterModel<'_>,
     request: &mut RestoreRequest<'_>,
 ) -> Result<(), RefusalDraft> {
-    let RestoreRequest { source, part, target, .. } = request;
+    let RestoreRequest { source, part, target, files, .. } = request;
     let database = part.map(|part| part.target.as_str());
     let started = restores::record(input, cluster.name, database.unwrap_or_default());
+    let mut recorded = started
+        .filter(|_| *target == RestoreTarget::Resumed)
+        .and_then(|record| record.cluster.clone());
     let started = started
         .and_then(|record| record.backup.clone())
         .filter(|_| *target == RestoreTarget::Resumed);
@@ -196,7 +206,18 @@ fn pin_backup(
     if source.id.is_none() && source.before.is_none() {
         source.id.clone_from(&started);
     }
-    match chosen_backup(input, cluster, source, *part)? {
+    let chosen = chosen_backup(input, cluster, source, *part)?;
+    match &chosen {
+        Some(chosen) => recorded = chosen.backup.recorded_cluster(),
+        None => cluster_files::check_unread(input, cluster, source)?,
+    }
+    if let Some(recorded) = recorded {
+        *files = Some(match part {
+            Some(_) => cluster_files::check_copy(input, found, cluster, &recorded, source)?,
+            None => cluster_files::check_install(input, found, cluster, recorded, *target)?,
+        });
+    }
+    match chosen {
         Some(chosen) => {
             describe(found, cluster, &chosen);
             found.merge(describe_archive(input, cluster, *part));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::backup::ExportMethod;
+use db_engine::engine::host;
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::backup::task::BackupTask;
@@ -19,7 +20,7 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::backup_changes::Expiry;
 use crate::planner::rules::databases::backups::StorageMembers;
-use crate::planner::rules::databases::{backup_changes, durations};
+use crate::planner::rules::databases::{backup_changes, cluster_files, durations};
 
 /// Adds the steps of a backup, and returns the last one.
 pub fn steps(
@@ -27,15 +28,23 @@ pub fn steps(
     plan: &mut PlanDraft,
     backup: &BackupSpec,
     cluster: &ClusterModel<'_>,
-    StorageMembers { running, read_only, down }: StorageMembers,
+    StorageMembers { mut running, read_only, down }: StorageMembers,
     after: BTreeSet<StepId>,
 ) -> StepId {
     let (address, suspect) = (&cluster.address, unrepaired(input.observed, &cluster.database));
     let mut chain = TaskChain::new(input, backup.address(), cluster, &backup.repository, after);
+    let estimate = plan.findings.merge_checked(durations::of_backup(input, backup));
+    let files =
+        plan.findings.merge_checked(cluster_files::sources(input, backup, cluster, estimate));
+    let file_engine = files.as_ref().and(cluster_files::engine(cluster));
+    if files.is_some() {
+        running.extend(other_voters(cluster, &running, &down));
+    }
     chain.open(plan, running, true);
     let is_requested =
         matches!(input.operation, Operation::Backup { request, .. } if request.creates_backups());
-    let survey = BackupTask::Survey { name: backup.name.clone(), is_safety_backup: !is_requested };
+    let survey =
+        BackupTask::Survey { name: backup.name.clone(), is_safety_backup: !is_requested, files };
     chain.then(
         plan,
         survey,
@@ -66,8 +75,9 @@ pub fn steps(
     let flags = if down.is_empty() { BTreeSet::new() } else { [BackupFlag::Degraded].into() };
     let cut = BackupTask::Cut { every_replica: may_differ || !suspect.is_empty(), down };
     let engine = cluster.engine.info().backups;
-    let estimate = plan.findings.merge_checked(durations::of_backup(input, backup));
-    if engine.is_some_and(|engine| matches!(engine.export_method(), ExportMethod::Slices(_))) {
+    if file_engine.is_none()
+        && engine.is_some_and(|engine| matches!(engine.export_method(), ExportMethod::Slices(_)))
+    {
         chain.then(plan, cut, "divide the rows into time windows", "each export must be small");
         chain.estimate_next(estimate);
         let title = "export and upload each window that has changed";
@@ -99,10 +109,24 @@ pub fn steps(
         ));
     }
     if is_requested {
-        let omissions = engine.map(|engine| engine.omissions()).unwrap_or_default().join("; ");
+        let omissions =
+            file_engine.map(|files| files.omissions()).or(engine.map(|engine| engine.omissions()));
+        let omissions = omissions.unwrap_or_default().join("; ");
         plan.findings.note(format!("Backups of {address} do not contain: {omissions}."));
     }
     chain.close(plan, Some(&backup.name))
+}
+
+/// Returns the running voters that store no data. One of them may have to copy the metadata.
+fn other_voters(
+    cluster: &ClusterModel<'_>,
+    running: &[String],
+    down: &BTreeSet<String>,
+) -> Vec<String> {
+    let Some(topology) = cluster.topology else { return Vec::new() };
+    let voters = topology.voters.keys().filter(|address| topology.running(address).is_ok());
+    let names = voters.map(|address| host(address).to_owned());
+    names.filter(|name| !running.contains(name) && !down.contains(name)).collect()
 }
 
 fn expire(

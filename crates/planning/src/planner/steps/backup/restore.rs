@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::Role;
 use db_engine::engine::host;
 use tsinfra_model::backup::format_time;
-use tsinfra_model::backup::task::{BackupTask, RestorePolicy, RestoreTarget};
+use tsinfra_model::backup::task::{BackupTask, FileRestore, RestorePolicy, RestoreTarget};
 use tsinfra_model::plan::effect::{DeletedData, Effect};
 use tsinfra_model::plan::step::{StepId, StepName};
 use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
@@ -24,33 +24,45 @@ use crate::planner::rules::databases::durations;
 use crate::planner::rules::databases::restore_rules::{self, RestoreRequest};
 use crate::planner::steps::waits;
 
-/// Plans the restore of a whole cluster after the steps in `after`. Returns its last step.
+/// Returns the restore of a whole cluster, if one is due.
+pub fn due(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+) -> Option<RestoreRequest<'static>> {
+    plan.findings.merge(restore_rules::check_key(input, cluster));
+    let ClusterRestore::Due(source, target) = cluster_restore(input, cluster) else { return None };
+    let addresses = cluster.storage_pools().flat_map(|pool| &pool.addresses);
+    let loaders = Vec::from_iter(addresses.map(|address| host(address).to_owned()));
+    loaders.first()?;
+    let mut request =
+        RestoreRequest { source: source.clone(), part: None, target, loaders, files: None };
+    plan.findings.merge(restore_rules::check_cluster(input, cluster, &mut request));
+    if request.files.is_some() {
+        request.loaders = cluster.members().map(|member| member.key.name.clone()).collect();
+    }
+    Some(request)
+}
+
+/// Plans the restore of a running cluster after the steps in `after`. Returns its last step.
 pub fn cluster(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
+    request: &RestoreRequest<'_>,
     mut after: BTreeSet<StepId>,
-) -> Option<StepId> {
-    plan.findings.merge(restore_rules::check_key(input, cluster));
-    let ClusterRestore::Due(source, target) = cluster_restore(input, cluster) else { return None };
-
+) -> StepId {
     for pool in cluster.pools.iter().filter(|pool| pool.role != Role::Control) {
         waits::ensure_pool_wait(input, plan, pool, "a restore needs a running database");
     }
     after.extend(cluster.pools.iter().flat_map(waits::join_steps));
-    let addresses = cluster.storage_pools().flat_map(|pool| &pool.addresses);
-    let loaders = Vec::from_iter(addresses.map(|address| host(address).to_owned()));
-    loaders.first()?;
-
-    let mut request = RestoreRequest { source: source.clone(), part: None, target, loaders };
-    plan.findings.merge(restore_rules::check_cluster(input, cluster, &mut request));
-    let verified = steps(input, plan, cluster, &request, after);
+    let verified = steps(input, plan, cluster, request, after);
     if !cluster.engine.info().rebalances_automatically {
-        return Some(verified);
+        return verified;
     }
     let because = "the restored rows need all their replicas before clients are admitted";
     let step = waits::sync_step(cluster, because, [verified].into());
-    Some(plan.add_step(StepName::Idle(cluster.name, "restored"), step))
+    plan.add_step(StepName::Idle(cluster.name, "restored"), step)
 }
 
 /// Plans `tsinfra restore`.
@@ -99,6 +111,7 @@ fn policy(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
+    files: Option<&FileRestore>,
 ) -> RestorePolicy {
     let accepts_gaps =
         plan.findings.use_consent(input, &restores::skip_consent(input, cluster.name));
@@ -112,22 +125,24 @@ fn policy(
         replicas: databases.map(|(name, database)| (name.clone(), database.replicas)).collect(),
         storage_members: cluster.storage_pools().map(|pool| pool.replicas()).sum(),
         accepts_gaps,
+        files: files.cloned().map(Box::new),
     }
 }
 
-fn steps(
+/// Adds the steps from the start of the Jobs to their end, and returns the last one.
+pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
     restore: &RestoreRequest<'_>,
     after: BTreeSet<StepId>,
 ) -> StepId {
-    let (&RestoreRequest { ref source, part, target, ref loaders }, address) =
+    let (&RestoreRequest { ref source, part, target, ref loaders, ref files }, address) =
         (restore, &cluster.address);
     let mut chain = TaskChain::new(input, address.to_string(), cluster, &source.repository, after);
     // Only files load in parallel. A repository's PVC may allow Jobs on only one node.
-    let is_parallel =
-        cluster.engine.info().replication.is_some() && source.repository.claim.is_none();
+    let is_parallel = matches!(files, Some(FileRestore::Install { .. }))
+        || cluster.engine.info().replication.is_some() && source.repository.claim.is_none();
     let loaders = &loaders[..if is_parallel { loaders.len() } else { loaders.len().min(1) }];
     let loader = summarize_names(&Vec::from_iter(loaders.iter().map(String::as_str)));
     chain.open(plan, loaders.to_vec(), false);
@@ -147,7 +162,7 @@ fn steps(
         part: part.cloned(),
         target,
         attempt,
-        policy: policy(input, plan, cluster),
+        policy: policy(input, plan, cluster, files.as_ref()),
     };
     chain.then(
         plan,

@@ -1,6 +1,7 @@
 //! The safety rules for backups and restores. Their Jobs run without the stack's lock and labels,
 //! but their database operations need the lock.
 
+use db_engine::backup::cluster_files::FileTask;
 use serde_json::Value;
 use tsinfra_model::backup::job::LABEL_BACKUP;
 use tsinfra_model::backup::request::{DataOperation, DataRequest};
@@ -50,6 +51,17 @@ impl SafetyMonitor {
             // The members export concurrently, after one check of the lock. `BeforeExport` covers
             // that check.
             DataRequest::Operate(_, _, DataOperation::Clean | DataOperation::Export(..)) => {}
+            // These change no data, and `CutMetadata` covers their check of the lock.
+            DataRequest::Operate(
+                _,
+                _,
+                DataOperation::Files(
+                    FileTask::DigestMetadata
+                    | FileTask::ReadPositions(_)
+                    | FileTask::Flush(_)
+                    | FileTask::Cut(..),
+                ),
+            ) => {}
             // A slice is read through queries.
             DataRequest::Operate(_, _, DataOperation::ExportSlice(..)) => {}
             DataRequest::Operate(_, member, _) => {

@@ -1,0 +1,208 @@
+//! The conditions for backing up a cluster's data directories, and for restoring them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::backup::cluster_files::ClusterFiles;
+use db_engine::engine::host;
+use tsinfra_model::backup::scratch;
+use tsinfra_model::backup::task::{FileRestore, FileSources, PoolAddresses, RestoreTarget};
+use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::stack::backup::BackupMethod;
+use tsinfra_model::stack::recorded_cluster::RecordedCluster;
+use tsinfra_model::stack::{BackupAt, BackupSpec, RestoreSource};
+use tsinfra_model::wording::{bytes, count, summarize_names};
+
+use crate::desired::members;
+use crate::model::cluster::ClusterModel;
+use crate::planner::facts::databases::{database, restores};
+use crate::planner::facts::membership::retired_pools;
+use crate::planner::findings::{Checked, Findings, RefusalDraft};
+use crate::planner::input::PlanInput;
+
+/// The duration of a backup in slices from which a plan suggests files, in seconds.
+const SLOW_SECONDS: u64 = 1800;
+
+pub fn engine(cluster: &ClusterModel<'_>) -> Option<&'static dyn ClusterFiles> {
+    cluster.engine.info().backups?.cluster_files()
+}
+
+/// Returns the members whose data directories the backup copies, or `None` for the engine's other
+/// method. `estimate` is the duration of the last backup.
+pub fn sources(
+    input: &PlanInput<'_>,
+    backup: &BackupSpec,
+    cluster: &ClusterModel<'_>,
+    estimate: Option<u64>,
+) -> Checked<FileSources> {
+    let mut checked = Checked { value: None, findings: Findings::default() };
+    let Some((engine, topology)) = engine(cluster).zip(cluster.topology) else { return checked };
+    let address = backup.address();
+    let is_supported = engine.supports(&topology.version);
+    if backup.method.is_none() && is_supported && estimate >= Some(SLOW_SECONDS) {
+        checked.findings.note(format!(
+            "To make this backup much faster, set `method = \"files\"` in [{address}]."
+        ));
+    }
+    if backup.method != Some(BackupMethod::Files) {
+        return checked;
+    }
+    let pools = listed_pools(input, cluster);
+    let listed = BTreeSet::from_iter(pools.values().flatten());
+    // A slow backup is better than none.
+    let obstacle = if !is_supported {
+        format!("tsinfra knows the files of only the releases {}.x", engine.series())
+    } else if let Some(stray) = topology.members.keys().find(|address| !listed.contains(address)) {
+        format!("no pool could be restored with {}, as during a replacement", host(stray))
+    } else {
+        let mut lagging: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        let followers = input.observed.followers.get(cluster.name).into_iter();
+        for follower in followers.flat_map(|all| all.stuck.iter().chain(&all.catching_up)) {
+            lagging.entry(follower.group.to_string()).or_default().insert(follower.address.clone());
+        }
+        checked.value = Some(FileSources { pools, lagging });
+        return checked;
+    };
+    checked.findings.note(format!(
+        "Warning: {address} exports slices instead of files, which is much slower, because \
+         {obstacle}."
+    ));
+    checked
+}
+
+/// Returns the members of each pool, up to the first ordinal that the database does not list.
+fn listed_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> PoolAddresses {
+    let is_listed = |address: &String| {
+        cluster.topology.is_some_and(|topology| topology.members.contains_key(address))
+    };
+    let mut pools = PoolAddresses::new();
+    for pool in cluster.desired.pools.iter().chain(&retired_pools::pools(input, cluster)) {
+        let addresses =
+            (0..).map(|ordinal| members::address(input.stack, &pool.stateful_set.name, ordinal));
+        let name = input.stack.pool_address(cluster.name, &pool.name).name().to_owned();
+        pools.insert(name, addresses.take_while(is_listed).collect());
+    }
+    pools
+}
+
+/// Refuses to create members before their backup is known. They would bootstrap an empty cluster,
+/// which can never get the files.
+pub fn check_unread(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    source: &RestoreSource,
+) -> Result<(), RefusalDraft> {
+    let expects_files = engine(cluster).is_some()
+        && restores::declared_backup(input, source)
+            .is_some_and(|backup| backup.method == Some(BackupMethod::Files));
+    let will_read = input.lookups.is_some()
+        && input.basis.objects.keys().any(|key| key.kind == Kind::Namespace);
+    if !expects_files || will_read || !restores::is_new(input, cluster) {
+        return Ok(());
+    }
+    Err(RefusalDraft::new(
+        "the backup determines the cluster's first members, but its repository has not been read",
+        format!(
+            "make sure that namespace `{}` and its Secret `{}` exist, and run `tsinfra backups \
+             STACK`. Then plan again",
+            input.stack.namespace, source.repository.secret
+        ),
+    ))
+}
+
+/// Checks that a cluster's members can get the data directories of `recorded`.
+pub fn check_install(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    cluster: &ClusterModel<'_>,
+    recorded: RecordedCluster,
+    target: RestoreTarget,
+) -> Result<FileRestore, RefusalDraft> {
+    let address = &cluster.address;
+    let has_started =
+        restores::record(input, cluster.name, "").is_some_and(|record| record.cluster.is_some());
+    let is_other =
+        database::reported_id(input.observed, cluster.name).is_some_and(|id| id != recorded.id);
+    if target == RestoreTarget::Restarted
+        || is_other
+        || !has_started && !restores::is_new(input, cluster)
+    {
+        return Err(RefusalDraft::new(
+            "the backup has data files, which only members with empty volumes can get",
+            format!(
+                "declare a new cluster with the `restore` key, or destroy {address} and delete \
+                 its PVCs first"
+            ),
+        ));
+    }
+    let missing = recorded.missing_pools(cluster.declared);
+    if !missing.is_empty() {
+        return Err(RefusalDraft::new(
+            format!(
+                "the backup has members in pools that the cluster lacks: {}",
+                summarize_names(&missing)
+            ),
+            "declare those pools with their old roles. You can remove them after the restore",
+        ));
+    }
+    let mut pools = PoolAddresses::new();
+    for pool in &cluster.pools {
+        if let Some(name) = recorded.pool_for(cluster.declared, &pool.name) {
+            pools.insert(
+                name.clone(),
+                pool.members.iter().map(|member| member.address.clone()).collect(),
+            );
+        }
+    }
+    found.defer_for(
+        cluster.sets(),
+        format!(
+            "The backup has data files, so {address} starts with its {} and its cluster ID, on \
+             version {}. The next plans make any other changes.",
+            count(recorded.pools.values().sum::<u32>() as usize, "member"),
+            cluster.declared.version
+        ),
+    );
+    let keeps_expired_rows =
+        cluster.declared.restore.as_ref().is_some_and(|source| source.keeps_expired_rows);
+    Ok(FileRestore::Install { cluster: recorded, pools, keeps_expired_rows })
+}
+
+/// Describes the temporary copy from which `cluster` reads one database.
+pub fn check_copy(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    cluster: &ClusterModel<'_>,
+    recorded: &RecordedCluster,
+    source: &RestoreSource,
+) -> Result<FileRestore, RefusalDraft> {
+    let backup = restores::declared_backup(input, source);
+    let original = backup.and_then(|backup| input.stack.clusters.get(&backup.cluster));
+    let (backup, original) = backup.zip(original).ok_or_else(|| {
+        RefusalDraft::new("the stack does not declare the backup's cluster", "declare that cluster")
+    })?;
+    let copy =
+        scratch::stack(input.stack, backup, original, BackupAt::Latest).map_err(|error| {
+            RefusalDraft::new(
+                format!(
+                    "the restore needs a temporary copy of the cluster, and so directories in \
+                     place of the local tier `{}`",
+                    error.0
+                ),
+                format!("set `drill_path` in [{}] to a directory on the nodes", backup.address()),
+            )
+        })?;
+    let copy = scratch::open_to(copy, input.stack, cluster.declared);
+    let pools = recorded.shape(original).pools;
+    let volumes =
+        pools.values().map(|pool| pool.data.size.bytes().saturating_mul(pool.nodes.into()));
+    found.note(format!(
+        "The backup has data files, so tsinfra first restores all of it into the temporary stack \
+         `{}`, and deletes that stack afterwards. The stack needs {} of volumes, and the CPU and \
+         memory of {} of {}.",
+        copy.name,
+        bytes(volumes.fold(0, u64::saturating_add)),
+        count(recorded.pools.values().sum::<u32>() as usize, "member"),
+        input.stack.cluster_address(&original.name)
+    ));
+    Ok(FileRestore::FromCopy(members::database(&copy, &copy.clusters[&copy.name])))
+}

@@ -1,0 +1,67 @@
+//! The fingerprint of a backup of files: the number of values in each table. TDengine counts rows
+//! from the indexes of its blocks.
+
+use serde_json::Value;
+
+use super::digest::COLUMNS_PER_QUERY;
+use super::schema::{self, TaosColumn, TaosTable, TaosType};
+use super::sql;
+use crate::backup::{
+    Answers, DatabaseDefinition, Fingerprint, FingerprintMethod, QueryResult, SeriesDigest,
+    TimeRange, gather,
+};
+use crate::statement::Statement;
+
+/// With [`FingerprintMethod::Decoded`], the queries also read every value. TDengine rejects them if
+/// a page fails its checksum.
+pub(super) fn fingerprint(
+    method: FingerprintMethod,
+    database: &DatabaseDefinition,
+    range: TimeRange,
+    answers: &Answers,
+) -> QueryResult<Fingerprint> {
+    let read = |table: &TaosTable| {
+        let path = sql::path(&database.name, &table.name);
+        let labels = if table.tags.is_empty() { 0 } else { table.tags.len() + 1 };
+        let (rows, width) = if range != TimeRange::TIMELESS {
+            let source = format!("{path} WHERE {}", table.filter(range));
+            let groups = match method {
+                FingerprintMethod::Decoded => table.columns.chunks(COLUMNS_PER_QUERY).collect(),
+                _ => vec![&[][..]],
+            };
+            let counts =
+                gather(groups.into_iter().map(|decoded| count(&source, decoded, answers)))?;
+            (counts.into_iter().min().unwrap_or(0), table.columns.len() + labels)
+        } else if labels > 0 {
+            (count(&format!("(SELECT TAGS tbname FROM {path})"), &[], answers)?, labels)
+        } else {
+            (0, 0)
+        };
+        // Retention compares the total with that of backups in slices, which count values.
+        Ok((table.name.clone(), SeriesDigest::new(rows.saturating_mul(width as u64), Vec::new())))
+    };
+    let all = gather(schema::tables(database).iter().map(read))?;
+    Ok(all.into_iter().filter(|(_, digest)| digest.count > 0).collect())
+}
+
+fn count(source: &str, decoded: &[TaosColumn], answers: &Answers) -> QueryResult<u64> {
+    let sums =
+        String::from_iter(decoded.iter().map(|column| format!(", SUM({})", as_number(column))));
+    let response =
+        answers.table(&Statement::read(format!("SELECT COUNT(*){sums} FROM {source}")))?;
+    // With `countAlwaysReturnValue` off, a range without rows gives no result row.
+    let Some(row) = response.table.rows.first() else { return Ok(0) };
+    row.first().and_then(Value::as_u64).ok_or_else(|| response.invalid("COUNT(*)"))
+}
+
+/// Returns an expression that a block's statistics cannot answer.
+fn as_number(column: &TaosColumn) -> String {
+    use TaosType::*;
+    let name = column.quoted();
+    match column.kind {
+        Bool | Int | Integer | Timestamp | Float | Double | Decimal => {
+            format!("CAST({name} AS BIGINT)")
+        }
+        Varchar | Nchar | Varbinary | Geometry | Json | Blob | Unknown => format!("LENGTH({name})"),
+    }
+}
