@@ -16,7 +16,7 @@ pub(crate) use answers::gather;
 pub use answers::{AnswerTable, Answers, QueryResult, Unanswered};
 pub use definitions::{
     ColumnShape, DatabaseDefinition, Definition, DefinitionPart, Definitions, OmittedRows,
-    RestoreStage, TableShape, ValueKind,
+    RestoreStage, TableShape, TableWidth, ValueKind,
 };
 pub use export::{
     ExportMethod, ExportUnit, FileExport, LoadPosition, Slice, SliceExport, Unexportable,

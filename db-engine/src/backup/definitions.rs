@@ -47,9 +47,20 @@ pub struct DatabaseDefinition {
     /// (TDengine).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub csv_tables: BTreeSet<String>,
+    /// The width of each table when a backup of files began (TDengine). Its fingerprints use these
+    /// widths, so they remain comparable after a client adds or drops a column.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub widths: BTreeMap<String, TableWidth>,
     /// The replica count, if each database has its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u32>,
+}
+
+/// The number of values that count for one row, and for one child table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableWidth {
+    pub row: u64,
+    pub child_table: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,6 +211,7 @@ impl DatabaseDefinition {
             definitions: Vec::new(),
             unreadable: BTreeSet::new(),
             csv_tables: self.csv_tables.clone(),
+            widths: self.widths.clone(),
             ..*self
         })
     }

@@ -3,7 +3,7 @@
 mod changes;
 mod scripts;
 
-use db_engine::backup::FingerprintMethod::{Checksums, Values};
+use db_engine::backup::FingerprintMethod::{Checksums, Decoded, Values};
 use db_engine::backup::{
     Answers, Backups, DatabaseDefinition, Definition, Definitions, Fingerprint, Instruction,
     QueryResult, RestoreStage, TimeRange, Unanswered,
@@ -300,4 +300,31 @@ fn a_quote_in_the_name_of_a_child_table_makes_its_supertable_use_csv() {
     let all = backups().definitions(&answers).unwrap();
     assert_eq!(Vec::from_iter(&all.databases[0].csv_tables), ["m"]);
     assert!(all.omitted.iter().any(|item| item.contains("DOUBLE values in `shop`.`m`")));
+}
+
+#[test]
+fn a_dropped_column_does_not_change_the_fingerprint_of_files() {
+    let files = backups().cluster_files().unwrap();
+    let with_table = |columns: &str| {
+        let mut answers = recorded();
+        let create = format!("CREATE STABLE `m` (`ts` TIMESTAMP, {columns}) TAGS ({columns})");
+        result(&mut answers, "SHOW CREATE TABLE `shop`.`m`").rows[0][1] = json!(create);
+        // The recording has only the longer list of tables, which slices need.
+        let tables = Answer::ResultTable(result(&mut answers, "table_comment").clone());
+        for query in requested(files.definitions(&answers)) {
+            answers.0.insert(query, tables.clone());
+        }
+        files.definitions(&answers).unwrap().databases.remove(0)
+    };
+    let values = |database: &DatabaseDefinition, range| {
+        let read = |answers: &Answers| backups().fingerprint(Decoded, database, range, answers);
+        let ten = br#"{"code":0,"column_meta":[["count(*)","BIGINT",8]],"data":[[10]],"rows":1}"#;
+        let queries = requested(read(&Answers::default())).into_iter();
+        let answers = queries.map(|query| (query, rest::parse(200, ten).unwrap()));
+        read(&Answers(answers.collect())).unwrap()["m"].count
+    };
+    let (wide, narrow) = (with_table("`a` INT, `b` INT"), with_table("`a` INT"));
+    let altered = wide.clone().with_statements_of(&narrow);
+    assert_eq!([&wide, &altered, &narrow].map(|it| values(it, ROWS)), [60, 60, 40]);
+    assert_eq!([&wide, &altered, &narrow].map(|it| values(it, TimeRange::TIMELESS)), [30, 30, 20]);
 }

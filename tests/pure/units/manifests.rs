@@ -68,6 +68,16 @@ fn manifest_with_replica_counts_opens_whole() {
     assert_eq!(manifest.definitions.databases[0].replicas, Some(1));
 }
 
+/// The file is from a real TDengine with four dnodes.
+#[test]
+fn manifest_with_data_files_opens_whole() {
+    let text = include_str!("../../released/backup/manifest-5.0.json");
+    let manifest = reopen(&serde_json::from_str(text).expect("format 5.0 is readable"));
+    let manifest = manifest.expect("a valid manifest");
+    assert_eq!(json!(manifest), serde_json::from_str::<Value>(text).expect("JSON"));
+    assert_eq!(manifest.layout.len(), 4);
+}
+
 #[test]
 fn replica_count_of_format_3_is_recovered_from_the_omissions() {
     let text = include_str!("../../released/backup/manifest-3.0.json");

@@ -1,6 +1,8 @@
 //! The fingerprint of a backup of files: the number of values in each table. TDengine counts rows
 //! from the indexes of its blocks.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use super::digest::COLUMNS_PER_QUERY;
@@ -8,9 +10,19 @@ use super::schema::{self, TaosColumn, TaosTable, TaosType};
 use super::sql;
 use crate::backup::{
     Answers, DatabaseDefinition, Fingerprint, FingerprintMethod, QueryResult, SeriesDigest,
-    TimeRange, gather,
+    TableWidth, TimeRange, gather,
 };
 use crate::statement::Statement;
+
+pub(super) fn widths(database: &DatabaseDefinition) -> BTreeMap<String, TableWidth> {
+    schema::tables(database).iter().map(|table| (table.name.clone(), width_of(table))).collect()
+}
+
+fn width_of(table: &TaosTable) -> TableWidth {
+    // A child table has its name and its tags.
+    let child_table = if table.tags.is_empty() { 0 } else { table.tags.len() as u64 + 1 };
+    TableWidth { row: table.columns.len() as u64 + child_table, child_table }
+}
 
 /// With [`FingerprintMethod::Decoded`], the queries also read every value. TDengine rejects them if
 /// a page fails its checksum.
@@ -22,7 +34,7 @@ pub(super) fn fingerprint(
 ) -> QueryResult<Fingerprint> {
     let read = |table: &TaosTable| {
         let path = sql::path(&database.name, &table.name);
-        let labels = if table.tags.is_empty() { 0 } else { table.tags.len() + 1 };
+        let width = database.widths.get(&table.name).copied().unwrap_or_else(|| width_of(table));
         let (rows, width) = if range != TimeRange::TIMELESS {
             let source = format!("{path} WHERE {}", table.filter(range));
             let groups = match method {
@@ -31,14 +43,14 @@ pub(super) fn fingerprint(
             };
             let counts =
                 gather(groups.into_iter().map(|decoded| count(&source, decoded, answers)))?;
-            (counts.into_iter().min().unwrap_or(0), table.columns.len() + labels)
-        } else if labels > 0 {
-            (count(&format!("(SELECT TAGS tbname FROM {path})"), &[], answers)?, labels)
+            (counts.into_iter().min().unwrap_or(0), width.row)
+        } else if width.child_table > 0 {
+            (count(&format!("(SELECT TAGS tbname FROM {path})"), &[], answers)?, width.child_table)
         } else {
             (0, 0)
         };
         // Retention compares the total with that of backups in slices, which count values.
-        Ok((table.name.clone(), SeriesDigest::new(rows.saturating_mul(width as u64), Vec::new())))
+        Ok((table.name.clone(), SeriesDigest::new(rows.saturating_mul(width), Vec::new())))
     };
     let all = gather(schema::tables(database).iter().map(read))?;
     Ok(all.into_iter().filter(|(_, digest)| digest.count > 0).collect())

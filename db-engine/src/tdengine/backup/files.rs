@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::tables::Detail;
-use super::{databases, global, sql, transfer};
+use super::{counts, databases, global, sql, transfer};
 use crate::backup::cluster_files::{ClusterFiles, FileTask, MemberInstall, RecordedMember};
 use crate::backup::{Answers, Definitions, Instruction, QueryResult, Unexportable};
 use crate::statement::Statement;
@@ -30,7 +30,10 @@ impl ClusterFiles for TdengineFiles {
     }
 
     fn definitions(&self, answers: &Answers) -> QueryResult<Definitions> {
-        let databases = databases::read(answers, Detail::Tables)?.databases;
+        let mut databases = databases::read(answers, Detail::Tables)?.databases;
+        for database in &mut databases {
+            database.widths = counts::widths(database);
+        }
         Ok(Definitions { databases, omitted: global::streams(answers)?, ..Definitions::default() })
     }
 

@@ -20,8 +20,16 @@ taosdump() {
   printf '%s\n' '#!charset: UTF-8' 'CREATE TABLE IF NOT EXISTS `shop`.`m` COMMENT' 'DROP DATABASE shop' > $dump/dbs.sql
   echo 'INFO: The number of tables of m is 2!'
   echo "OK: total ${listed-2} table(s) of stable: m schema dumped." >&2
-  during
+  during "$@"
   echo 'OK: 5000 row(s) dumped out!' >&2
+}
+"#;
+
+/// Lists two child tables.
+const CHILD_TABLES: &str = r#"
+taos() {
+  printf '%s\r\n' tbname '"a"' '"b ""c"' > slice.result
+  printf '\nQuery OK, 2 row(s) in set\n'
 }
 "#;
 
@@ -82,7 +90,10 @@ fn an_incomplete_dump_fails_although_taosdump_exits_with_code_0() {
     assert_eq!(staging.export(&short(4990)), Ok("short\n".to_owned()));
     for (scenario, message) in [
         (&*short(904), "actual dump out: 904"),
-        ("listed=3; during() { :; }", "counted 2 child tables, but listed 3"),
+        (
+            &format!("{CHILD_TABLES}listed=3; during() {{ :; }}"),
+            "counted 2 child tables, but listed 3",
+        ),
         ("during() { exit 0; }", "without a summary"),
         ("during() { rm files/slice/dump/*/data0-0/*; }", "its files are missing"),
         (r#"during() { echo "ERROR: bad $TSINFRA_PASSWORD" >&2; }"#, "ERROR: bad ****\n"),
@@ -90,6 +101,17 @@ fn an_incomplete_dump_fails_although_taosdump_exits_with_code_0() {
         let error = staging.export(scenario).unwrap_err();
         assert!(error.contains(message), "{error}");
     }
+}
+
+#[test]
+fn child_tables_are_dumped_by_name_while_clients_create_more() {
+    let staging = Staging::new("names");
+    let during = r#"during() {
+      [ "${*: -1}" != m ] || echo 'OK: total 1 table(s) of stable: m schema dumped.' >&2
+      printf '%s|' "${@: -3}" > names
+    }"#;
+    assert_eq!(staging.export(&format!("{CHILD_TABLES}{during}")), Ok(String::new()));
+    assert_eq!(std::fs::read_to_string(staging.0.join("names")).unwrap(), "shop|a|b \"c|");
 }
 
 #[test]

@@ -161,6 +161,7 @@ fn definition(name: &str, scope: &DatabaseScope, topology: &Topology) -> Databas
         retention_seconds: None,
         unreadable: BTreeSet::new(),
         csv_tables: BTreeSet::new(),
+        widths: Default::default(),
         replicas: topology
             .databases
             .get(name)
