@@ -15,9 +15,11 @@ pub mod unattended;
 use std::fmt::Write as _;
 
 use tsinfra_model::backup::parse_time;
+use tsinfra_model::diagnosis::affinity::node_of_volume;
 use tsinfra_model::diagnosis::pod::unbound_claim;
 use tsinfra_model::diagnosis::pod_state::{PodState, is_out_of_memory};
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
+use tsinfra_model::k8s::scheduling::zone_of_volume;
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::drift::DriftKind;
@@ -335,14 +337,18 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
             if pod.pod_state() == PodState::Unschedulable
                 && unbound_claim(&member.key, pod, &survey.observed).is_none() =>
         {
-            Advice::new(
-                &survey.stack,
-                invocation,
-                format!(
-                    "{why}. Add a node that can run the pod, or uncordon one. Then check again:"
-                ),
-                Subcommand::Status,
-            )
+            let volumes =
+                || member.storage.iter().filter_map(|storage| Some(&*storage.volume?.value));
+            let is_tied_to_node =
+                volumes().any(|volume| node_of_volume(&survey.observed, volume).is_some());
+            let mut fixes = Vec::new();
+            let mut why = format!("{why}. Add a node that can run the pod, or uncordon one.");
+            if !is_tied_to_node && let Some(zone) = volumes().find_map(zone_of_volume) {
+                let _ = write!(why, " The pod's volume requires a node in {zone}.");
+                fixes.push(Fix::AddNode(zone.to_owned()));
+            }
+            fixes.push(Subcommand::Status.into());
+            Advice::in_steps(&survey.stack, invocation, format!("{why} Then check again:"), fixes)
         }
         Some(pod) if is_out_of_memory(pod.as_pod()) => Advice::new(
             &survey.stack,

@@ -46,14 +46,22 @@ fn audit(impact: &Impact, all: &[Applied]) -> Audit {
     let mut restarted = Vec::new();
     let mut copied = 0;
     let mut deleted = BTreeSet::new();
-    for Applied { before, after, activity, .. } in all {
+    for Applied { plan, before, after, activity, .. } in all {
         deleted.extend(&volumes_with_data(before) - &existing_data(after));
         // A database without a write can only have continued its own work.
         for (database, activity) in
             activity.iter().filter(|(_, activity)| !activity.writes.is_empty())
         {
             let name = cluster_name(database);
-            restarted.extend(activity.starts.iter().filter(|pod| is_ready(before, pod)));
+            // A removed member exits, and the kubelet starts it again until its pod is deleted.
+            let is_removed = |pod: &str| {
+                let key = ObjectKey::namespaced(Kind::Pod, NAMESPACE, pod);
+                let drain = format!("drain/{key}");
+                after.get(&key).is_none() && plan.steps.keys().any(|id| id.to_string() == drain)
+            };
+            restarted.extend(
+                activity.starts.iter().filter(|pod| is_ready(before, pod) && !is_removed(pod)),
+            );
             // A new cluster has no clients and no data yet.
             if !before.databases.contains_key(database) {
                 continue;

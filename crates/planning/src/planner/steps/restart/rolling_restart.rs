@@ -21,6 +21,7 @@ use tsinfra_model::wording::count;
 use super::handover::RunningMember;
 use crate::desired::members;
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::database::is_queryable;
@@ -73,15 +74,20 @@ impl<'a> RollingRestart<'a> {
         let old = live_pods(input, pool)
             .filter(|(_, pod)| has_old_template(input, pool, pod, because.is_some()));
         let unreachable = unreachable_members(cluster);
+        let needs_unready_voters = needs_unready_voters(cluster);
         let is_healthy = |(key, pod): &OldPod<'_>| {
-            // A member can vote before its pod is Ready.
-            let has_just_joined = pod.pod_state() == PodState::Starting
-                && input.model.member(key).is_some_and(|(_, member)| {
-                    matches!(member.condition(), MemberCondition::Starting { .. })
-                        && member.entry.is_some_and(|entry| entry.is_active())
-                });
-            (pod.pod_state().passes_probe() || has_just_joined)
-                && !unreachable.contains(address(input, key).as_str())
+            let is_reachable = !unreachable.contains(address(input, key).as_str());
+            match (pod.pod_state(), input.model.member(key)) {
+                // A member can vote before its pod is Ready, and before it is listed as running.
+                (PodState::Starting | PodState::Restarting, Some((_, member)))
+                    if matches!(member.condition(), MemberCondition::Starting { .. }) =>
+                {
+                    let has_joined =
+                        is_reachable && member.entry.is_some_and(|entry| entry.is_active());
+                    has_joined || needs_unready_voters && is_voter(cluster, member)
+                }
+                (state, _) => state.passes_probe() && is_reachable,
+            }
         };
         let (ready, broken): (Vec<OldPod<'_>>, Vec<OldPod<'_>>) = old.partition(is_healthy);
         if ready.is_empty() && broken.is_empty() {
@@ -233,6 +239,17 @@ fn unreachable_members<'a>(cluster: &ClusterModel<'a>) -> BTreeSet<&'a str> {
     let unreachable = topology.members.keys().filter(|address| topology.is_unreachable(address));
     let unreachable: BTreeSet<&str> = unreachable.map(String::as_str).collect();
     if unreachable.len() * 2 < topology.members.len() { unreachable } else { BTreeSet::new() }
+}
+
+/// True if the database responds although the voters with Ready pods are no majority.
+fn needs_unready_voters(cluster: &ClusterModel<'_>) -> bool {
+    let ready =
+        cluster.members().filter(|member| member.has_ready_pod() && is_voter(cluster, member));
+    cluster.topology.is_some_and(|topology| ready.count() * 2 <= topology.voters.len())
+}
+
+fn is_voter(cluster: &ClusterModel<'_>, member: &MemberModel<'_>) -> bool {
+    cluster.topology.is_some_and(|topology| topology.voters.contains_key(member.address))
 }
 
 fn address(input: &PlanInput<'_>, pod: &ObjectKey) -> String {

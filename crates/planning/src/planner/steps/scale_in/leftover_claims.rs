@@ -123,8 +123,10 @@ fn remove_leftover_member(
                 offer.unwrap_or_default()
             );
             // A scale-in is refused while any other member is down.
-            let consents = consents.filter(|_| !shrinks(input, desired));
-            let fix = consents.map_or(MemberFix::Restore(restore), MemberFix::Consent);
+            let fix = match consents {
+                Some(consents) if !shrinks(input, desired) => MemberFix::Consent(consents),
+                _ => MemberFix::Restore(restore),
+            };
             kept.note_remedy(&pod.name, fix, text);
             return None;
         }
