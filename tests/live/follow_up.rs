@@ -53,8 +53,7 @@ fn expansion_of_a_retained_tier_forecasts_no_restart() {
     assert_eq!(applied.code, Some(0), "{}", applied.text);
     stage.write("stack.toml", &stack.replace("20Gi", "30Gi"));
     let plan = stage.tsinfra(&["plan"]).unwrapped();
-    assert!(
-        plan.contains("30Gi") && plan.contains("no restarts") && !plan.contains("Restarts:"),
-        "{plan}"
-    );
+    assert!(plan.contains("30Gi") && plan.contains("Restarts: none"), "{plan}");
+    // An estimate for a follow-up plan would mention restarts again.
+    assert_eq!(plan.to_lowercase().matches("restart").count(), 1, "{plan}");
 }
