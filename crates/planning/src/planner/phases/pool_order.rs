@@ -31,6 +31,8 @@ pub(super) struct PoolTurn<'a> {
     pub(super) pool: &'a PoolModel<'a>,
     position: usize,
     work: PoolWork,
+    /// True if the pods are without a StatefulSet for a moment.
+    orphans_pods: bool,
 }
 
 pub(super) fn turns<'a>(
@@ -40,7 +42,14 @@ pub(super) fn turns<'a>(
 ) -> Vec<PoolTurn<'a>> {
     let pools = members::pools_in_change_order(input, cluster).into_iter().enumerate();
     pools
-        .map(|(position, pool)| PoolTurn { pool, position, work: work_of(input, changes, pool) })
+        .map(|(position, pool)| PoolTurn {
+            pool,
+            position,
+            work: work_of(input, changes, pool),
+            orphans_pods: changes
+                .get(&pool.stateful_set)
+                .is_some_and(|change| change.operation == ChangeOperation::Replace),
+        })
         .collect()
 }
 
@@ -84,6 +93,8 @@ impl PoolTurn<'_> {
             // The data of a scale-in can then move to the new members.
             (Shrink, _) => is_later,
             (Create, _) if other.pool.role == Role::Control => is_later,
+            // Nothing re-creates an orphaned pod that fails.
+            _ if is_later && shares_quorum && self.orphans_pods && other.orphans_pods => true,
             // Nothing restarts. New members join after those that are missing have returned.
             _ if stage == ClusterStage::Restore => other.work == Restore && shares_quorum,
             // Pools that share a quorum take turns, and the one with a member down goes first.
