@@ -445,13 +445,13 @@ fn every_action_has_its_preconditions() {
     assert_eq!(kinds.len(), 13, "{kinds:?}");
 }
 
-/// Makes the last ConfigNode unready and outdated.
+/// Makes the last ConfigNode outdated, and unready for longer than a start takes.
 fn make_config_node_stuck(observed: &mut Observed) {
     let set = within(Kind::StatefulSet, "history-config");
     for count in ["readyReplicas", "updatedReplicas"] {
         value(observed, &set)["status"][count] = json!(2);
     }
     let pod = within(Kind::Pod, "history-config-2");
-    value(observed, &pod)["status"]["conditions"] = json!([{ "type": "Ready", "status": "False" }]);
+    value(observed, &pod)["status"]["conditions"] = json!([{ "type": "Ready", "status": "False", "lastTransitionTime": "2025-01-01T00:00:00Z" }]);
     value(observed, &pod)["metadata"]["labels"]["controller-revision-hash"] = json!("old");
 }
