@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::inventory::history::CommandKind;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 
@@ -285,7 +284,7 @@ fn change_cluster(
     );
     for pool in &cluster.pools {
         // The re-creation of a StatefulSet includes its expansions.
-        if !has_operation(plan, pool, ChangeOperation::Replace) {
+        if !pool_order::is_recreated(&plan.changes, pool) {
             expand_storage::add_expansion_steps(input, plan, pool, &BTreeSet::new());
         }
     }
@@ -384,10 +383,7 @@ fn change_pools(
         let awaited = turns.iter().filter(|other| turn.waits_for(other, cluster, stage));
         after.extend(awaited.flat_map(|other| join_steps(other.pool)));
         if stage != ClusterStage::FullRestart {
-            // Members cannot start without their Services, Secrets and volumes.
-            after.extend(pool.dependencies.iter().flat_map(after_reconcile));
-            let tiers = pool.tiers.iter().map(|tier| StepId::from(StepName::Volumes(tier)));
-            after.extend(tiers.map(StepId::if_planned));
+            after.extend(pool_order::prerequisites(pool));
         }
         let later = || operations[index + 1..].iter();
         let mut reserved = reserved.clone();
@@ -410,10 +406,6 @@ fn change_pools(
 
 fn is_touched(input: &PlanInput<'_>, plan: &PlanDraft, pool: &PoolModel<'_>) -> bool {
     plan.changes.contains_key(&pool.stateful_set) || members::is_restart_requested(input, pool)
-}
-
-fn has_operation(plan: &PlanDraft, pool: &PoolModel<'_>, operation: ChangeOperation) -> bool {
-    plan.changes.get(&pool.stateful_set).is_some_and(|change| change.operation == operation)
 }
 
 /// Plans the start of a new or stopped cluster. The seed pool starts first, and the other pools

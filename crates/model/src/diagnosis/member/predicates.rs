@@ -1,6 +1,6 @@
 //! The decisions about a member that several commands share. Each follows from its diagnosis.
 
-use super::MemberAvailability;
+use super::{MemberAvailability, MemberCondition};
 use crate::diagnosis::node::NodeCondition;
 use crate::diagnosis::pod_state::PodState;
 use crate::observed::{LiveObject, Member};
@@ -84,6 +84,28 @@ impl<'a> Member<'a> {
             | PodState::CrashLooping { .. }
             | PodState::ContainerBlocked => false,
         })
+    }
+
+    /// True if the member's container has started, and still has time to become Ready.
+    pub fn is_booting(&self) -> bool {
+        matches!(self.pod_state(), Some(PodState::Starting | PodState::Restarting))
+            && matches!(self.condition(), MemberCondition::Starting { .. })
+    }
+
+    pub fn is_ready_voter(&self) -> bool {
+        self.has_ready_pod() && self.fellow_voters().is_some()
+    }
+
+    /// True for a voter of a database that responds although its Ready voters are no majority. A
+    /// member can vote before its pod is Ready, and before it is listed as running.
+    pub fn may_hold_quorum(&self, ready_voters: usize) -> bool {
+        self.fellow_voters().is_some_and(|voters| ready_voters * 2 <= voters)
+    }
+
+    /// Returns the number of all voters, if the member is one of them.
+    fn fellow_voters(&self) -> Option<usize> {
+        let (topology, (address, _)) = self.topology.zip(self.listed)?;
+        topology.voters.contains_key(address).then_some(topology.voters.len())
     }
 
     /// True if the member has never joined the database, and nothing has stopped its pod so far.

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use tsinfra_model::plan::step::{StepId, StepName};
+use tsinfra_model::plan::step::StepId;
 
+use super::pool_order;
 use crate::model::cluster::ClusterModel;
-use crate::planner::draft::{PlanDraft, after_namespace, after_reconcile, join_id};
+use crate::planner::draft::{PlanDraft, after_namespace, join_id};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::restore_rules::RestoreRequest;
 use crate::planner::steps::backup::restore;
@@ -22,10 +23,7 @@ pub(super) fn steps(
     let mut started = BTreeSet::new();
     for pool in &cluster.pools {
         let mut after = after_namespace(&pool.stateful_set);
-        after.extend(pool.dependencies.iter().flat_map(after_reconcile));
-        after.extend(
-            pool.tiers.iter().map(|tier| StepId::from(StepName::Volumes(tier)).if_planned()),
-        );
+        after.extend(pool_order::prerequisites(pool));
         started.insert(pool::start_containers(input, plan, pool, after));
     }
     let verified = restore::steps(input, plan, cluster, request, started);

@@ -2,9 +2,11 @@
 
 use db_engine::cluster::Role;
 use tsinfra_model::plan::ChangeOperation;
+use tsinfra_model::plan::step::{StepId, StepName};
 
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::planner::draft::after_reconcile;
 use crate::planner::facts::membership::members;
 use crate::planner::facts::membership::stage::{ClusterStage, lacks_members};
 use crate::planner::facts::objects::differences::any_restarts_members;
@@ -46,9 +48,7 @@ pub(super) fn turns<'a>(
             pool,
             position,
             work: work_of(input, changes, pool),
-            orphans_pods: changes
-                .get(&pool.stateful_set)
-                .is_some_and(|change| change.operation == ChangeOperation::Replace),
+            orphans_pods: is_recreated(changes, pool),
         })
         .collect()
 }
@@ -115,4 +115,16 @@ pub(super) fn are_peers(
 ) -> bool {
     pool.stateful_set != other.stateful_set
         && cluster.quorum_peers(pool).any(|peer| peer.stateful_set == other.stateful_set)
+}
+
+pub(super) fn is_recreated(changes: &Changes, pool: &PoolModel<'_>) -> bool {
+    changes
+        .get(&pool.stateful_set)
+        .is_some_and(|change| change.operation == ChangeOperation::Replace)
+}
+
+/// Returns the steps for the Services, Secrets and volumes without which members cannot start.
+pub(super) fn prerequisites(pool: &PoolModel<'_>) -> Vec<StepId> {
+    let volumes = pool.tiers.iter().map(|tier| StepId::from(StepName::Volumes(tier)).if_planned());
+    pool.dependencies.iter().flat_map(after_reconcile).chain(volumes).collect()
 }

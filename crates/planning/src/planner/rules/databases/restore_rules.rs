@@ -178,10 +178,13 @@ pub fn check_database<'a>(
         pin_backup(input, &mut found, cluster, &mut request).map(|()| request)
     });
     // A refused restore may need its consent later.
-    for target in
-        [RestoreTarget::Existing, RestoreTarget::Restarted].iter().filter(|_| request.is_err())
-    {
-        found.use_consent(input, &target.consent(&cluster.address.to_string(), Some(&part.target)));
+    if request.is_err() {
+        for target in [RestoreTarget::Existing, RestoreTarget::Restarted] {
+            found.use_consent(
+                input,
+                &target.consent(&cluster.address.to_string(), Some(&part.target)),
+            );
+        }
     }
     found.conclude(&cluster.address, Rule::Backup, request)
 }
@@ -195,13 +198,14 @@ fn pin_backup(
 ) -> Result<(), RefusalDraft> {
     let RestoreRequest { source, part, target, files, .. } = request;
     let database = part.map(|part| part.target.as_str());
-    let started = restores::record(input, cluster.name, database.unwrap_or_default());
-    let mut recorded = started
-        .filter(|_| *target == RestoreTarget::Resumed)
-        .and_then(|record| record.cluster.clone());
-    let started = started
-        .and_then(|record| record.backup.clone())
-        .filter(|_| *target == RestoreTarget::Resumed);
+    let resumed = match target {
+        RestoreTarget::Resumed => {
+            restores::record(input, cluster.name, database.unwrap_or_default())
+        }
+        _ => None,
+    };
+    let mut recorded = resumed.and_then(|record| record.cluster.clone());
+    let started = resumed.and_then(|record| record.backup.clone());
     source.owner = Some(restores::owner(input, source));
     if source.id.is_none() && source.before.is_none() {
         source.id.clone_from(&started);
@@ -269,9 +273,10 @@ fn chosen_backup(
     source: &RestoreSource,
     part: Option<&DatabaseRestore>,
 ) -> Result<Option<ChosenBackup>, RefusalDraft> {
-    let running =
-        cluster.topology.filter(|_| part.is_some()).map(|topology| topology.version.as_str());
-    let version = running.unwrap_or_else(|| versions::release(input, cluster.declared));
+    let version = match cluster.topology {
+        Some(topology) if part.is_some() => topology.version.as_str(),
+        _ => versions::release(input, cluster.declared),
+    };
     let mismatch = |error: BackupMismatch| RefusalDraft::new(error.to_string(), error.help());
     match input.lookups.map(|lookups| lookups.get(cluster.name)) {
         Some(Some(BackupLookup::Found(contents))) => {

@@ -5,12 +5,12 @@
 //! Kubernetes would continue as soon as a pod is Ready, when its regions may not be running or may
 //! have no leader. The trade-off is that a manual edit of a StatefulSet does not restart any pod.
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use tsinfra_model::diagnosis::member::MemberCondition;
-use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
@@ -21,7 +21,6 @@ use tsinfra_model::wording::count;
 use super::handover::RunningMember;
 use crate::desired::members;
 use crate::model::cluster::ClusterModel;
-use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::database::is_queryable;
@@ -74,19 +73,17 @@ impl<'a> RollingRestart<'a> {
         let old = live_pods(input, pool)
             .filter(|(_, pod)| has_old_template(input, pool, pod, because.is_some()));
         let unreachable = unreachable_members(cluster);
-        let needs_unready_voters = needs_unready_voters(cluster);
+        let ready_voters = cluster.members().filter(|member| member.is_ready_voter());
+        let ready_voters = LazyCell::new(|| ready_voters.count());
         let is_healthy = |(key, pod): &OldPod<'_>| {
             let is_reachable = !unreachable.contains(address(input, key).as_str());
-            match (pod.pod_state(), input.model.member(key)) {
-                // A member can vote before its pod is Ready, and before it is listed as running.
-                (PodState::Starting | PodState::Restarting, Some((_, member)))
-                    if matches!(member.condition(), MemberCondition::Starting { .. }) =>
-                {
+            match input.model.member(key) {
+                Some((_, member)) if member.is_booting() => {
                     let has_joined =
                         is_reachable && member.entry.is_some_and(|entry| entry.is_active());
-                    has_joined || needs_unready_voters && is_voter(cluster, member)
+                    has_joined || member.may_hold_quorum(*ready_voters)
                 }
-                (state, _) => state.passes_probe() && is_reachable,
+                _ => pod.pod_state().passes_probe() && is_reachable,
             }
         };
         let (ready, broken): (Vec<OldPod<'_>>, Vec<OldPod<'_>>) = old.partition(is_healthy);
@@ -239,17 +236,6 @@ fn unreachable_members<'a>(cluster: &ClusterModel<'a>) -> BTreeSet<&'a str> {
     let unreachable = topology.members.keys().filter(|address| topology.is_unreachable(address));
     let unreachable: BTreeSet<&str> = unreachable.map(String::as_str).collect();
     if unreachable.len() * 2 < topology.members.len() { unreachable } else { BTreeSet::new() }
-}
-
-/// True if the database responds although the voters with Ready pods are no majority.
-fn needs_unready_voters(cluster: &ClusterModel<'_>) -> bool {
-    let ready =
-        cluster.members().filter(|member| member.has_ready_pod() && is_voter(cluster, member));
-    cluster.topology.is_some_and(|topology| ready.count() * 2 <= topology.voters.len())
-}
-
-fn is_voter(cluster: &ClusterModel<'_>, member: &MemberModel<'_>) -> bool {
-    cluster.topology.is_some_and(|topology| topology.voters.contains_key(member.address))
 }
 
 fn address(input: &PlanInput<'_>, pod: &ObjectKey) -> String {
