@@ -193,7 +193,7 @@ fn next_for_problem(
         return advice(format!("{why}."), Subcommand::Plan);
     };
     if let Some(pod) = member
-        && let Some(advice) = scaled_away::restore_kept_member(survey, plan, &pod.name, invocation)
+        && let Some(advice) = scaled_away::restore_kept_member(survey, plan, pod, invocation)
     {
         return Some(advice);
     }

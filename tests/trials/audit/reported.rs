@@ -381,3 +381,18 @@ fn advice_reports_data_loss_before_it_asks_for_more_nodes() {
     let why = site.checkup().next.unwrap().why;
     assert!(why.find("data loss").unwrap() < why.find("increase `nodes`").unwrap(), "{why}");
 }
+
+#[test]
+fn only_new_volumes_need_a_second_plan_for_their_reclaim_policy() {
+    let mut document = plain("kaiwudb", &["east"]);
+    document["storage"]["kept"] =
+        json!({ "kind": "csi", "class": "standard", "reclaim": "retain" });
+    let mut site = Site::loaded(document);
+    let announces = |site: &Site| {
+        site.checkup().plan.unwrap().notes.concat().contains("sets new volumes to Retain")
+    };
+    site.document["cluster"]["east"]["pool"]["data"]["storage"]["size"] = json!("150Gi");
+    assert!(!announces(&site));
+    site.document["cluster"]["east"]["pool"]["data"]["nodes"] = json!(4);
+    assert!(announces(&site));
+}

@@ -58,15 +58,40 @@ fn omitted_member(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<Om
 pub(super) fn restore_kept_member(
     survey: &StackSurvey,
     plan: &Plan,
-    member: &str,
+    pod: &ObjectKey,
     invocation: &Invocation,
 ) -> Option<Advice> {
-    let MemberFix::Restore(change) = &plan.remedies.get(member)?.fix else { return None };
+    let member = &pod.name;
+    let change = &match plan.remedies.get(member).map(|remedy| &remedy.fix) {
+        Some(MemberFix::Restore(change)) => change.clone(),
+        None if plan.missing.contains(member) => declaration_of_deleted(survey, pod)?,
+        _ => return None,
+    };
     let problem = format!("The database lists {member} as down, and the stack omits it");
     let why =
         format!("{problem}. The member must run before it can be removed. {}", first_edit(change));
     let fixes = vec![change.clone().into(), Subcommand::Apply.into()];
     Some(Advice::in_steps(&survey.stack, invocation, why, fixes))
+}
+
+/// Returns the edit that declares an omitted member which has no pod and no PVC. Plans leave such a
+/// member alone, because no object shows that it belongs to the stack.
+fn declaration_of_deleted(survey: &StackSurvey, pod: &ObjectKey) -> Option<StackChange> {
+    let (set, ordinal) = names::set_of_pod(pod).zip(names::ordinal(pod))?;
+    let claims = survey.stack.names.claims(&set, ordinal);
+    if claims.iter().chain([pod]).any(|key| survey.observed.objects.contains_key(key)) {
+        return None;
+    }
+    let model = survey.model();
+    if let Some((_, pool)) = model.cluster_and_pool(&set) {
+        let change = StackChange::SetNodes { pool: pool.address.clone(), nodes: ordinal + 1 };
+        return (ordinal >= pool.replicas()).then_some(change);
+    }
+    model.clusters.iter().find_map(|cluster| {
+        cluster.topology?.on_host(&pod.name)?;
+        let pool = set.name.strip_prefix(&names::cluster_prefix(cluster.name, false))?;
+        Some(StackChange::RestorePool(survey.stack.pool_address(cluster.name, pool)))
+    })
 }
 
 fn first_edit(change: &StackChange) -> String {

@@ -3,7 +3,7 @@
 use db_engine::cluster::version_numbers;
 use tsinfra_model::diagnosis::pod::why_pod_not_ready;
 use tsinfra_model::plan::Plan;
-use tsinfra_model::plan::fix::{KubectlCall, Subcommand};
+use tsinfra_model::plan::fix::{Fix, KubectlCall, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::upgrade::UpgradeProgress;
 
@@ -31,7 +31,11 @@ pub(super) fn next(
     let declared = cluster.pools.first().and_then(|pool| upgrade::pod_version(pool.template()));
     let reverted =
         declared.filter(|version| version_numbers(version) < version_numbers(&upgrade.to));
-    let why = match (reverted, failing_member(survey, cluster, &upgrade), other) {
+    // A problem that needs a stack edit has a known cause, which the member's log would not show.
+    let needs_edit =
+        other.iter().flat_map(|other| &other.fixes).any(|fix| matches!(fix, Fix::Edit(_)));
+    let failure = if needs_edit { None } else { failing_member(survey, cluster, &upgrade) };
+    let why = match (reverted, failure, other) {
         (None, Some(failure), _) => {
             format!("{summary} {failure} {way_back} To finish the upgrade, fix the cause and run:")
         }

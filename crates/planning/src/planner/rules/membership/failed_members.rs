@@ -7,6 +7,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::host;
 use tsinfra_model::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::effect::StepEffect;
 use tsinfra_model::plan::fix::{Fix, KubectlCall, StackChange, Subcommand};
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
@@ -308,7 +309,10 @@ pub fn refuse_running_member(input: &PlanInput<'_>, plan: Plan) -> Plan {
         |claim: &ObjectKey| input.observed.names().member_of_claim(claim) == Some(&pod.name);
     // The new member of an interrupted replacement has no IDs on its PVCs yet.
     let is_new = |step: &Step| matches!(&step.action, Action::Identify { claims, .. } if claims.keys().any(is_own));
-    let is_replaced = plan.replaces.is_some() || plan.steps.values().any(is_new);
+    // A replacement restarts no running member, so a restart belongs to another change.
+    let has_restarts = plan.steps.values().any(|step| step.has_effect(StepEffect::RestartsMember));
+    let is_finishing = plan.steps.values().any(is_new) && !has_restarts;
+    let is_replaced = plan.replaces.is_some() || is_finishing;
     if !is_ready || is_replaced || !plan.refusals.is_empty() {
         return plan;
     }

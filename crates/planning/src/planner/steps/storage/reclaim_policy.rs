@@ -16,6 +16,7 @@ use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::stack::{Reclaim, Tier};
 
 use crate::desired::storage::policy;
+use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, create_id, delete_id};
 use crate::planner::facts::membership::dead_member::is_volume_discarded;
 use crate::planner::facts::objects::ownership;
@@ -74,8 +75,13 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
         }
         let live = input.observed.objects.get(&class).filter(|_| !is_recreated);
         let deletes = live.is_some_and(|live| live.as_class().reclaim_policy() != Some("Retain"));
-        let mut changes = plan.changes.keys().filter_map(|key| input.desired.pool_of(key));
-        if deletes && changes.any(|(.., pool)| pool.tiers.contains(&tier.name)) {
+        let gets_volumes = |pool: &PoolModel<'_>| {
+            let mut storage = pool.members.iter().flat_map(|member| &member.storage);
+            pool.tiers.contains(&tier.name)
+                && plan.changes.contains_key(&pool.stateful_set)
+                && storage.any(|storage| storage.volume.is_none())
+        };
+        if deletes && input.model.pools().any(gets_volumes) {
             plan.findings.defer(format!(
                 "StorageClass `{}` provisions volumes with reclaim policy Delete, but {address} \
                  sets `reclaim` to `retain`. `tsinfra apply STACK` sets new volumes to Retain in \
