@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic fails the history")]
 
 mod backups;
+mod choices;
 mod dice;
 mod edits;
 mod failures;
@@ -14,33 +15,33 @@ mod site;
 mod stacks;
 mod tolerance;
 
+use std::ops::Range;
+
 use tsinfra::rehearsal::soak::map_parallel;
 
+use self::choices::StoredHistory;
 use crate::panics::catch_panic;
 use crate::seed::seed;
 
-/// Histories that have found a bug. A change to the generator changes what these numbers mean.
-const REGRESSIONS: &[u64] = &[
-    721, 722, 774, 787, 817, 891, 976, 977, 1001, 1078, 1153, 1273, 1337, 1382, 1390, 1446, 1458,
-    1462, 1470, 1486, 1571, 1580, 1588, 2040, 2365, 2390, 2490, 2538, 2587, 2077, 2171, 2318, 2394,
-    2500, 2586, 9073, 9336, 20047, 20126, 20317, 20398, 20455, 20548, 20703, 20786, 20946, 20952,
-    31544, 32088, 32102, 32305, 32401, 32480, 32868, 41001, 41059, 41366, 41376, 50277, 50321,
-    50762, 50883, 51368, 51800, 51932, 60233, 60383, 60496, 60547, 60715, 61167, 61376, 61767,
-    61877, 1033857562,
-];
+/// The histories that have found a bug, one per line.
+const REGRESSIONS: &str = include_str!("cases/regressions/histories.jsonl");
 
-fn audit(seeds: impl IntoIterator<Item = u64>) {
-    let seeds = Vec::from_iter(seeds);
-    let run = |seed: &u64| {
-        let result = catch_panic(|| history::run(*seed)).flatten();
-        result.err().map(|report| format!("=== history {seed}: {report}"))
+fn generated(seeds: Range<u64>) -> impl Iterator<Item = StoredHistory> {
+    seeds.map(|seed| StoredHistory { seed, choices: Vec::new() })
+}
+
+fn audit(histories: impl IntoIterator<Item = StoredHistory>) {
+    let histories = Vec::from_iter(histories);
+    let run = |stored: &StoredHistory| {
+        let result = catch_panic(|| history::run(stored.clone())).flatten();
+        result.err().map(|report| format!("=== history {}: {report}", stored.seed))
     };
-    let failures = Vec::from_iter(map_parallel(&seeds, run).into_iter().flatten());
+    let failures = Vec::from_iter(map_parallel(&histories, run).into_iter().flatten());
     assert!(
         failures.is_empty(),
         "{} of {} histories failed:\n{}",
         failures.len(),
-        seeds.len(),
+        histories.len(),
         failures.join("\n")
     );
 }
@@ -48,15 +49,16 @@ fn audit(seeds: impl IntoIterator<Item = u64>) {
 #[test]
 #[ignore = ".ci/run fast"]
 fn fixed_histories_have_no_false_statement() {
-    audit((0..60).chain(REGRESSIONS.iter().copied()));
+    let stored = REGRESSIONS.lines().map(|line| serde_json::from_str(line).unwrap());
+    audit(generated(0..60).chain(stored));
 }
 
 /// `TSINFRA_HISTORIES` is the number of histories. To repeat one, set it to 1, and `TSINFRA_SEED` to the history's number.
-/// `TSINFRA_KEEP` names a directory for its stack and its sandbox.
+/// `TSINFRA_KEEP` names a directory for its stack, its sandbox and its line for [`REGRESSIONS`].
 #[test]
 #[ignore = ".ci/explore fast"]
 fn new_histories_have_no_false_statement() {
     let count =
         std::env::var("TSINFRA_HISTORIES").map_or(200, |text| text.parse().expect("a number"));
-    audit(seed()..seed() + count);
+    audit(generated(seed()..seed() + count));
 }

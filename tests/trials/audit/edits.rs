@@ -127,7 +127,7 @@ fn table_with(dice: &mut Dice, document: &Value, place: &Place) -> Option<Value>
     })
 }
 
-fn set_key(dice: &mut Dice, document: &mut Value, place: &Place) -> String {
+fn set_key(dice: &mut Dice, document: &mut Value, place: &Place) {
     let repair = match place.key.name {
         "schedule" => Some("backup"),
         "drill" => Some("drill"),
@@ -150,8 +150,8 @@ fn set_key(dice: &mut Dice, document: &mut Value, place: &Place) -> String {
     }
     if let Some(table) = table_with(dice, document, place) {
         let parent = &place.path[..place.path.len() - 1];
-        *at(document, parent) = table.clone();
-        return format!("{} = {table}", parent.join("."));
+        *at(document, parent) = table;
+        return;
     }
     for (length, keys) in &place.missing {
         // Some optional keys are valid only together.
@@ -164,12 +164,9 @@ fn set_key(dice: &mut Dice, document: &mut Value, place: &Place) -> String {
         }
     }
     *at(document, &place.path) = value_for(dice, &place.key);
-    let changed =
-        &place.path[..place.missing.first().map_or(place.path.len(), |(length, _)| *length)];
-    format!("{} = {}", changed.join("."), at(document, changed))
 }
 
-fn common_edit(dice: &mut Dice, document: &mut Value) -> String {
+fn common_edit(dice: &mut Dice, document: &mut Value) {
     let name = dice.pick(names(&document["cluster"]));
     let cluster = document["cluster"][&name].clone();
     let pool = dice.pick(names(&cluster["pool"]));
@@ -203,24 +200,41 @@ fn common_edit(dice: &mut Dice, document: &mut Value) -> String {
         }
     };
     let path = format!("cluster.{name}.{key}");
-    *at(document, &Vec::from_iter(path.split('.').map(str::to_owned))) = value.clone();
-    format!("{path} = {value}")
+    *at(document, &Vec::from_iter(path.split('.').map(str::to_owned))) = value;
 }
 
-/// Makes one valid edit, and describes it.
-pub(super) fn edit(dice: &mut Dice, document: &mut Value) -> String {
+/// Returns a valid edit, as a JSON merge patch.
+pub(super) fn random(dice: &mut Dice, document: &Value) -> Value {
     let places = if dice.one_in(3) { places(document) } else { Vec::new() };
     loop {
         let mut edited = document.clone();
-        let description = match dice.any(&places) {
+        match dice.any(&places) {
             Some(place) => set_key(dice, &mut edited, place),
             None => common_edit(dice, &mut edited),
-        };
+        }
         if edited != *document && parse(&edited).is_ok() {
-            *document = edited;
-            return description;
+            return difference(document, &edited);
         }
     }
+}
+
+fn difference(before: &Value, after: &Value) -> Value {
+    if !before.is_object() || !after.is_object() {
+        return after.clone();
+    }
+    let keys = names(before).into_iter().chain(names(after));
+    let changed = keys.filter(|key| before[key] != after[key]);
+    changed.map(|key| (key.clone(), difference(&before[&key], &after[&key]))).collect()
+}
+
+pub(super) fn apply(document: &mut Value, patch: &Value) {
+    let (Value::Object(table), Value::Object(changes)) = (&mut *document, patch) else {
+        return document.clone_from(patch);
+    };
+    for (key, change) in changes {
+        apply(table.entry(key).or_insert(Value::Null), change);
+    }
+    table.retain(|_, value| !value.is_null());
 }
 
 #[test]

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use db_engine::process::FollowerFault;
 use db_engine::simulated::Simulated;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tsinfra::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra::names;
 use tsinfra::sandbox::{DatabaseFault, SimCluster};
 
+use self::FailureKind::*;
 use super::dice::Dice;
 use super::impact::is_ready;
 use super::stacks::NAMESPACE;
@@ -27,65 +29,108 @@ fn has_stuck_follower(world: &SimCluster) -> bool {
     groups.any(|group| group.replicas.values().any(|replica| !replica.is_complete))
 }
 
-/// Injects one failure, and describes it.
-pub(super) fn inject(dice: &mut Dice, world: &mut SimCluster) -> Option<String> {
-    let members = world.keys_of(Kind::Pod).into_iter().filter(|pod| names::ordinal(pod).is_some());
-    let pod = dice.any(members)?;
-    let set = names::set_of_pod(&pod)?;
-    let cluster = world.get(&pod)?["metadata"]["labels"][LABEL_CLUSTER].as_str()?.to_owned();
-    let node = world.get(&pod)?["spec"]["nodeName"].as_str()?.to_owned();
-    Some(match dice.below(11) {
-        0 => {
-            world.crash(&pod, WEEK);
-            format!("{pod} keeps crashing")
-        }
-        1 => {
-            world.fail_node(&node, WEEK);
-            format!("{node} fails")
-        }
-        2 => {
-            world.fail_database(
-                &format!("{NAMESPACE}/{cluster}"),
-                DatabaseFault::Unresponsive,
-                WEEK,
-            );
-            format!("{cluster} does not respond")
-        }
-        3 | 4 => {
-            scale(world, &set, names::ordinal(&pod)?);
-            format!("{pod} is scaled away")
-        }
-        5 => {
-            world.delete(&set);
-            format!("{set} is deleted")
-        }
-        6 => {
-            world.orphan(&set);
-            format!("{set} is deleted without its pods")
-        }
-        7 => {
-            world.delete(&ObjectKey::namespaced(Kind::Service, NAMESPACE, &cluster));
-            format!("the Service of {cluster} is deleted")
-        }
-        8 => {
-            world.delete(&ObjectKey::namespaced(
-                Kind::PersistentVolumeClaim,
-                NAMESPACE,
-                format!("data-{}", pod.name),
-            ));
-            world.delete(&pod);
-            format!("{pod} is deleted with its PVC")
-        }
-        // With two stuck followers, a group has lost its majority, and only a restore helps.
-        9 if !has_stuck_follower(world) => {
-            world.hold_back_followers(&pod, FollowerFault::Stuck);
-            format!("the followers on {pod} are stuck")
-        }
-        _ => {
-            world.crash(&pod, Duration::from_secs(5));
-            format!("{pod} crashes once")
-        }
-    })
+#[derive(Clone, Copy, Serialize, Deserialize)]
+enum FailureKind {
+    CrashLoop,
+    NodeDown,
+    Unresponsive,
+    ScaledAway,
+    SetDeleted,
+    SetOrphaned,
+    ServiceDeleted,
+    ClaimDeleted,
+    StuckFollowers,
+    Crash,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Failure {
+    pod: ObjectKey,
+    kind: FailureKind,
+}
+
+impl Failure {
+    pub(super) fn random(dice: &mut Dice, world: &SimCluster) -> Option<Self> {
+        let members =
+            world.keys_of(Kind::Pod).into_iter().filter(|pod| names::ordinal(pod).is_some());
+        let pod = dice.any(members)?;
+        // Only a scheduled pod can fail.
+        world.get(&pod)?["spec"]["nodeName"].as_str()?;
+        let kind = dice.pick([
+            CrashLoop,
+            NodeDown,
+            Unresponsive,
+            ScaledAway,
+            ScaledAway,
+            SetDeleted,
+            SetOrphaned,
+            ServiceDeleted,
+            ClaimDeleted,
+            StuckFollowers,
+            Crash,
+        ]);
+        Some(Self { pod, kind })
+    }
+
+    /// Injects the failure, and describes it.
+    pub(super) fn inject(self, world: &mut SimCluster) -> Option<String> {
+        let Self { pod, kind } = self;
+        let set = names::set_of_pod(&pod)?;
+        let cluster = world.get(&pod)?["metadata"]["labels"][LABEL_CLUSTER].as_str()?.to_owned();
+        let node = world.get(&pod)?["spec"]["nodeName"].as_str()?.to_owned();
+        Some(match kind {
+            CrashLoop => {
+                world.crash(&pod, WEEK);
+                format!("{pod} keeps crashing")
+            }
+            NodeDown => {
+                world.fail_node(&node, WEEK);
+                format!("{node} fails")
+            }
+            Unresponsive => {
+                world.fail_database(
+                    &format!("{NAMESPACE}/{cluster}"),
+                    DatabaseFault::Unresponsive,
+                    WEEK,
+                );
+                format!("{cluster} does not respond")
+            }
+            ScaledAway => {
+                scale(world, &set, names::ordinal(&pod)?);
+                format!("{pod} is scaled away")
+            }
+            SetDeleted => {
+                world.delete(&set);
+                format!("{set} is deleted")
+            }
+            SetOrphaned => {
+                world.orphan(&set);
+                format!("{set} is deleted without its pods")
+            }
+            ServiceDeleted => {
+                world.delete(&ObjectKey::namespaced(Kind::Service, NAMESPACE, &cluster));
+                format!("the Service of {cluster} is deleted")
+            }
+            ClaimDeleted => {
+                world.delete(&ObjectKey::namespaced(
+                    Kind::PersistentVolumeClaim,
+                    NAMESPACE,
+                    format!("data-{}", pod.name),
+                ));
+                world.delete(&pod);
+                format!("{pod} is deleted with its PVC")
+            }
+            // With two stuck followers, a group has lost its majority, and only a restore helps.
+            StuckFollowers if !has_stuck_follower(world) => {
+                world.hold_back_followers(&pod, FollowerFault::Stuck);
+                format!("the followers on {pod} are stuck")
+            }
+            StuckFollowers | Crash => {
+                world.crash(&pod, Duration::from_secs(5));
+                format!("{pod} crashes once")
+            }
+        })
+    }
 }
 
 /// Returns the pods whose volumes were deleted between two snapshots.

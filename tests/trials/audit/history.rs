@@ -5,7 +5,9 @@ use std::path::Path;
 use tsinfra::k8s::object::Kind;
 use tsinfra::sandbox::{Sandbox, SimCluster};
 
+use super::choices::{Choices, StoredHistory};
 use super::dice::Dice;
+use super::failures::Failure;
 use super::recovery::Engineer;
 use super::site::{Audit, Command, Site};
 use super::stacks::{self, names};
@@ -14,12 +16,14 @@ use super::{edits, failures};
 const ROUNDS: usize = 2;
 
 /// Returns the first false statement, with the history that led to it.
-pub(super) fn run(seed: u64) -> Audit {
-    let dice = &mut Dice::new(seed);
-    let mut site = Site::new(stacks::random(dice));
-    let result = rounds(dice, &mut site);
+pub(super) fn run(history: StoredHistory) -> Audit {
+    let choices = &mut Choices::new(history);
+    let mut site = Site::new(choices.next(stacks::random));
+    let result = rounds(choices, &mut site);
+    let stored = serde_json::to_string(&choices.history).unwrap();
     if let Some(folder) = std::env::var_os("TSINFRA_KEEP") {
         keep(&site, Path::new(&folder));
+        std::fs::write(Path::new(&folder).join("history.jsonl"), stored + "\n").unwrap();
     }
     result.map_err(|finding| site.report(&finding))
 }
@@ -32,30 +36,36 @@ fn keep(site: &Site, folder: &Path) {
     std::fs::write(folder.join("stack.toml"), toml::to_string(&site.document).unwrap()).unwrap();
 }
 
-fn rounds(dice: &mut Dice, site: &mut Site) -> Audit {
+fn rounds(choices: &mut Choices, site: &mut Site) -> Audit {
     // The planner refuses some valid stacks, such as one with local volumes in too few zones.
     while !site.run(&Command::Apply, &[])?.is_success {
-        *site = Site::new(stacks::random(dice));
+        choices.discard();
+        *site = Site::new(choices.next(stacks::random));
     }
-    site.load(dice.pick([2, 4, 6]), 1 << 30);
+    site.load(choices.next(|dice| dice.pick([2, 4, 6])), 1 << 30);
     let mut wiped = Vec::new();
     let mut has_lost_data = false;
     let mut versions = Vec::new();
     for _ in 0..ROUNDS {
         let declared = site.document.clone();
         let before = site.sandbox.snapshot();
-        for _ in 0..dice.pick([0, 0, 1, 1, 2]) {
-            let failure = site.sandbox.modify_cluster(|world| failures::inject(dice, world));
+        for _ in 0..choices.next(|dice| dice.pick([0, 0, 1, 1, 2])) {
+            let failure = site.sandbox.modify_cluster(|world| {
+                choices.next(|dice| Failure::random(dice, world))?.inject(world)
+            });
             site.log.extend(failure);
         }
-        site.pass(dice.pick([90, 400]));
+        site.pass(choices.next(|dice| dice.pick([90, 400])));
         wiped.extend(failures::wiped_members(&before, &site.sandbox.snapshot()));
         has_lost_data |= failures::destroys_data(&before, &wiped);
         site.audit_tolerance()?;
-        let mut command = random_command(dice, site);
+        let mut command = choices.next(|dice| random_command(dice, site));
         let is_apply = matches!(command, Command::Apply | Command::Target(_) | Command::Exclude(_));
-        for _ in 0..if is_apply { dice.pick([0, 1, 1, 2, 3]) } else { dice.pick([0, 0, 0, 1]) } {
-            site.log.push(edits::edit(dice, &mut site.document));
+        let counts: &[u32] = if is_apply { &[0, 1, 1, 2, 3] } else { &[0, 0, 0, 1] };
+        for _ in 0..choices.next(|dice| *dice.pick(counts)) {
+            let patch = choices.next(|dice| edits::random(dice, &site.document));
+            edits::apply(&mut site.document, &patch);
+            site.log.push(format!("edit: {patch}"));
         }
         // An edit may have removed or repointed the backup.
         if matches!(&command, Command::Backup(name) if site.document["backup"][name]["cluster"] != **name)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tsinfra::plan::invocation::Invocation;
 use tsinfra::plan::operation::Operation;
@@ -25,7 +26,7 @@ use super::{fulfillment, impact};
 /// The error is a statement that the record contradicts.
 pub(super) type Audit<T = ()> = Result<T, String>;
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum Command {
     Apply,
     Target(String),
