@@ -24,7 +24,7 @@ use crate::panics::catch_panic;
 use crate::seed::seed;
 
 /// The histories that have found a bug, one per line.
-const REGRESSIONS: &str = include_str!("cases/regressions/histories.jsonl");
+const REGRESSIONS: &str = include_str!("audit/regressions.jsonl");
 
 fn generated(seeds: Range<u64>) -> impl Iterator<Item = StoredHistory> {
     seeds.map(|seed| StoredHistory { seed, choices: Vec::new() })

@@ -151,7 +151,7 @@ impl KaiwudbSim {
     }
 
     pub fn hold_back_followers(&mut self, address: &str, fault: FollowerFault) {
-        for node in self.nodes.values_mut().filter(|node| node.address == address) {
+        for node in self.nodes.values_mut().filter(|node| node.address == address && node.is_up) {
             node.lag = Some(fault);
         }
     }

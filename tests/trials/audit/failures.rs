@@ -133,6 +133,14 @@ impl Failure {
     }
 }
 
+/// Returns the pods whose PVCs were deleted between two snapshots.
+pub(super) fn deleted_claims(before: &SimCluster, after: &SimCluster) -> Vec<String> {
+    let deleted = before.of_kind(Kind::PersistentVolumeClaim).filter(|(key, claim)| {
+        after.get(key).is_none_or(|later| later["metadata"]["uid"] != claim["metadata"]["uid"])
+    });
+    deleted.filter_map(|(key, _)| key.name.strip_prefix("data-")).map(str::to_owned).collect()
+}
+
 /// Returns the pods whose volumes were deleted between two snapshots.
 pub(super) fn wiped_members(before: &SimCluster, after: &SimCluster) -> Vec<String> {
     let deleted =

@@ -5,7 +5,7 @@ use tsinfra::k8s::object::{Kind, LABEL_STOPPED, ObjectKey};
 use tsinfra::sandbox::SimCluster;
 
 use super::impact::is_ready;
-use super::site::{Audit, Command, Run};
+use super::site::{Audit, Command, Run, Site};
 use super::stacks::{NAMESPACE, names};
 
 fn key(kind: Kind, name: impl Into<String>) -> ObjectKey {
@@ -25,11 +25,12 @@ fn pods_at(world: &SimCluster, address: &str) -> Vec<String> {
 
 pub(super) fn audit(
     command: &Command,
-    document: &Value,
+    site: &Site,
     before: &SimCluster,
     after: &SimCluster,
     run: &Run,
 ) -> Audit {
+    let document = &site.document;
     let has_started = |pod: &String| {
         let mut activities = run.applied.iter().flat_map(|applied| applied.activity.values());
         activities.any(|activity| activity.starts.contains(pod)) && is_ready(after, pod)
@@ -38,14 +39,18 @@ pub(super) fn audit(
         Command::Restart(address) => pods_at(before, address).iter().try_for_each(|pod| {
             require(has_started(pod), format!("a member has not restarted: {pod}"))
         }),
-        Command::Replace(pod) => require(
-            is_ready(after, pod)
-                && run
-                    .applied
-                    .iter()
-                    .any(|applied| applied.plan.replaces.is_some() || !is_ready(before, pod)),
-            format!("a member was not replaced: {pod}"),
-        ),
+        Command::Replace(pod) => {
+            let has_replaced = run
+                .applied
+                .iter()
+                .any(|applied| applied.plan.replaces.is_some() || !is_ready(before, pod));
+            // An empty KaiwuDB member joins as a new node automatically, and only lacks its labels.
+            let has_finished = site.deleted_claims.contains(pod) && !has_started(pod);
+            require(
+                is_ready(after, pod) && (has_replaced || has_finished),
+                format!("a member was not replaced: {pod}"),
+            )
+        }
         Command::Stop(address) => {
             // The pod of an unreachable node stays until the node is deleted. The plan must name it.
             let is_reported = |pod: &String| {

@@ -57,6 +57,7 @@ fn rounds(choices: &mut Choices, site: &mut Site) -> Audit {
         }
         site.pass(choices.next(|dice| dice.pick([90, 400])));
         wiped.extend(failures::wiped_members(&before, &site.sandbox.snapshot()));
+        site.deleted_claims.extend(failures::deleted_claims(&before, &site.sandbox.snapshot()));
         has_lost_data |= failures::destroys_data(&before, &wiped);
         site.audit_tolerance()?;
         let mut command = choices.next(|dice| random_command(dice, site));

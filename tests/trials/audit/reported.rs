@@ -386,8 +386,10 @@ fn advice_reports_data_loss_before_it_asks_for_more_nodes() {
 fn only_new_volumes_need_a_second_plan_for_their_reclaim_policy() {
     let mut document = plain("kaiwudb", &["east"]);
     document["storage"]["kept"] =
-        json!({ "kind": "csi", "class": "standard", "reclaim": "retain" });
+        json!({ "kind": "csi", "class": "standard", "reclaim": "delete" });
     let mut site = Site::loaded(document);
+    site.document["storage"]["kept"]["reclaim"] = json!("retain");
+    site.succeed(Command::Apply);
     let announces = |site: &Site| {
         site.checkup().plan.unwrap().notes.concat().contains("sets new volumes to Retain")
     };

@@ -117,12 +117,19 @@ impl Run {
 pub(super) struct Site {
     pub(super) sandbox: Sandbox,
     pub(super) document: Value,
+    /// The members whose PVCs a failure has deleted.
+    pub(super) deleted_claims: Vec<String>,
     pub(super) log: Vec<String>,
 }
 
 impl Site {
     pub(super) fn new(document: Value) -> Self {
-        Self { sandbox: Sandbox::in_memory(), log: vec![document["cluster"].to_string()], document }
+        Self {
+            sandbox: Sandbox::in_memory(),
+            log: vec![document["cluster"].to_string()],
+            document,
+            deleted_claims: Vec::new(),
+        }
     }
 
     pub(super) fn copy(&self) -> Self {
@@ -130,6 +137,7 @@ impl Site {
             sandbox: Sandbox::from_snapshot(self.sandbox.snapshot()),
             document: self.document.clone(),
             log: Vec::new(),
+            deleted_claims: self.deleted_claims.clone(),
         }
     }
 
@@ -171,7 +179,7 @@ impl Site {
         }
         if run.is_success {
             impact::audit_estimate(&run.applied)?;
-            fulfillment::audit(command, &self.document, &before, &self.sandbox.snapshot(), &run)?;
+            fulfillment::audit(command, self, &before, &self.sandbox.snapshot(), &run)?;
             if let Command::Backup(name) = command {
                 self.audit_backup(name, &run)?;
             }

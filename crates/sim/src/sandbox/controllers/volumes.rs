@@ -46,7 +46,8 @@ pub(crate) fn find_bindings(
             }
             continue;
         }
-        // The PV controller binds a reserved volume at once, whatever the binding mode.
+        // The PV controller binds a reserved volume at once, whatever its class and the binding mode
+        // (`FindMatchingVolume` in k8s.io/component-helpers).
         if let Some(key) = free.reserved.get(&claim_key)
             && let Some(volume) = cluster.get(key).filter(|volume| satisfies(volume, claim))
         {
@@ -166,6 +167,7 @@ fn find_volume(
         !reserved.contains(key)
             && is_free_for(volume, claim_key)
             && satisfies(volume, claim)
+            && text(volume, "/spec/storageClassName") == text(claim, "/spec/storageClassName")
             && node.is_none_or(|node| is_reachable_from(volume, node))
     });
     let best = candidates.min_by_key(|(key, volume)| (capacity(volume), *key));
@@ -180,7 +182,6 @@ fn satisfies(volume: &Value, claim: &Value) -> bool {
     };
     let modes = list(claim, "/spec/accessModes");
     !is_terminating(volume)
-        && same(volume, "storageClassName")
         && same(volume, "volumeMode")
         && capacity(volume) >= requested_size
         && modes.iter().all(|mode| list(volume, "/spec/accessModes").contains(mode))

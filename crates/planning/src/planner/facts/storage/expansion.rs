@@ -107,7 +107,7 @@ pub fn has_member(input: &PlanInput<'_>, pool: &DesiredPool, claim: &ObjectKey) 
     let pod = names::ordinal(claim).map(|ordinal| names::pod(&pool.stateful_set, ordinal));
     let pod = pod.and_then(|pod| input.observed.objects.get(&pod));
     input.observed.objects.contains_key(&pool.stateful_set)
-        && pod.is_some_and(|live| !live.is_terminating())
+        && pod.is_some_and(|live| !live.is_terminating() && live.as_pod().node_name().is_some())
 }
 
 pub fn expand_id(claim: &ObjectKey) -> StepId {

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
+use db_engine::topology::is_majority;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
@@ -40,6 +41,14 @@ impl Blockage {
             let because = "a restarted member does not respond until all other members are up";
             return Some(Self { problem: "does not respond", because });
         };
+        // A leader that has lost its followers can still respond to queries.
+        let running = topology.voters.values().filter(|voter| voter.is_active()).count();
+        if !topology.voters.is_empty() && !is_majority(running, topology.voters.len()) {
+            return Some(Self {
+                problem: "has no quorum",
+                because: "the database accepts no change without a quorum",
+            });
+        }
         // Every restart waits until all regions have a leader, even the restart of a different pool.
         let has_control_pool = cluster.pools.iter().any(|pool| pool.role == Role::Control);
         if has_control_pool && !topology.leaderless.is_empty() {
