@@ -1,0 +1,111 @@
+"""Compares tsinfra's backups and restores with the plain tools, in real pods and under a writing client."""
+
+import os
+import subprocess
+import tempfile
+import time
+from argparse import ArgumentParser, Namespace
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from itertools import pairwise
+from pathlib import Path
+
+from cluster import Cluster
+from engines import Engine, Kaiwudb, Tdengine
+
+ENGINES: dict[str, Callable[[Cluster, float], Engine]] = {"tdengine": Tdengine, "kaiwudb": Kaiwudb}
+ROWS_PER_LOAD = 1_000_000
+# The databases merge their files after a bulk load.
+SETTLE_SECONDS = 30
+
+
+def read_options() -> Namespace:
+    parser = ArgumentParser(description=__doc__)
+    parser.add_argument("engine", choices=ENGINES)
+    parser.add_argument("image", help="the database's image, as NAME:TAG")
+    parser.add_argument("--version", help="the image's release, if it differs from the tag")
+    parser.add_argument("--context", required=True, help="the kubeconfig context of a test cluster")
+    parser.add_argument("--nodes", required=True, nargs=3, help="nodes with 10 GiB free in /var/tmp")
+    parser.add_argument("--repository", required=True, help="the location below which the run creates its restic repositories")
+    parser.add_argument("--login", nargs="*", default=[], metavar="KEY=VALUE", help="the keys of the object store")
+    parser.add_argument("--tsinfra", type=os.path.abspath, default="target/release/tsinfra")
+    parser.add_argument("--scale", type=float, default=1.0, help="a factor for the rows and the devices")
+    return parser.parse_args()
+
+
+def report(title: str, value: float, baseline: float, goal: float, unit: str = "s") -> None:
+    verdict = "met" if value <= goal else "MISSED"
+    print(f"{title}: {value:.1f} {unit}, baseline {baseline:.1f}, ratio {value / baseline:.2f}; goal {goal:.1f} {verdict}")
+
+
+def load(engine: Engine, start: int, stop: int) -> None:
+    for first in range(start, stop, ROWS_PER_LOAD):
+        engine.load(range(first, min(first + ROWS_PER_LOAD, stop)))
+
+
+@contextmanager
+def writing(engine: Engine) -> Iterator[None]:
+    cluster = engine.cluster
+    query = "SELECT CAST(ts AS BIGINT) FROM m.live"
+    earlier = set(engine.numbers(query))
+    cluster.in_member("touch /tmp/write")
+    with subprocess.Popen(cluster.command("exec", "db-data-0", "--", "bash", "-c", engine.writer), stdout=subprocess.DEVNULL) as writer:
+        try:
+            yield
+            if writer.poll() is not None:
+                raise SystemExit("The writing client has failed.")
+        finally:
+            cluster.in_member("rm /tmp/write")
+    times = sorted(set(engine.numbers(query)) - earlier)
+    print(f"Longest time between {len(times)} writes: {max(later - first for first, later in pairwise(times))} ms")
+
+
+def main() -> None:
+    options = read_options()
+    directory = Path(tempfile.mkdtemp(prefix="tsinfra-benchmark-"))
+    print(f"The stacks and tsinfra's output are in {directory}")
+    source = Cluster(options, f"bench-{os.urandom(4).hex()}", directory)
+    engine = ENGINES[options.engine](source, options.scale)
+    is_tdengine = isinstance(engine, Tdengine)
+    repository = f"{options.repository}/{source.name}"
+    tables = (
+        f'[backup.{size}]\ncluster = "db"\nrepository = "{repository}/{size}"\nsecret = "login"\n{engine.backup_keys}\n'
+        for size in ("small", "large")
+    )
+    start = source.create("".join(tables))
+    engine.define()
+
+    # The small database is the newest tenth of the large one.
+    older = engine.rows * 9 // 10
+    small_end = engine.rows + engine.rows // 1000
+    large_end = small_end + engine.rows // 100
+    load(engine, older, engine.rows)
+    time.sleep(SETTLE_SECONDS)
+    with writing(engine):
+        small_first = source.tsinfra("backup", "small")
+        load(engine, engine.rows, small_end)
+        small_later = source.tsinfra("backup", "small")
+    load(engine, 0, older)
+    time.sleep(SETTLE_SECONDS)
+    with writing(engine):
+        plain = engine.plain_backup()
+        first = source.tsinfra("backup", "large")
+        load(engine, small_end, large_end)
+        later = source.tsinfra("backup", "large")
+    report("First backup", first.seconds, plain, 1.5 * plain + (20 if is_tdengine else 0))
+    report("Backup after 1% new rows", later.seconds, small_later.seconds, small_later.seconds * (1.5 if is_tdengine else 2))
+    report("Peak memory", first.peak_mib, small_first.peak_mib, 1.5 * small_first.peak_mib, "MiB")
+
+    plain = engine.plain_restore()
+    source.delete()
+    engine.cluster = Cluster(options, f"{source.name}-copy", directory)
+    restore = engine.cluster.create(f'restore = {{ repository = "{repository}/large", secret = "login" }}')
+    report(f"Restore, beyond a new cluster's start of {start.seconds:.1f} s", restore.seconds - start.seconds, plain, 1.5 * plain)
+    found = engine.numbers("SELECT count(*) FROM m.s") + engine.numbers("SELECT sum(n) FROM m.s")
+    if found != [large_end, sum(range(large_end))]:
+        raise SystemExit(f"The copy does not have the {large_end} rows: their count and sum are {found}.")
+    engine.cluster.delete()
+
+
+if __name__ == "__main__":
+    main()
