@@ -9,6 +9,7 @@ pub mod cluster_files;
 mod definitions;
 mod export;
 pub mod fingerprint;
+pub mod partitions;
 pub mod ranges;
 pub mod windows;
 
@@ -111,6 +112,16 @@ pub trait Backups: Sync {
     /// The engine's second method, which copies its data directories.
     fn cluster_files(&self) -> Option<&'static dyn cluster_files::ClusterFiles> {
         None
+    }
+
+    /// The engine's way to find unchanged windows without reading their rows.
+    fn partition_files(&self) -> Option<&'static dyn partitions::PartitionFiles> {
+        None
+    }
+
+    /// True if several members can import parts at once.
+    fn imports_in_parallel(&self) -> bool {
+        matches!(self.export_method(), ExportMethod::Files(_))
     }
 
     /// True if every backup of some method has this omission.

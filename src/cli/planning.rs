@@ -42,9 +42,10 @@ pub(super) fn request<'a>(
 
 pub(super) fn failure(source: &StackSource, error: PlanError) -> CommandError {
     match error {
-        PlanError::Read(_) | PlanError::Cycle(_) | PlanError::UnknownAddress(_) => {
-            CommandError::without_help(error)
-        }
+        PlanError::Read(_)
+        | PlanError::Cycle(_)
+        | PlanError::UnknownAddress(_)
+        | PlanError::NoTemporaryCopy(_) => CommandError::without_help(error),
         PlanError::PartialDestroy(_) | PlanError::UnknownNode(_) | PlanError::UnknownMember(_) => {
             CommandError::without_help(source.invocation.expand_commands(&error.to_string()))
         }

@@ -5,6 +5,8 @@ mod dialect;
 mod names;
 mod table;
 
+use std::time::Duration;
+
 use db_engine::cluster::EngineKind;
 use db_engine::statement::Statement;
 
@@ -18,6 +20,9 @@ use crate::{Error, dump};
 /// With its prefix, a name then fits the limit of every engine.
 const DATABASE_NAME_BYTES_MAX: usize = 58;
 
+/// KWDB writes its memory to files once a minute.
+const CHECKPOINT_WAIT: Duration = Duration::from_secs(70);
+
 const CHANGES_PER_ROUND: usize = 4;
 const STATEMENTS_PER_SESSION: usize = 20;
 
@@ -27,14 +32,19 @@ struct Script {
     queries: Vec<Statement>,
 }
 
-/// Each history has its own table. They share a few databases, because every database needs memory
-/// for its own regions or vnodes.
+/// Each history has its own table. IoTDB and TDengine get only a few databases, because every
+/// database needs memory for its own regions or vnodes.
 fn generate(engine: EngineKind, seed: u64, histories: usize) -> Script {
     let dice = &mut Dice::new(seed);
     let [mut first, mut second, mut corrections] = [const { Vec::new() }; 3];
     let mut queries = Vec::new();
-    let dialects = Dialect::of_databases(engine);
-    for (index, dialect) in dialects.into_iter().enumerate() {
+    let mut dialects = Dialect::of_databases(engine).to_vec();
+    let has_stamps = matches!(engine, EngineKind::Kaiwudb(_));
+    if has_stamps {
+        // A change to one table would reveal the changes to all tables of its database.
+        dialects = dialects.repeat(histories.div_ceil(dialects.len()));
+    }
+    for (index, dialect) in dialects.iter().copied().enumerate() {
         let database =
             names::name(dice, dialect.database_alphabets(), DATABASE_NAME_BYTES_MAX, index);
         first.push(dialect.create_database(&database));
@@ -54,6 +64,8 @@ fn generate(engine: EngineKind, seed: u64, histories: usize) -> Script {
             // The last backup must find these changes, and reuses the other slices.
             if dice.one_in(3) {
                 corrections.push(table.correct());
+            } else if has_stamps {
+                corrections.extend(table.change());
             }
             queries.extend(table.dump());
         }
@@ -74,18 +86,28 @@ pub(crate) async fn run(deployment: &mut Deployment<'_>) -> Result<(), Error> {
         deployment.place.directory.join("histories.sql"),
         Vec::from_iter(texts).join("-- backup\n"),
     )?;
+    let has_stamps = matches!(deployment.engine.kind, EngineKind::Kaiwudb(_));
+    deployment.reshape(|shape| shape.trusts_files = has_stamps)?;
     deployment.tsinfra("apply --auto-approve").await?;
     let client = deployment.client().ok_or("the sandbox serves no clients")?;
     let pod = client.any_pod().await?;
     let mut rejected = 0;
-    for round in &script.rounds {
+    let mut output = String::new();
+    for (number, round) in script.rounds.iter().enumerate() {
         for session in round.chunks(STATEMENTS_PER_SESSION) {
             if let Err(error) = client.run_once(&pod, session).await {
                 println!("rejected: {error}");
                 rejected += 1;
             }
         }
-        deployment.tsinfra("backup --auto-approve").await?;
+        // The last changes are still in memory when their backup compares the files.
+        if has_stamps && number == 1 {
+            tokio::time::sleep(CHECKPOINT_WAIT).await;
+        }
+        output = deployment.tsinfra("backup --auto-approve").await?;
+    }
+    if has_stamps && !output.contains("with unchanged files") {
+        return Err("the last backup has skipped no window".into());
     }
     let source = dump::read(&client, &script.queries).await?;
 

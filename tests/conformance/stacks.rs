@@ -62,6 +62,8 @@ pub(crate) struct Shape {
     pub(crate) has_spare_volumes: bool,
     /// True after `tsinfra load`, which creates a database of its own.
     pub(crate) has_simulated_data: bool,
+    /// True if KaiwuDB's backups skip every window whose files are unchanged.
+    pub(crate) trusts_files: bool,
     /// An earlier release than the one under test.
     pub(crate) version: Option<String>,
     /// The stack whose backup this one restores.
@@ -96,6 +98,9 @@ pub(crate) fn text(options: &Options, engine: &EngineOptions, shape: &Shape) -> 
             backup.insert("drill_path".into(), format!("{LOCAL_ROOT}/{name}/drill").into());
             if engine.kind == EngineKind::Tdengine {
                 backup.insert("method".into(), options.tdengine_method.clone().into());
+            }
+            if shape.trusts_files {
+                backup.insert("recheck_percent".into(), 0.into());
             }
             child(&mut stack, "backup").insert(BACKUP.into(), backup.into());
         }

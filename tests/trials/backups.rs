@@ -6,6 +6,7 @@ mod gaps;
 mod rejections;
 mod running;
 mod slices;
+mod unchanged;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};

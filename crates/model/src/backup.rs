@@ -12,6 +12,7 @@ pub mod retention;
 pub mod cache;
 pub mod manifest;
 pub mod slices;
+pub mod stamps;
 pub mod batches;
 pub mod choice;
 pub mod contents;

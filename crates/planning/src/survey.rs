@@ -71,6 +71,8 @@ pub enum PlanError {
     PartialDestroy(#[from] PartialDestroyError),
     #[error(transparent)]
     UnknownMember(#[from] MemberNameError),
+    #[error("cannot create a temporary copy of backup {0}. Run `tsinfra drill` to see the cause")]
+    NoTemporaryCopy(String),
     #[error(transparent)]
     UnknownNode(#[from] requested::NodeNameError),
 }

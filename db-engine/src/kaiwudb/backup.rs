@@ -12,11 +12,13 @@ mod access;
 mod automation;
 mod digests;
 mod checksums;
+mod partitions;
 mod transfer;
 
 use std::collections::BTreeMap;
 
 use self::checksums::RowHash;
+use crate::backup::partitions::PartitionFiles;
 use crate::backup::windows::RangeSize;
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, Fingerprint,
@@ -108,6 +110,14 @@ impl Backups for KwdbBackups {
 
     fn export_method(&self) -> ExportMethod {
         ExportMethod::Slices(&Self)
+    }
+
+    fn partition_files(&self) -> Option<&'static dyn PartitionFiles> {
+        Some(&partitions::KwdbPartitions)
+    }
+
+    fn imports_in_parallel(&self) -> bool {
+        true
     }
 
     fn import(

@@ -32,7 +32,7 @@ const MEMORY_OPTIONS: [&str; 2] = ["cache", "max-sql-memory"];
 const MEMORY_SHARE: &str = "25%";
 
 /// The mount path of the log volume. Without that volume, the logs are in the store.
-const LOG_DIR: &str = "/var/log/database";
+pub(super) const LOG_DIR: &str = "/var/log/database";
 
 /// The number of `--join` addresses. With three, a node can still join while two of those nodes are
 /// down.

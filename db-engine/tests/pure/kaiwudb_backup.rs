@@ -2,6 +2,7 @@
 //!
 //! The catalog rows in this file are made up, so that the tests can damage them. `recorded` has those of a real server.
 
+mod partitions;
 mod recorded;
 
 use std::fs;
@@ -303,8 +304,8 @@ fn a_tag_that_can_be_updated_affects_only_the_revision() {
             backups().fingerprint(RowHashes, &database, TimeRange { start: 0, end: 1 }, answers)
         };
         let respond = |text: &str| {
-            query = text.to_owned();
-            format!("a|b|c\n3|4|{tags}")
+            query += text;
+            format!("a|b\n3|{}", if text.contains("GROUP BY") { tags } else { "4" })
         };
         run(read, respond).unwrap().into_values().next().unwrap()
     });
@@ -314,7 +315,7 @@ fn a_tag_that_can_be_updated_affects_only_the_revision() {
             .split("md5")
             .map(|part| ["ts", "v", "sid"].map(|name| part.contains(&format!("\"{name}\"::")))),
     );
-    assert_eq!(hashed[1..], [[true, false, true], [false, true, true]], "{query}");
+    assert_eq!(hashed[1..3], [[true, false, true], [false, true, true]], "{query}");
 }
 
 /// A backup reuses a slice only if the revisions are equal.
@@ -323,7 +324,7 @@ fn a_sum_of_crcs_has_no_revision() {
     let database = definitions().database("tsd").unwrap().clone();
     let range = TimeRange { start: 0, end: 1 };
     let read = |answers: &Answers| backups().fingerprint(Checksums, &database, range, answers);
-    let digest = run(read, |_| "a|b|c\n3|4|5".to_owned()).unwrap().into_values().next().unwrap();
+    let digest = run(read, |_| "a|b\n3|4".to_owned()).unwrap().into_values().next().unwrap();
     assert_eq!((digest.checksum, digest.revision), (Some(4), None));
     assert_eq!(backups().fingerprint_method(), RowHashes);
 }
@@ -336,7 +337,8 @@ fn a_checksum_is_exact_and_its_revision_covers_the_columns() {
         let read = |answers: &Answers| {
             backups().fingerprint(RowHashes, database, TimeRange { start: 0, end: 1 }, answers)
         };
-        run(read, |_| format!("a|b|c\n{row}|5")).map(|all| all.into_values().next())
+        run(read, |query| format!("a|b\n{}", if query.contains("GROUP BY") { "1|5" } else { row }))
+            .map(|all| all.into_values().next())
     };
     assert_eq!(read(&database, "0|0"), Ok(None));
     assert!(read(&database, "3|1e19").is_err());

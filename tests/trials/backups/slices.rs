@@ -35,7 +35,7 @@ fn slices(cluster: &SimCluster) -> BTreeSet<String> {
         .collect()
 }
 
-fn assert_restores(source: &SimCluster, engine: &str) {
+pub(super) fn assert_restores(source: &SimCluster, engine: &str) {
     let stack = read(engine, RESTORE);
     let scene = TrialContext::new(&elsewhere(source), &stack);
     assert_eq!(run(&scene, &stack, Command::Apply, None).end, Some(ReconcileEnd::Complete));
@@ -133,8 +133,9 @@ fn a_killed_restore_continues_with_its_next_slice() {
         assert_eq!(run(&scene, &stack, Command::Apply, None).end, Some(ReconcileEnd::Complete));
         assert!(has_rows_of(&scene.sandbox.snapshot(), &source), "{effect}");
         let imports = scene.journal.take().iter().filter(|line| line.contains("import on")).count();
+        // Each of the three members may repeat one slice.
         assert!(
-            (needed..=needed + 1).contains(&imports),
+            (needed..=needed + 3).contains(&imports),
             "{effect}: {imports} imports of {needed} slices"
         );
     }

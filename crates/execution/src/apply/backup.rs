@@ -11,6 +11,9 @@ mod listing;
 mod expire;
 mod databases;
 mod unreadable;
+mod export;
+mod stamps;
+mod unchanged;
 mod slices;
 mod cut_directories;
 mod cut;
@@ -32,7 +35,7 @@ use std::sync::atomic::AtomicBool;
 
 use listing::Listing;
 use restore_progress::RestoreProgress;
-use task_run::{PendingBackup, TaskRun, Worker, out_of_order};
+use task_run::{CopyMethod, PendingBackup, TaskRun, Worker, out_of_order};
 use tsinfra_model::backup::summary::BackupSeries;
 use tsinfra_model::backup::task::{BackupAction, BackupResult, BackupTask};
 use tsinfra_model::inventory::control::Control;
@@ -167,10 +170,10 @@ impl Handover<'_> {
         }
         let (site, catalog) = (&listing.site, listing.catalog.as_mut().ok_or_else(out_of_order)?);
         match (task, std::mem::take(output)) {
-            (BackupTask::Survey { name, is_safety_backup, files }, _) => {
+            (BackupTask::Survey { name, is_safety_backup, files, recheck_percent }, _) => {
+                let method = CopyMethod::new(run, files.as_ref(), *recheck_percent)?;
                 let backup =
-                    create::survey(run, catalog, site, name, *is_safety_backup, files.as_ref())
-                        .await?;
+                    create::survey(run, catalog, site, name, *is_safety_backup, method).await?;
                 *output = TaskOutput::Surveyed(backup);
             }
             (BackupTask::Cut { every_replica, down }, TaskOutput::Surveyed(backup)) => {

@@ -63,6 +63,11 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
         {
             check_method(cluster, method, &path("method"), findings);
         }
+        if backup.recheck_percent.is_some()
+            && findings.is_valid(&["cluster", &cluster.name, "engine"])
+        {
+            check_recheck(cluster, &path("recheck_percent"), findings);
+        }
     }
     for cluster in stack.clusters.values().filter(|cluster| cluster.restore.is_some()) {
         let path = ["cluster", &cluster.name, "restore"];
@@ -129,4 +134,14 @@ fn check_method(cluster: &Cluster, method: BackupMethod, path: &[&str], findings
     findings.report_conflict(
         error.label(findings.value_span(path), "not supported").help("remove `method`"),
     );
+}
+
+fn check_recheck(cluster: &Cluster, path: &[&str], findings: &ErrorLog) {
+    let engine = driver(cluster.engine).info().backups;
+    if engine.is_some_and(|engine| engine.partition_files().is_none()) {
+        let error = StackError::new("`recheck_percent` applies only to backups of KaiwuDB");
+        findings.report_conflict(
+            error.label(findings.key_span(path), "not supported").help("remove `recheck_percent`"),
+        );
+    }
 }

@@ -61,7 +61,7 @@ pub(crate) const CLAIM_KEYS: [Key; 1] =
         .required()
         .error_example("\"backups\"")];
 
-const KEYS: [Key; 13] = [
+const KEYS: [Key; 14] = [
     Key::new("cluster", ValueType::Text, "The name of the cluster to back up.")
         .required()
         .example("\"history\""),
@@ -114,6 +114,14 @@ const KEYS: [Key; 13] = [
          `slices` exports the rows through queries (TDengine, KaiwuDB), which is much slower.",
     )
     .default("`files` for IoTDB, and `slices` for the other engines"),
+    Key::new(
+        "recheck_percent",
+        ValueType::Number(0, 100),
+        "The percentage of the time windows with unchanged files that each KaiwuDB backup reads \
+         anyway, oldest check first. With 100, no backup relies on the files.",
+    )
+    .default("5, or 100 if those windows have fewer than 50 million values")
+    .example("10"),
     Key::new(
         "drill_path",
         ValueType::Text,

@@ -31,6 +31,8 @@ pub(super) fn read(name: String, table: &TomlTable<'_>) -> BackupSpec {
             ..read_repository(table)
         },
         method: table.keyword("method", "backup method", &METHODS),
+        recheck_percent: table
+            .read("recheck_percent", |percent| percent.number("use a percentage, such as 10")),
         keep: table.read("keep", read_retention),
         max_age_seconds: table.read("max_age", Value::seconds),
         before_risky_steps: table.flag("before_risky_steps"),

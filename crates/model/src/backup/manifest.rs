@@ -17,6 +17,7 @@ use flate2::Compression;
 use flate2::read::{GzDecoder, GzEncoder};
 use serde::{Deserialize, Serialize};
 
+use super::stamps::StampedSlice;
 use super::summary::BackupSummary;
 use crate::sealed::Format;
 use crate::stack::DatabaseRestore;
@@ -26,7 +27,7 @@ use crate::stack::DatabaseRestore;
 pub const MANIFEST_FORMAT: Format = Format { major: 5, minor: 0 };
 
 /// The format of a manifest without `layout`, which earlier releases can restore.
-pub const FORMAT_WITHOUT_LAYOUT: Format = Format { major: 4, minor: 0 };
+pub const FORMAT_WITHOUT_LAYOUT: Format = Format { major: 4, minor: 1 };
 
 /// The limit for an uncompressed manifest. A series takes about 700 bytes, including its
 /// fingerprints.
@@ -85,6 +86,9 @@ pub struct RangeFingerprint {
     pub range: TimeRange,
     #[serde(flatten)]
     pub stable: StableFingerprint,
+    /// Only the next backup reads this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<StampedSlice>,
 }
 
 impl RangeFingerprint {

@@ -2,6 +2,7 @@
 //! and the pods of Jobs.
 
 use db_engine::backup::cluster_files::FileTask;
+use db_engine::backup::partitions::WindowSummaries;
 use db_engine::backup::windows::WindowRequest;
 use db_engine::backup::{
     Backups, DatabaseDefinition, Definition, Definitions, ExportMethod, ExportUnit, Fingerprint,
@@ -28,6 +29,7 @@ pub enum DataRequest<'a> {
     FileDefinitions(&'a DatabaseScope),
     TimeBounds(&'a DatabaseScope, &'a DatabaseDefinition),
     Windows(&'a DatabaseScope, &'a WindowRequest<'a>),
+    Summaries(&'a DatabaseScope, &'a DatabaseDefinition, &'a [TimeRange]),
     Fingerprint(&'a DatabaseScope, &'a DatabaseDefinition, TimeRange, FingerprintMethod),
     /// Runs an operation on one member.
     Operate(&'a DatabaseScope, &'a MemberHandle, DataOperation<'a>),
@@ -45,6 +47,7 @@ pub enum DataResponse {
     Definitions(Definitions),
     TimeBounds(Option<TimeRange>),
     Windows(Vec<TimeRange>),
+    Summaries(WindowSummaries),
     Fingerprint(Fingerprint),
     /// The lines that the operation's scripts have printed.
     Operate(Vec<String>),
@@ -66,6 +69,12 @@ pub enum DataResponse {
 pub struct MemberHandle {
     pub pod: ObjectKey,
     pub container: String,
+    /// `None` if the database need not be running. Exports and imports then fail.
+    pub identity: Option<MemberIdentity>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberIdentity {
     /// The member's ID in the database.
     pub id: i64,
     /// The version that the database reports.
@@ -81,6 +90,9 @@ pub enum DataOperation<'a> {
     /// Writes a slice of a database to the member's staging directory.
     ExportSlice(&'a DatabaseDefinition, &'a Slice),
     Files(FileTask<'a>),
+    /// Lists the files of the database with this ID.
+    ListPartitions(u64),
+    ReadCheckpoints,
     /// Loads a unit from the member's staging directory into a database.
     Import(&'a ExportUnit, &'a DatabaseDefinition),
     /// Lists the data files of a unit that have values of a series in a time range.
@@ -106,40 +118,40 @@ pub enum DataOperation<'a> {
 
 impl DataOperation<'_> {
     /// Returns what the member must run. `password` is the random password of the users that the
-    /// operation creates.
+    /// operation creates. Returns `None` if the engine or the member cannot run the operation.
     pub fn instructions(
         self,
         engine: &dyn Backups,
-        member_id: i64,
+        member_id: Option<i64>,
         password: &str,
-    ) -> Vec<Instruction> {
+    ) -> Option<Vec<Instruction>> {
         let statements = match self {
             Self::Export(_) | Self::ExportSlice(..) | Self::FindFiles(..) | Self::BeforeExport => {
                 match (self, engine.export_method()) {
                     (Self::Export(units), ExportMethod::Files(files)) => {
-                        return files.export(units);
+                        return Some(files.export(units));
                     }
                     (Self::ExportSlice(database, slice), ExportMethod::Slices(slices)) => {
                         // A failed export may have left files.
-                        let clean = Self::Clean.instructions(engine, member_id, password);
-                        return [clean, slices.export(member_id, database, slice)].concat();
+                        let clean = Self::Clean.instructions(engine, member_id, password)?;
+                        return Some([clean, slices.export(member_id?, database, slice)].concat());
                     }
                     (Self::FindFiles(unit, series, range), ExportMethod::Files(files)) => {
-                        return vec![files.find_files(unit, series, range)];
+                        return Some(vec![files.find_files(unit, series, range)]);
                     }
                     (Self::BeforeExport, ExportMethod::Files(files)) => files.before_export(),
-                    _ => Vec::new(),
+                    _ => return None,
                 }
             }
-            Self::Files(task) => {
-                return engine
-                    .cluster_files()
-                    .map(|files| files.instructions(task))
-                    .unwrap_or_default();
-            }
-            Self::Import(unit, target) => return engine.import(member_id, unit, target),
+            Self::Files(task) => return Some(engine.cluster_files()?.instructions(task)),
+            Self::ListPartitions(id) => return Some(vec![engine.partition_files()?.list(id)]),
+            Self::ReadCheckpoints => return Some(vec![engine.partition_files()?.checkpoints()]),
+            Self::Import(unit, target) => return Some(engine.import(member_id?, unit, target)),
             Self::Clean => {
-                return vec![Instruction::Script { text: "rm -rf files", arguments: Vec::new() }];
+                return Some(vec![Instruction::Script {
+                    text: "rm -rf files",
+                    arguments: Vec::new(),
+                }]);
             }
             Self::Define { database, definitions } => {
                 let database = engine.quote_database(database);
@@ -155,6 +167,6 @@ impl DataOperation<'_> {
             Self::DeleteRows(database, range) => engine.delete_rows(database, range),
             Self::Drop(database) => engine.drop_database(database),
         };
-        statements.into_iter().map(Instruction::Sql).collect()
+        Some(statements.into_iter().map(Instruction::Sql).collect())
     }
 }

@@ -92,7 +92,7 @@ impl SliceContent {
     }
 }
 
-fn hash(text: &str) -> String {
+pub(super) fn hash(text: &str) -> String {
     hex(&Sha256::digest(text))[..32].to_owned()
 }
 
@@ -154,6 +154,10 @@ impl SliceStore {
 
     pub fn find(&self, content: &SliceContent) -> Option<&StoredSlice> {
         self.slices.get(content)
+    }
+
+    pub fn by_snapshot(&self) -> BTreeMap<&String, &StoredSlice> {
+        self.slices.values().map(|slice| (&slice.files.snapshot, slice)).collect()
     }
 
     /// Returns the windows of a database's slices. Of overlapping windows, the newest counts.

@@ -130,6 +130,8 @@ pub enum BackupFlag {
     Reviewed,
     /// The backup's time was in the future when a person reviewed it.
     Misdated,
+    /// The backup has found changed rows in unchanged files. Earlier backups may lack that change.
+    MissedChange,
     BeforeRiskyStep,
     /// The backup has rows that a restore then overwrote or dropped.
     BeforeRestore,
@@ -144,6 +146,7 @@ impl BackupFlag {
             Self::Damaged => "damaged",
             Self::Incomplete => "incomplete",
             Self::Degraded => "degraded",
+            Self::MissedChange => "missed-change",
             Self::Shrunk => "shrunk",
             Self::TimeGap => "time-gap",
             Self::Reviewed => "reviewed",

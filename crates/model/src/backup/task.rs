@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::contents::BackupLookup;
 use super::database_names::DatabaseNames;
+use super::stamps::StampReport;
 use super::summary::BackupSummary;
 use crate::observed::DatabaseScope;
 use crate::stack::recorded_cluster::RecordedCluster;
@@ -45,6 +46,8 @@ pub enum BackupTask {
         /// Set if the backup copies the cluster's data directories.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         files: Option<FileSources>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        recheck_percent: Option<u8>,
     },
     /// Takes the stack lock, waits for replicas to catch up, and exports the data to the members'
     /// staging directories. For an export in slices, only divides the rows into time windows.
@@ -219,6 +222,8 @@ pub enum BackupResult {
         /// The tables whose rows the backup lacks.
         omitted_rows: Vec<String>,
         down_members: BTreeSet<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        unchanged_windows: Option<StampReport>,
     },
     Deleted {
         ids: BTreeSet<String>,

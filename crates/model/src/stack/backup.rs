@@ -24,6 +24,8 @@ pub struct BackupSpec {
     /// `None` selects slices, if the engine has them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method: Option<BackupMethod>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recheck_percent: Option<u8>,
     pub keep: Retention,
     pub max_age_seconds: Option<u64>,
     pub before_risky_steps: bool,

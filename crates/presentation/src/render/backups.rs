@@ -8,6 +8,7 @@ use db_engine::drivers::driver;
 use serde_json::{Value, json};
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::database_names::DatabaseNames;
+use tsinfra_model::backup::stamps::StampReport;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSummary};
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::{format_time, job, scratch};
@@ -62,6 +63,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             omitted,
             omitted_rows,
             down_members,
+            unchanged_windows,
         } => {
             let BackupSummary { id, series, .. } = backup;
             let text = format!(
@@ -90,6 +92,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                         &Vec::from_iter(down_members.iter().cloned()),
                     )
                     + &list("Warning: the backup does not contain:", &omitted)
+                    + &unchanged_windows.as_ref().map(stamp_report).unwrap_or_default()
                     + &changed,
             )
         }
@@ -276,6 +279,27 @@ pub fn result_json(result: &BackupResult) -> Value {
     fields
 }
 
+fn stamp_report(StampReport { skipped, rechecked, missed, obstacle }: &StampReport) -> String {
+    if !missed.is_empty() {
+        let text = format!(
+            "earlier backups may lack a change, or the source is damaged. Rows have changed \
+             although their files have not: {}. This backup has read every window. Check those \
+             rows, and set `recheck_percent = 100`.",
+            missed.join("; ")
+        );
+        return escaped(&text, "Warning: ");
+    }
+    let text = match obstacle {
+        Some(why) => format!("The backup had to read every time window: {why}."),
+        None if *skipped == 0 => return String::new(),
+        None => format!(
+            "The backup skipped {} with unchanged files, and rechecked {rechecked}.",
+            count(*skipped, "time window")
+        ),
+    };
+    escaped(&text, "Note: ")
+}
+
 /// Formats the lines of `status` about the backups of a cluster.
 pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> String {
     let line = |backup: &BackupSpec| {
@@ -300,7 +324,7 @@ pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> Strin
             own => format!("none usable; `tsinfra backups` lists {own} as damaged or misdated"),
         };
         let mut ages = known.newest().map_or(none, |newest| {
-            let flaws = [BackupFlag::Incomplete, BackupFlag::Degraded]
+            let flaws = [BackupFlag::Incomplete, BackupFlag::Degraded, BackupFlag::MissedChange]
                 .into_iter()
                 .filter(|flag| newest.has(*flag));
             let flaws: String = flaws.map(|flag| format!(" ({})", flag.word())).collect();

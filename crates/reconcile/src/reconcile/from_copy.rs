@@ -36,9 +36,10 @@ impl Reconciler<'_> {
         let mut lookups = request.selection.lookups.iter().flat_map(|lookups| lookups.values());
         let Some(lookup @ BackupLookup::Found(contents)) = lookups.next() else { return Ok(None) };
         let chosen = &contents.chosen.backup;
-        let Some(recorded) = chosen.recorded_cluster().filter(|_| plan.refusals.is_empty()) else {
+        let Some(recorded) = chosen.recorded_cluster() else { return Ok(None) };
+        if !plan.refusals.is_empty() {
             return Ok(None);
-        };
+        }
         let original = request.planning.stack;
         let survey = survey::observe(self.world, original, |_| ()).await?;
         // The plan has checked that the stack can have such a copy.
@@ -57,7 +58,7 @@ impl Reconciler<'_> {
             }
             Some(TemporaryCopy { stack, lookup: lookup.clone() })
         };
-        Ok(derive())
+        derive().map(Some).ok_or_else(|| PlanError::NoTemporaryCopy(chosen.id.clone()))
     }
 
     /// The approval of `plan`, which describes the copy, also covers the copy's plans.
@@ -111,9 +112,9 @@ impl Reconciler<'_> {
         // The copy is removed even after a failure or Ctrl-C.
         let reconciler = Reconciler { stop: &AtomicBool::new(false), ..parts.reconciler };
         let removed = DrillParts { reconciler, ..parts }.tear_down(stack, "").await;
-        match end? {
-            ReconcileEnd::Complete => Ok((plan, removed?)),
-            end => Ok((plan, end)),
+        // A failed step is already reported, but an error of the teardown is not.
+        match (end?, removed?) {
+            (ReconcileEnd::Complete, end) | (end, _) => Ok((plan, end)),
         }
     }
 }

@@ -74,6 +74,7 @@ impl Sandbox {
             | DataRequest::Definitions(scope, _)
             | DataRequest::TimeBounds(scope, _)
             | DataRequest::Windows(scope, _)
+            | DataRequest::Summaries(scope, ..)
             | DataRequest::Fingerprint(scope, ..)
             | DataRequest::Operate(scope, ..) => {
                 let view = self.views.view(&cluster, scope);

@@ -56,39 +56,79 @@ pub(super) fn fingerprint(
         let tags = Tags::of(database, table).unwrap_or_default();
         let columns = || table.columns.iter();
         let stable = || columns().filter(|column| !tags.is_mutable(&column.name));
-        let values =
-            stable().map(|column| format!(" + ({} IS NOT NULL)::INT", quote(&column.name)));
+        let values = stable().map(|column| format!(" + count({})", quote(&column.name)));
         let query = format!(
-            "{ALL_DIGITS}; SELECT coalesce(sum({}{}), 0), {}, {} FROM {}{filter}",
+            "{ALL_DIGITS}; SELECT count(*) * {}{}, {} FROM {}{filter}",
             table.columns.len() - stable().count(),
             String::from_iter(values),
-            sum_of_hashes(hash, stable()),
-            sum_of_hashes(hash, columns().filter(|column| tags.all.contains(&column.name))),
+            total(&row_hash(hash, stable())),
             qualify(&database.name, &table.name)
         );
-        let [count, sum, tag_sum] = read(&query, answers)?;
+        let [count, sum] = read(&query, answers)?;
+        if count == 0 {
+            return Ok(None);
+        }
+        let tag_sum = devices(database, table, range, answers)?.tag_sum;
         let layout = columns().map(|column| format!("{} {:?},", column.name, column.kind));
         let revision = (hash == RowHash::Md5)
             .then(|| fnv1a(format!("md5 {} {sum} {tag_sum}", String::from_iter(layout)).bytes()));
         let digest = SeriesDigest { count, checksum: Some(sum), revision, ..Default::default() };
-        Ok((count > 0).then(|| (table.name.clone(), digest)))
+        Ok(Some((table.name.clone(), digest)))
     };
     Ok(gather(database.tables.iter().map(digest))?.into_iter().flatten().collect())
 }
 
-fn sum_of_hashes<'a>(hash: RowHash, columns: impl Iterator<Item = &'a ColumnShape>) -> String {
+/// A summary of the devices that have rows in a window.
+#[derive(Default)]
+pub(super) struct DeviceSummary {
+    pub(super) rows: u64,
+    /// The sum of the hashes of each row's tags.
+    pub(super) tag_sum: u64,
+}
+
+/// Reads no values, because KWDB stores the row count of each block.
+pub(super) fn devices(
+    database: &DatabaseDefinition,
+    table: &TableShape,
+    range: TimeRange,
+    answers: &Answers,
+) -> QueryResult<DeviceSummary> {
+    let Some(filter) = time_filter(table, range) else { return Ok(DeviceSummary::default()) };
+    let Some(tags) = Tags::of(database, table) else { return Ok(DeviceSummary::default()) };
+    let tags = || table.columns.iter().filter(|column| tags.all.contains(&column.name));
+    let query = format!(
+        "{ALL_DIGITS}; SELECT {}, {} FROM (SELECT {}, count(*) FROM {}{filter} GROUP BY {}) AS devices (hash, size)",
+        total("size"),
+        total("hash * size"),
+        row_hash(RowHash::Md5, tags()),
+        qualify(&database.name, &table.name),
+        Vec::from_iter(tags().map(|column| quote(&column.name))).join(", ")
+    );
+    let [rows, tag_sum] = read(&query, answers)?;
+    Ok(DeviceSummary { rows, tag_sum })
+}
+
+pub(super) fn has_known_tags(database: &DatabaseDefinition, table: &TableShape) -> bool {
+    Tags::of(database, table).is_some()
+}
+
+fn total(expression: &str) -> String {
+    format!("coalesce(sum({expression}) % {}, 0)", i64::MAX)
+}
+
+fn row_hash<'a>(hash: RowHash, columns: impl Iterator<Item = &'a ColumnShape>) -> String {
     let texts = String::from_iter(columns.map(|column| match hash {
         RowHash::Crc => format!(r", coalesce({}::STRING, '\N')", quote(&column.name)),
-        RowHash::Md5 => format!(", ({0} IS NULL)::STRING, {0}::STRING", quote(&column.name)),
+        // Each value follows a flag for NULL.
+        RowHash::Md5 => {
+            format!(r", coalesce(e'false\x1f' || {}::STRING, 'true')", quote(&column.name))
+        }
     }));
-    if texts.is_empty() {
-        return "0".to_owned();
+    match hash {
+        _ if texts.is_empty() => "0".to_owned(),
+        RowHash::Crc => format!(r"crc32c(concat_ws(e'\x1f'{texts}))"),
+        RowHash::Md5 => format!(r"crc32c(md5(concat_ws(e'\x1f'{texts})))"),
     }
-    let mut row = format!(r"concat_ws(e'\x1f'{texts})");
-    if hash == RowHash::Md5 {
-        row = format!("md5({row})");
-    }
-    format!("coalesce(sum(crc32c({row})) % {}, 0)", i64::MAX)
 }
 
 /// The names of the tags of a time-series table.

@@ -67,6 +67,8 @@ pub(crate) enum DataAccessError {
     NotACommand(String),
     #[error("the member is not ready")]
     MemberNotReady,
+    #[error("the member cannot run this operation")]
+    UnsupportedOperation,
     #[error("no login")]
     NoLogin,
     #[error("`{statement}`: no response within {}s", limit.as_secs())]
@@ -127,6 +129,8 @@ pub(crate) async fn access(
                 ..,
                 DataOperation::ExportSlice(..)
                 | DataOperation::BeforeExport
+                | DataOperation::ListPartitions(_)
+                | DataOperation::ReadCheckpoints
                 | DataOperation::Files(_),
             ) => true,
             _ => !has_sent.get(),
@@ -180,6 +184,13 @@ async fn serve(
                 request.plan(&|range| slices.size(request.database, range, answers))
             };
             DataResponse::Windows(read(api, scope, 1, plan).await?)
+        }
+        DataRequest::Summaries(scope, database, windows) => {
+            let files =
+                engine(scope)?.partition_files().ok_or(DataAccessError::UnsupportedOperation)?;
+            let summarize =
+                |_: &dyn Backups, answers: &Answers| files.summarize(database, windows, answers);
+            DataResponse::Summaries(read(api, scope, SESSIONS_MAX, summarize).await?)
         }
         DataRequest::Fingerprint(scope, database, range, method) => {
             // A query that reads values is heavy enough alone.
@@ -346,8 +357,9 @@ async fn operate(
     let mut members = transports(api, scope).await?;
     members.retain(|transport| transport.name() == member.pod.name);
     let (mut session, mut printed) = (None, Vec::new());
-    let mut pending =
-        VecDeque::from(operation.instructions(engine, member.id, &password::generate()?));
+    let id = member.identity.as_ref().map(|identity| identity.id);
+    let instructions = operation.instructions(engine, id, &password::generate()?);
+    let mut pending = VecDeque::from(instructions.ok_or(DataAccessError::UnsupportedOperation)?);
     let total = pending.len();
     let mut failures = Vec::new();
     while let Some(instruction) = pending.pop_front() {
@@ -374,9 +386,11 @@ async fn operate(
                 let output = run_script(api, scope, member, &logins, text, arguments).await?;
                 if output.exit_code == 0 {
                     printed.extend(output.stdout.lines().map(str::to_owned));
-                    if let DataOperation::Import(_, target) = operation {
+                    if let DataOperation::Import(_, target) = operation
+                        && let Some(identity) = &member.identity
+                    {
                         let next =
-                            engine.after_import_script(target, &member.version, &output.stdout);
+                            engine.after_import_script(target, &identity.version, &output.stdout);
                         let next = next.into_iter().flat_map(|statement| {
                             [Instruction::Sql(statement), Instruction::NextObject]
                         });

@@ -1,11 +1,13 @@
 //! Compares the rows of restored databases with the fingerprints in the manifest.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use db_engine::backup::fingerprint::{Mismatch, Strictness, merge};
 use db_engine::backup::{
     DatabaseDefinition, Definitions, Fingerprint, FingerprintMethod, TimeRange, ranges,
 };
+use futures_util::future::join_all;
 use tsinfra_model::backup::manifest::RangeFingerprint;
 use tsinfra_model::backup::task::RestoreTarget;
 use tsinfra_model::inventory::history::CommandKind;
@@ -13,6 +15,7 @@ use tsinfra_model::observed::ReadScope;
 
 use super::databases::{self, RowError};
 use super::restore_progress::RestoreProgress;
+use super::task_run::out_of_order;
 use super::task_run::{TaskRun, describe_range};
 use crate::apply::lock_guard::pause;
 use crate::apply::outcome::StepOutcome;
@@ -63,6 +66,8 @@ pub(super) async fn compare(
     let thorough =
         if method == FingerprintMethod::Statistics { FingerprintMethod::Decoded } else { method };
     let first = if run.context.plan.command_kind == CommandKind::Drill { thorough } else { method };
+    // Each node hashes the rows of one query on a single thread.
+    let parallel_reads = if method == FingerprintMethod::RowHashes { run.workers.len() } else { 1 };
     let mut all = Comparison::default();
     for (source, database) in restore.databases() {
         let retention_seconds =
@@ -75,11 +80,20 @@ pub(super) async fn compare(
             _ => database,
         };
         let database = DatabaseDefinition { retention_seconds, ..database };
-        for wanted in restore.manifest.fingerprints.get(source).into_iter().flatten() {
-            let RangeFingerprint { range, stable } = wanted;
+        let expected = restore.manifest.fingerprints.get(source).map_or(&[][..], Vec::as_slice);
+        let mut responses = VecDeque::new();
+        for (position, wanted) in expected.iter().enumerate() {
+            if responses.is_empty() {
+                let round = expected[position..].iter().take(parallel_reads);
+                let reads = round
+                    .map(|wanted| read_parts(run, first, &database, wanted.range, wanted.values()));
+                let reads = async { Ok::<_, StepOutcome>(join_all(reads).await) };
+                responses = run.watch(&reading(&database), reads).await?.into();
+            }
+            let RangeFingerprint { range, stable, .. } = wanted;
             let read = |method| read(run, method, &database, *range, wanted.values());
             let place = describe_range(&database, *range);
-            let mut mismatches = match read(first).await {
+            let mut mismatches = match responses.pop_front().ok_or_else(out_of_order)? {
                 Ok(found) => stable.mismatches(&found, strictness),
                 Err(RowError::Unprocessed(why)) => {
                     all.unread.push(format!("{place} cannot be compared: {why}"));
@@ -127,14 +141,25 @@ pub(super) async fn read(
     range: TimeRange,
     values: u64,
 ) -> Result<Fingerprint, RowError> {
+    run.watch(&reading(database), read_parts(run, method, database, range, values)).await
+}
+
+fn reading(database: &DatabaseDefinition) -> String {
+    format!("reading the rows of {}", database.name)
+}
+
+async fn read_parts(
+    run: TaskRun<'_>,
+    method: FingerprintMethod,
+    database: &DatabaseDefinition,
+    range: TimeRange,
+    values: u64,
+) -> Result<Fingerprint, RowError> {
     let count =
         if method == FingerprintMethod::Decoded { values.div_ceil(VALUES_PER_REQUEST) } else { 1 };
-    let (what, mut all) = (format!("reading the rows of {}", database.name), Fingerprint::new());
+    let mut all = Fingerprint::new();
     for range in range.split(count) {
-        merge(
-            &mut all,
-            run.watch(&what, databases::fingerprint_by(run, method, database, range)).await?,
-        );
+        merge(&mut all, databases::fingerprint_by(run, method, database, range).await?);
     }
     Ok(all)
 }

@@ -6,9 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::backup::fingerprint::StableFingerprint;
-use db_engine::backup::{
-    DatabaseDefinition, Definitions, ExportMethod, FingerprintMethod, TimeRange, ranges,
-};
+use db_engine::backup::{DatabaseDefinition, Definitions, FingerprintMethod, TimeRange, ranges};
 use db_engine::engine::host;
 use futures_util::future::{try_join, try_join_all};
 use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
@@ -17,11 +15,11 @@ use tsinfra_model::backup::manifest::{
 };
 use tsinfra_model::backup::slices::SliceNumbers;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSeries, BackupSummary, series_id};
-use tsinfra_model::backup::task::{BackupResult, FileSources};
+use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::{database_names, retention};
 use tsinfra_model::inventory::history::CommandKind;
 
-use super::task_run::{PendingBackup, TaskRun, failed, out_of_order};
+use super::task_run::{CopyMethod, PendingBackup, TaskRun, failed, out_of_order};
 use super::{databases, repository, slices, unreadable};
 use crate::apply::outcome::StepOutcome;
 
@@ -31,7 +29,7 @@ pub(super) async fn survey(
     site: &str,
     name: &str,
     is_safety_backup: bool,
-    files: Option<&FileSources>,
+    copy: CopyMethod,
 ) -> Result<PendingBackup, StepOutcome> {
     let (plan, scope) = (run.context.plan, &run.action.database);
     let (topology, _) = databases::observe(run).await?;
@@ -43,19 +41,18 @@ pub(super) async fn survey(
         return Err(failed(format!("backup {id} already exists. Check this computer's clock")));
     }
     let mut definitions =
-        run.watch("reading the definitions", read_definitions(run, files)).await?;
-    let (omissions, method) = match files {
-        Some(_) => (run.cluster_files()?.omissions(), FingerprintMethod::Statistics),
-        None => (run.engine()?.omissions(), run.engine()?.fingerprint_method()),
+        run.watch("reading the definitions", read_definitions(run, &copy)).await?;
+    let (format, omissions, method) = match copy {
+        CopyMethod::DataDirectories(_) => {
+            (MANIFEST_FORMAT, run.cluster_files()?.omissions(), FingerprintMethod::Statistics)
+        }
+        _ => (FORMAT_WITHOUT_LAYOUT, run.engine()?.omissions(), run.engine()?.fingerprint_method()),
     };
     definitions.omitted.extend(omissions.iter().map(|omission| (*omission).to_owned()));
-    let copies_files = method == FingerprintMethod::Statistics;
     let (mut before, mut extents) = (BTreeMap::new(), BTreeMap::new());
     for database in &mut definitions.databases {
         let omitted = &mut definitions.omitted_rows;
-        if let ExportMethod::Slices(engine) = run.engine()?.export_method()
-            && !copies_files
-        {
+        if let CopyMethod::Slices { engine, .. } = copy {
             for (table, why) in engine.unexportable_tables(database) {
                 omitted.push(unreadable::omit(database, &table, &why.to_string()));
             }
@@ -64,7 +61,7 @@ pub(super) async fn survey(
             let bounds = databases::time_bounds(run, database).await?;
             let mut all = Vec::new();
             // A slice is fingerprinted when it is exported.
-            let timed = bounds.filter(|_| copies_files);
+            let timed = if let CopyMethod::Slices { .. } = copy { None } else { bounds };
             let timed = timed.into_iter().flat_map(|bounds| ranges::divide(database, bounds, time));
             for range in [TimeRange::TIMELESS].into_iter().chain(timed) {
                 all.push((range, databases::fingerprint_by(run, method, database, range).await?));
@@ -81,7 +78,7 @@ pub(super) async fn survey(
     flags.extend(is_safety_backup.then_some(BackupFlag::BeforeRiskyStep));
     flags.extend((plan.command_kind == CommandKind::Restore).then_some(BackupFlag::BeforeRestore));
     let manifest = BackupManifest {
-        format: if files.is_some() { MANIFEST_FORMAT } else { FORMAT_WITHOUT_LAYOUT },
+        format,
         layout: Vec::new(),
         backup: BackupSummary { id, series, time, version, flags, ..BackupSummary::default() },
         cluster: plan.called(&scope.cluster),
@@ -103,17 +100,18 @@ pub(super) async fn survey(
         before,
         windows: BTreeMap::new(),
         slices: BTreeSet::new(),
-        files: files.cloned(),
+        method: copy,
+        unchanged_windows: None,
     })
 }
 
 async fn read_definitions(
     run: TaskRun<'_>,
-    files: Option<&FileSources>,
+    method: &CopyMethod,
 ) -> Result<Definitions, StepOutcome> {
-    match files {
-        Some(_) => databases::file_definitions(run).await,
-        None => databases::definitions(run, None).await,
+    match method {
+        CopyMethod::DataDirectories(_) => databases::file_definitions(run).await,
+        _ => databases::definitions(run, None).await,
     }
 }
 
@@ -142,20 +140,18 @@ pub(super) fn omitted_rows(definitions: &Definitions, database: Option<&str>) ->
 /// Uploads the slices or the exported files, and completes the manifest.
 pub(super) async fn upload(
     run: TaskRun<'_>,
-    catalog: &Catalog,
+    catalog: &mut Catalog,
     mut backup: PendingBackup,
 ) -> Result<PendingBackup, StepOutcome> {
-    let has_slices =
-        backup.files.is_none() && matches!(run.engine()?.export_method(), ExportMethod::Slices(_));
-    if has_slices {
-        slices::upload(run, catalog, &mut backup).await?;
+    if let CopyMethod::Slices { recheck_percent, .. } = backup.method {
+        slices::upload(run, catalog, &mut backup, recheck_percent).await?;
     }
     let BackupManifest { members, backup: summary, .. } = &backup.manifest;
     let uploads =
         members.iter().map(|(address, files)| upload_member(run, summary, address, files));
     let rows = async {
         let fingerprints = compare_with_before(run, &backup).await?;
-        let mut later = read_definitions(run, backup.files.as_ref()).await?;
+        let mut later = read_definitions(run, &backup.method).await?;
         for database in &mut later.databases {
             if let Some(surveyed) = backup.manifest.definitions.database(&database.name) {
                 database.unreadable.clone_from(&surveyed.unreadable);
@@ -171,7 +167,7 @@ pub(super) async fn upload(
     for (database, first) in fingerprints {
         manifest.fingerprints.entry(database).or_default().splice(..0, first);
     }
-    if has_slices {
+    if let CopyMethod::Slices { .. } = backup.method {
         slices::check_tables(&manifest.definitions, &later)?;
     }
     update_statements(&mut manifest.definitions, &later);
@@ -229,7 +225,7 @@ async fn compare_with_before(
             // Queries hide expired rows, but the files may still have them.
             if !ranges::has_expired_rows(database, *range, run.context.world.now()) {
                 let between = StableFingerprint::between(before, &after);
-                stable.push(RangeFingerprint { range: *range, stable: between });
+                stable.push(RangeFingerprint { range: *range, stable: between, source: None });
             }
         }
         all.insert(database.name.clone(), stable);
@@ -250,7 +246,7 @@ fn update_statements(definitions: &mut Definitions, later: &Definitions) {
 pub(super) async fn commit(
     run: TaskRun<'_>,
     catalog: &mut Catalog,
-    PendingBackup { mut manifest, slices, .. }: PendingBackup,
+    PendingBackup { mut manifest, slices, unchanged_windows, .. }: PendingBackup,
 ) -> Result<BackupResult, StepOutcome> {
     slices::check_stored(run, catalog, &manifest).await?;
     let anomalies = retention::anomalies(&catalog.backups(), &manifest.backup);
@@ -269,5 +265,6 @@ pub(super) async fn commit(
         omitted_rows: omitted_rows(&manifest.definitions, None),
         omitted: manifest.definitions.omitted,
         down_members: manifest.down_members,
+        unchanged_windows,
     })
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::backup::{ExportMethod, ExportUnit, FileExport};
+use db_engine::backup::{ExportUnit, FileExport};
 use db_engine::engine::{Topology, host};
 use db_engine::replication::CatchUp;
 use futures_util::future::try_join_all;
@@ -14,7 +14,7 @@ use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::observed::ReadScope;
 use tsinfra_model::plan::step::{GroupSelection, GroupSelector};
 
-use super::task_run::{PendingBackup, TaskRun, failed};
+use super::task_run::{CopyMethod, PendingBackup, TaskRun, failed};
 use super::{cut_directories, databases, jobs, slices};
 use crate::apply::catch_up;
 use crate::apply::outcome::StepOutcome;
@@ -30,13 +30,13 @@ pub(super) async fn run(
     let manifest = &mut backup.manifest;
     manifest.down_members.clone_from(down);
     manifest.backup.flags.extend((!down.is_empty()).then_some(BackupFlag::Degraded));
-    if let Some(sources) = &backup.files {
-        run.locked(async |run| cut_directories::run(run, manifest, sources).await).await?;
-        return Ok(backup);
-    }
-    let engine = match run.engine()?.export_method() {
-        ExportMethod::Files(engine) => engine,
-        ExportMethod::Slices(engine) => {
+    let engine = match backup.method {
+        CopyMethod::RegionFiles(engine) => engine,
+        CopyMethod::DataDirectories(ref sources) => {
+            run.locked(async |run| cut_directories::run(run, manifest, sources).await).await?;
+            return Ok(backup);
+        }
+        CopyMethod::Slices { engine, .. } => {
             backup.windows = slices::plan(run, engine, catalog, manifest).await?;
             return Ok(backup);
         }

@@ -7,7 +7,9 @@ use db_engine::backup::{
     DatabaseDefinition, Definitions, Fingerprint, FingerprintMethod, TimeRange,
 };
 use db_engine::engine::Topology;
-use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
+use tsinfra_model::backup::request::{
+    DataOperation, DataRequest, DataResponse, MemberHandle, MemberIdentity,
+};
 use tsinfra_model::observed::{DatabaseView, Observed, ReadScope};
 
 use super::task_run::{TaskRun, Worker, failed, out_of_order};
@@ -57,8 +59,7 @@ pub(super) fn member(worker: &Worker, topology: &Topology) -> Result<MemberHandl
     Ok(MemberHandle {
         pod: process.pod,
         container: process.container,
-        id,
-        version: topology.version.clone(),
+        identity: Some(MemberIdentity { id, version: topology.version.clone() }),
     })
 }
 
@@ -191,12 +192,7 @@ pub(super) async fn file_task(
 /// Returns the member beside a Job, for operations that need neither its ID nor its version.
 pub(super) fn container_of(worker: &Worker) -> Result<MemberHandle, StepOutcome> {
     let process = worker.member.clone().ok_or_else(out_of_order)?;
-    Ok(MemberHandle {
-        pod: process.pod,
-        container: process.container,
-        id: 0,
-        version: String::new(),
-    })
+    Ok(MemberHandle { pod: process.pod, container: process.container, identity: None })
 }
 
 pub(super) async fn file_definitions(run: TaskRun<'_>) -> Result<Definitions, StepOutcome> {

@@ -66,8 +66,11 @@ pub(super) async fn survey(
             .await?;
         if !rows.is_empty() {
             slices.push(Slice { range, tables: rows.keys().cloned().collect(), is_reused: false });
-            fingerprints
-                .push(RangeFingerprint { range, stable: StableFingerprint::between(&rows, &rows) });
+            fingerprints.push(RangeFingerprint {
+                range,
+                stable: StableFingerprint::between(&rows, &rows),
+                source: None,
+            });
         }
     }
     manifest.definitions = definitions;

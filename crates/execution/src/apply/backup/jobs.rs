@@ -249,7 +249,7 @@ pub(super) async fn stop(run: TaskRun<'_>) -> Result<(), StepOutcome> {
         // A killed Job has not removed its hard links, which keep compacted files on the disk.
         // Another run's Job has.
         if !is_running && let Some(MemberProcess { pod, container, .. }) = member.clone() {
-            let member = MemberHandle { pod, container, id: 0, version: String::new() };
+            let member = MemberHandle { pod, container, identity: None };
             let clean = DataRequest::Operate(&run.action.database, &member, DataOperation::Clean);
             let _ = world.access_data(&clean).await;
         }

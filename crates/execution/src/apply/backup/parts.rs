@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::backup::{DatabaseDefinition, ExportMethod, ExportUnit};
+use db_engine::backup::{DatabaseDefinition, ExportMethod, ExportUnit, TimeRange};
 use futures_util::future::join_all;
 use tsinfra_model::backup::batches::{self, FileBatch};
 use tsinfra_model::backup::catalog::Catalog;
@@ -83,12 +83,9 @@ pub(super) async fn load(
     let mut failed_regions = BTreeSet::new();
     while !pending.is_empty() {
         let done = total - pending.len();
-        // The batches and replicas of one region load in their order, because the value that is
-        // loaded last wins. So do slices, which all have the same directory.
-        let mut directories = BTreeSet::new();
-        let next = pending.extract_if(.., |part| {
-            directories.len() < members.len() && directories.insert(&part.unit.directory)
-        });
+        let mut queues = BTreeSet::new();
+        let next = pending
+            .extract_if(.., |part| queues.len() < members.len() && queues.insert(part.queue()));
         let parts: Vec<Part<'_>> = next.collect();
         let what = run.progress(started, done, total, "parts loaded");
         let loads = parts.iter().zip(run.workers.iter().zip(&members));
@@ -121,7 +118,23 @@ pub(super) async fn load(
     Ok(gaps)
 }
 
+/// The parts of one queue load in their order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum LoadQueue<'a> {
+    /// The batches and replicas of a region, because the value that is loaded last wins.
+    Region(&'a str),
+    /// All relational rows of a database are one window, because they share a scratch table.
+    Window { database: &'a str, range: TimeRange },
+}
+
 impl<'a> Part<'a> {
+    fn queue(&self) -> LoadQueue<'a> {
+        match &self.unit.slice {
+            Some(slice) => LoadQueue::Window { database: &self.unit.database, range: slice.range },
+            None => LoadQueue::Region(&self.unit.directory),
+        }
+    }
+
     pub(super) fn is_loaded(&self, marks: &BTreeSet<String>) -> bool {
         marks.contains(&self.mark) || marks.contains(&self.unit_mark)
     }

@@ -4,6 +4,7 @@ use futures_util::future::try_join_all;
 use tsinfra_model::backup::catalog::{
     CHECK, Catalog, CheckedPart, FOUND, ResticSnapshot, SnapshotKind,
 };
+use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::manifest::MemberFiles;
 use tsinfra_model::backup::restic;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSummary, Verification};
@@ -11,6 +12,7 @@ use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::worker::{NO_REPOSITORY, WorkerCommand, is_damage};
 
 use super::jobs;
+use super::task_run::out_of_order;
 use super::task_run::{TaskRun, Worker, failed};
 use crate::apply::outcome::StepOutcome;
 
@@ -129,4 +131,15 @@ pub(super) async fn read(
         record_damage(run, catalog, backup, None).await;
     }
     jobs::stdout(run, worker, &command, output).await
+}
+
+pub(super) async fn read_manifest(
+    run: TaskRun<'_>,
+    catalog: &mut Catalog,
+    backup: &BackupSummary,
+) -> Result<BackupManifest, StepOutcome> {
+    let snapshot = catalog.manifest(&backup.id).ok_or_else(out_of_order)?.to_owned();
+    let command = WorkerCommand::Read { snapshot };
+    let text = read(run, catalog, "reading the manifest", backup, command).await?;
+    Ok(BackupManifest { backup: backup.clone(), ..BackupManifest::decode(&text).map_err(failed)? })
 }

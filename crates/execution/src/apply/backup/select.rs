@@ -7,31 +7,18 @@ use sha2::{Digest as _, Sha256};
 use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::choice::{ChosenBackup, choose, covering};
 use tsinfra_model::backup::contents::{BackupContents, BackupLookup};
-use tsinfra_model::backup::manifest::BackupManifest;
-use tsinfra_model::backup::summary::BackupSummary;
 use tsinfra_model::backup::task::{RestorePolicy, RestoreTarget};
-use tsinfra_model::backup::worker::WorkerCommand;
 use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::stack::{DatabaseRestore, RestorePurpose, RestoreSource};
 
+use super::repository::read_manifest;
 use super::restore_progress::{RestoreProgress, marks, reset_marks};
-use super::task_run::{TaskRun, failed, out_of_order};
-use super::{client_rows, databases, repository};
+use super::task_run::{TaskRun, failed};
+use super::{client_rows, databases};
 use crate::apply::outcome::StepOutcome;
 
 /// Stands for the backup's ID in a mark until the old databases are dropped.
 const DROPPING: &str = "dropping";
-
-async fn read_manifest(
-    run: TaskRun<'_>,
-    catalog: &mut Catalog,
-    backup: &BackupSummary,
-) -> Result<BackupManifest, StepOutcome> {
-    let snapshot = catalog.manifest(&backup.id).ok_or_else(out_of_order)?.to_owned();
-    let read = WorkerCommand::Read { snapshot };
-    let text = repository::read(run, catalog, "reading the manifest", backup, read).await?;
-    Ok(BackupManifest { backup: backup.clone(), ..BackupManifest::decode(&text).map_err(failed)? })
-}
 
 pub(super) async fn describe(
     run: TaskRun<'_>,

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use db_engine::backup::cluster_files::ClusterFiles;
 use db_engine::backup::{Backups, DatabaseDefinition, Fingerprint, TimeRange};
+use db_engine::backup::{ExportMethod, FileExport, SliceExport};
 use db_engine::drivers::driver;
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::job::OUTAGE_TIMEOUT;
 use tsinfra_model::backup::manifest::BackupManifest;
+use tsinfra_model::backup::stamps::StampReport;
 use tsinfra_model::backup::task::{BackupAction, FileSources};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::ReadScope;
@@ -46,8 +48,33 @@ pub(super) struct PendingBackup {
     pub(super) windows: BTreeMap<String, Vec<TimeRange>>,
     /// The numbers of the manifest's slices.
     pub(super) slices: BTreeSet<u64>,
-    /// Set if the backup copies the data directories.
-    pub(super) files: Option<FileSources>,
+    pub(super) method: CopyMethod,
+    pub(super) unchanged_windows: Option<StampReport>,
+}
+
+/// How a backup reads the rows.
+pub(super) enum CopyMethod {
+    /// The data files of each region, which a running database can load.
+    RegionFiles(&'static dyn FileExport),
+    DataDirectories(FileSources),
+    Slices {
+        engine: &'static dyn SliceExport,
+        recheck_percent: Option<u8>,
+    },
+}
+
+impl CopyMethod {
+    pub(super) fn new(
+        run: TaskRun<'_>,
+        files: Option<&FileSources>,
+        recheck_percent: Option<u8>,
+    ) -> Result<Self, StepOutcome> {
+        Ok(match (files, run.engine()?.export_method()) {
+            (Some(sources), _) => Self::DataDirectories(sources.clone()),
+            (None, ExportMethod::Files(engine)) => Self::RegionFiles(engine),
+            (None, ExportMethod::Slices(engine)) => Self::Slices { engine, recheck_percent },
+        })
+    }
 }
 
 #[derive(Clone, Copy)]

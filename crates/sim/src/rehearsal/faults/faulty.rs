@@ -524,6 +524,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
         | DataRequest::ProcessLabel(..)
         | DataRequest::TimeBounds(..)
         | DataRequest::Windows(..)
+        | DataRequest::Summaries(..)
         | DataRequest::Fingerprint(..) => None,
         DataRequest::Definitions(scope, _) | DataRequest::FileDefinitions(scope) => {
             Some(format!("read the definitions of {}", scope.cluster))
@@ -543,6 +544,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
                 DataOperation::DropExtras { .. } => "drop extra tables",
                 DataOperation::DeleteRows(..) => "delete rows",
                 DataOperation::Drop(_) => "drop a database",
+                DataOperation::ListPartitions(_) | DataOperation::ReadCheckpoints => return None,
                 DataOperation::Files(_) => "copy data directories",
                 DataOperation::Clean => "delete the staging files",
             };

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::backup::partitions::WindowSummaries;
 use db_engine::backup::windows::RangeSize;
 use db_engine::backup::{
     DatabaseDefinition, Definition, Definitions, ExportUnit, RestoreStage, SeriesDigest, Slice,
@@ -88,6 +89,28 @@ pub(super) fn serve(
             let all = rows(&database.name);
             let all = all.filter_map(|(name, series)| Some((name.clone(), digest(series, range)?)));
             DataResponse::Fingerprint(all.collect())
+        }
+        DataRequest::Summaries(_, database, windows) => {
+            let summary = |window: &TimeRange| {
+                let counts = rows(&database.name)
+                    .filter_map(|(_, series)| Some(digest(series, *window)?.count));
+                Some((*window, counts.reduce(u64::saturating_add)?.to_string()))
+            };
+            DataResponse::Summaries(WindowSummaries {
+                database_id: 0,
+                windows: windows.iter().filter_map(summary).collect(),
+            })
+        }
+        // All databases share one partition, with a file for each series.
+        DataRequest::Operate(_, _, DataOperation::ListPartitions(_)) => {
+            let all = stored.into_iter().flat_map(BTreeMap::values).flatten();
+            DataResponse::Operate(
+                all.map(|(name, series)| format!("0 {name} {}", series.value)).collect(),
+            )
+        }
+        DataRequest::Operate(_, _, DataOperation::ReadCheckpoints) => {
+            let minute = cluster.now().as_second() / 60;
+            DataResponse::Operate([minute, minute + 1].map(|minute| minute.to_string()).into())
         }
         DataRequest::Operate(_, member, operation) => {
             operate(cluster, scope, topology, member, operation)?
@@ -192,13 +215,21 @@ pub(super) fn clip(series: &SimSeries, range: TimeRange) -> Option<SimSeries> {
     (start < end).then_some(SimSeries { start, end, bytes, ..*series })
 }
 
-/// Adds a window to the series that it continues. Any other window replaces the series, so a
-/// missing window changes the fingerprint.
-fn append(known: &mut SimSeries, next: &SimSeries) {
-    if next.value == known.value && (known.start..=known.end).contains(&next.start) {
-        known.end = known.end.max(next.end);
-    } else {
+/// Adds a window to a series. Windows stay `detached` until they touch the series, so a missing
+/// window changes the fingerprint.
+fn append(known: &mut SimSeries, detached: &mut Vec<SimSeries>, next: &SimSeries) {
+    if next.value != known.value {
         known.clone_from(next);
+    }
+    detached.retain(|window| window.value == next.value);
+    detached.push(next.clone());
+    while let Some(at) =
+        detached.iter().position(|window| window.start <= known.end && known.start <= window.end)
+    {
+        let window = detached.remove(at);
+        known.start = known.start.min(window.start);
+        known.end = known.end.max(window.end);
+        known.bytes = known.bytes.max(window.bytes);
     }
 }
 
@@ -296,12 +327,21 @@ pub(super) fn operate(
             let rows = backups.rows.entry(key.to_owned()).or_default();
             let rows = rows.entry(target.name.clone()).or_default();
             for (name, series) in file {
-                if !rows.contains_key(name) {
+                // The first window has the size of the whole series.
+                let is_first = |known: &SimSeries| known.bytes == 0 && series.bytes > 0;
+                if rows.get(name).is_none_or(is_first) {
                     sim.restore_region(&target.name, series.bytes)
                         .map_err(SimDataError::database)?;
                 }
-                append(rows.entry(name.clone()).or_insert_with(|| series.clone()), series);
+                let detached =
+                    backups.detached.entry(format!("{key}/{}/{name}", target.name)).or_default();
+                append(
+                    rows.entry(name.clone()).or_insert_with(|| series.clone()),
+                    detached,
+                    series,
+                );
             }
+            backups.detached.retain(|_, windows| !windows.is_empty());
             cluster.revision += 1;
         }
         // The database's simulator keeps the emptied database.

@@ -22,6 +22,9 @@ pub struct SimBackups {
     /// The rows of each database, by `namespace/cluster/ID` and database name. The first backup
     /// derives them from the regions.
     pub rows: BTreeMap<String, BTreeMap<String, SimRows>>,
+    /// The imported windows whose neighbors are still missing, by cluster, database and series.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) detached: BTreeMap<String, Vec<SimSeries>>,
     /// The running pods of backup Jobs.
     pub(super) workers: BTreeMap<ObjectKey, SimWorker>,
     /// An injected fault: no repository responds.

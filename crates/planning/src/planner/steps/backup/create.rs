@@ -43,8 +43,12 @@ pub fn steps(
     chain.open(plan, running, true);
     let is_requested =
         matches!(input.operation, Operation::Backup { request, .. } if request.creates_backups());
-    let survey =
-        BackupTask::Survey { name: backup.name.clone(), is_safety_backup: !is_requested, files };
+    let survey = BackupTask::Survey {
+        name: backup.name.clone(),
+        is_safety_backup: !is_requested,
+        files,
+        recheck_percent: backup.recheck_percent,
+    };
     chain.then(
         plan,
         survey,

@@ -140,9 +140,10 @@ pub fn steps(
     let (&RestoreRequest { ref source, part, target, ref loaders, ref files }, address) =
         (restore, &cluster.address);
     let mut chain = TaskChain::new(input, address.to_string(), cluster, &source.repository, after);
-    // Only files load in parallel. A repository's PVC may allow Jobs on only one node.
+    // A repository's PVC may allow Jobs on only one node.
     let is_parallel = matches!(files, Some(FileRestore::Install { .. }))
-        || cluster.engine.info().replication.is_some() && source.repository.claim.is_none();
+        || cluster.engine.info().backups.is_some_and(|engine| engine.imports_in_parallel())
+            && source.repository.claim.is_none();
     let loaders = &loaders[..if is_parallel { loaders.len() } else { loaders.len().min(1) }];
     let loader = summarize_names(&Vec::from_iter(loaders.iter().map(String::as_str)));
     chain.open(plan, loaders.to_vec(), false);

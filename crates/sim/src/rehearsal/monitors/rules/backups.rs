@@ -63,7 +63,13 @@ impl SafetyMonitor {
                 ),
             ) => {}
             // A slice is read through queries.
-            DataRequest::Operate(_, _, DataOperation::ExportSlice(..)) => {}
+            DataRequest::Operate(
+                _,
+                _,
+                DataOperation::ExportSlice(..)
+                | DataOperation::ListPartitions(_)
+                | DataOperation::ReadCheckpoints,
+            ) => {}
             DataRequest::Operate(_, member, _) => {
                 self.check_lock_holder(cluster, holder, false, &member.pod);
             }
