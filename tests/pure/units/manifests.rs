@@ -68,6 +68,16 @@ fn manifest_with_replica_counts_opens_whole() {
     assert_eq!(manifest.definitions.databases[0].replicas, Some(1));
 }
 
+/// The file is from a real KWDB.
+#[test]
+fn manifest_with_stamps_opens_whole() {
+    let text = include_str!("../../released/backup/manifest-4.1.json");
+    let manifest = reopen(&serde_json::from_str(text).expect("format 4.1 is readable"));
+    let manifest = manifest.expect("a valid manifest");
+    assert_eq!(json!(manifest), serde_json::from_str::<Value>(text).expect("JSON"));
+    assert!(manifest.fingerprints["m"].iter().any(|window| window.source.is_some()));
+}
+
 /// The file is from a real TDengine with four dnodes.
 #[test]
 fn manifest_with_data_files_opens_whole() {
