@@ -237,6 +237,7 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) ->
     plan.refusals.extend(restarts::refuse_rollout(input, &plan));
     plan.refusals.extend(restarts::refuse_skipped_member(input, &plan, scope));
     plan.refusals.extend(partial_plans::check(input, &plan, scope).refusals);
+    plan.refusals.extend(partial_plans::refuse_deferred_scale_in(input, &plan, scope).refusals);
     let mut plan = seal(input, plan);
     if plan.selection.is_none() {
         plan.is_state_outdated =

@@ -120,8 +120,13 @@ pub async fn observe(
     observed.inherited_names = Some(stack.names.clone()).filter(|names| names != observed.names());
     observed.time = world.now();
     for cluster in stack.clusters.values() {
-        for pool in cluster.pools.values() {
-            observed.discount_empty_seed(cluster, &stack.stateful_set(&cluster.name, &pool.name));
+        // The stack may no longer declare the pool of the seed node.
+        let declared = cluster.pools.keys().map(|pool| stack.stateful_set(&cluster.name, pool));
+        let pods =
+            observed.objects.of_cluster(&cluster.name).filter(|(key, _)| key.kind == Kind::Pod);
+        let running = pods.filter_map(|(pod, _)| stack.names.set_of(pod));
+        for set in BTreeSet::from_iter(declared.chain(running)) {
+            observed.discount_empty_seed(cluster, &set);
         }
     }
     let desired = desired::build(&stack, &observed);

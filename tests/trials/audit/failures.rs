@@ -5,7 +5,7 @@ use std::time::Duration;
 use db_engine::process::FollowerFault;
 use db_engine::simulated::Simulated;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra::names;
 use tsinfra::sandbox::{DatabaseFault, SimCluster};
@@ -143,8 +143,16 @@ pub(super) fn deleted_claims(before: &SimCluster, after: &SimCluster) -> Vec<Str
 
 /// Returns the pods whose volumes were deleted between two snapshots.
 pub(super) fn wiped_members(before: &SimCluster, after: &SimCluster) -> Vec<String> {
-    let deleted =
-        before.of_kind(Kind::PersistentVolume).filter(|(key, _)| after.get(key).is_none());
+    // The pod of a failed node delays the deletion of its PVC.
+    let is_doomed = |volume: &Value| {
+        let name = volume["spec"]["claimRef"]["name"].as_str().unwrap_or_default();
+        let claim = after.get(&ObjectKey::namespaced(Kind::PersistentVolumeClaim, NAMESPACE, name));
+        volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
+            && claim.is_some_and(|claim| !claim["metadata"]["deletionTimestamp"].is_null())
+    };
+    let deleted = before
+        .of_kind(Kind::PersistentVolume)
+        .filter(|(key, _)| after.get(key).is_none_or(is_doomed));
     let pods = deleted.filter_map(|(_, volume)| {
         volume["spec"]["claimRef"]["name"].as_str()?.strip_prefix("data-")
     });

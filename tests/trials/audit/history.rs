@@ -76,7 +76,7 @@ fn rounds(choices: &mut Choices, site: &mut Site) -> Audit {
         let mut run = site.run(&command, &[])?;
         let consents = run.consents();
         if !consents.is_empty() && is_apply {
-            run = site.run(&command, &consents)?;
+            run.has_applied |= site.run(&command, &consents)?.has_applied;
         }
         if !run.has_applied {
             site.document = declared;

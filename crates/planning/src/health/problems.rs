@@ -155,7 +155,7 @@ fn member_problem(member: &MemberModel<'_>) -> Option<HealthProblem> {
         MemberCondition::Failing { why }
             if !member.has_topology && member.has_replaced_volumes() =>
         {
-            Some(lasting(format!(
+            Some(root_cause(format!(
                 "{why}, and has a new, empty volume. If the database has lost its quorum with the old \
              volumes, restore those volumes or a backup"
             )))

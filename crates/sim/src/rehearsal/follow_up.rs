@@ -99,13 +99,14 @@ async fn simulate(
     if statements.any(|step| step.database().is_some_and(has_unknown_data)) {
         return None;
     }
-    // The moves that no plan has announced depend on where the scheduler puts restarted pods.
-    let follows_restarts = |pair: &[Plan]| {
-        pair[0].follow_up.is_none()
-            && pair[0].impact().restarts > 0
-            && pair[1].steps.values().any(|step| step.moved_group().is_some())
-    };
-    if later.windows(2).any(follows_restarts) {
+    // The copy cannot predict the nodes and the leaders after a restart, so its moves may differ.
+    let after_restarts =
+        [first].into_iter().chain(&later).skip_while(|plan| plan.impact().restarts == 0);
+    if after_restarts
+        .skip(1)
+        .flat_map(|plan| plan.steps.values())
+        .any(|step| step.moved_group().is_some())
+    {
         return None;
     }
     let has_last_plan =

@@ -2,6 +2,7 @@
 
 use db_engine::cluster::Role;
 use tsinfra_model::plan::fix::Subcommand;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Plan, PlanPurpose};
 
@@ -72,4 +73,33 @@ fn waits_for_topology(
     cluster.topology.is_none()
         && !cluster.sets().all(is_selected)
         && control.any(|pool| is_selected(&pool.stateful_set) && members::is_rolling(input, pool))
+}
+
+/// Refuses a partial apply whose scale-in waits for steps that the selection omits.
+pub fn refuse_deferred_scale_in(
+    input: &PlanInput<'_>,
+    plan: &Plan,
+    scope: &PlanScope<'_>,
+) -> Findings {
+    let mut found = Findings::default();
+    if *input.operation != Operation::Apply || plan.selection.is_none() || !plan.steps.is_empty() {
+        return found;
+    }
+    for set in
+        input.desired.deferred.keys().filter(|set| scope.selection.selects(set, &scope.owners))
+    {
+        let Some((cluster, pool)) = input.model.cluster_and_pool(set) else { continue };
+        if input.observed.shutdown(&input.stack.name, cluster.name).is_none() {
+            let fix = Subcommand::ApplyTarget(cluster.address.to_string());
+            let reason = "cannot scale in until all members of the cluster are running";
+            found.block_with_fixes(
+                &pool.address,
+                Rule::ScaleIn,
+                reason,
+                format!("run `{fix}`"),
+                [fix],
+            );
+        }
+    }
+    found
 }

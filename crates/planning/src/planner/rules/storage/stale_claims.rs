@@ -17,6 +17,7 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::{deleted_members, members, missing_seed, orphans};
 use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::retained_data;
 use crate::planner::facts::storage::{claims, missing_volumes};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
@@ -179,7 +180,14 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
         .map(|(key, _)| key.clone())
         .collect();
     let title = cluster.seed_pool().map_or("member", |pool| pool.title);
-    if !bootstraps || old.is_empty() {
+    // If the seed node's volume has survived its PVC, no other member's data must be deleted.
+    let has_old_volume = |claim: &ObjectKey| {
+        retained_data::has_reserved_volume(input, claim)
+            || !lost_claims::rebind_calls(input, std::slice::from_ref(claim)).is_empty()
+                && missing_seed::is_missing_seed_claim(input, claim)
+    };
+    let seed = cluster.seed_pool().and_then(|pool| pool.members.first()?.storage.first());
+    if !bootstraps || old.is_empty() || seed.is_some_and(|seed| has_old_volume(&seed.key)) {
         check_missing_seed_claim(input, found, cluster);
     } else if let Some(pool) = undeclared_pool_with_data(input, cluster) {
         let restore = StackChange::RestorePool(input.stack.pool_address(cluster.name, pool));
