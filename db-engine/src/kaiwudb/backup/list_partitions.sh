@@ -10,8 +10,8 @@ prefix=$2
 list() {
     find vg_* -name 'db*' -type d ! -name "${prefix}_*" -prune -o -path "*/${prefix}_*" ! -type d \( \
         -name 'count.stat-*' -o -name 'partition.agg-*' -o \
-        -regex '.*/\(last\|block\|agg\|header\.[be]\)\.ver-[0-9]*' -printf '%s %T@ %p\n' -o \
-        -exec sh -c 'md5sum "$@" >&3' sh {} + \)
+        \( -regex '.*/\(last\|block\|agg\|header\.[be]\)\.ver-[0-9]*' -printf '%s %T@ %p\n' \) -o \
+        \( -exec sh -c 'md5sum "$@" >&3' sh {} + \) \)
 }
 
 # A compaction can delete a file during the listing. The hashes have their own pipe, so that no lines mix.

@@ -1,7 +1,5 @@
 //! The evidence that a window is unchanged: summaries, listings and checkpoints.
 
-use std::time::SystemTime;
-
 use db_engine::backup::partitions::{Checkpoints, PartitionFiles, PartitionListing};
 
 use super::*;
@@ -27,7 +25,14 @@ impl Store {
         let path = self.0.join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, text).unwrap();
-        fs::File::open(path).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        assert!(
+            Command::new("touch")
+                .args(["-t", "202601010000"])
+                .arg(path)
+                .status()
+                .unwrap()
+                .success()
+        );
     }
 
     fn run(&self, script: Instruction) -> Result<Vec<String>, String> {
