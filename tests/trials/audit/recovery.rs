@@ -161,6 +161,9 @@ impl Engineer<'_> {
         let sandbox = &self.site.sandbox;
         match call {
             KubectlCall::Delete(key) => sandbox.modify_cluster(|world| world.delete(key)),
+            KubectlCall::Scale { set, replicas } => {
+                sandbox.modify_cluster(|world| super::failures::scale(world, set, *replicas))
+            }
             KubectlCall::Rebind(key) => {
                 let patch =
                     json!({ "spec": { "claimRef": { "uid": null, "resourceVersion": null } } });

@@ -61,6 +61,10 @@ pub enum KubectlCall {
     MarkFailed(ObjectKey),
     /// Lets a released volume bind to the next PVC with the name of its old one.
     Rebind(ObjectKey),
+    Scale {
+        set: ObjectKey,
+        replicas: u32,
+    },
     /// The arguments of a call that no code needs to recognize.
     Other(String),
 }
@@ -180,6 +184,9 @@ impl KubectlCall {
                 format!("label --overwrite {} {LABEL_FORCE_REMOVED}=true", resource(key))
             }
             Self::Rebind(key) => format!("patch {} -p {UNBIND}", resource(key)),
+            Self::Scale { set, replicas } => {
+                format!("scale {} --replicas={replicas}", resource(set))
+            }
             Self::Other(arguments) => arguments.clone(),
         }
     }

@@ -98,6 +98,12 @@ async fn follow_fixes(
             UserAction::NeedsPreviousStack => {}
             UserAction::Edit(stack) => edited = Some(stack),
             UserAction::Delete(object) => scene.delete_as_owner(&object),
+            UserAction::Scale { set, replicas } => {
+                let patch = serde_json::json!({ "spec": { "replicas": replicas } });
+                // If the StatefulSet is gone, the next plan reports that.
+                let _ =
+                    scene.sandbox.modify_cluster(|world| world.edit_as("kubectl", &set, &patch));
+            }
             UserAction::ResetMember { claim, pod } => {
                 scene.delete_as_owner(&claim);
                 scene.delete_as_owner(&pod);

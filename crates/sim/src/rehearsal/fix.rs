@@ -37,6 +37,10 @@ pub(super) enum UserAction {
     /// Edits the stack file.
     Edit(Stack),
     Delete(ObjectKey),
+    Scale {
+        set: ObjectKey,
+        replicas: u32,
+    },
     /// Deletes the PVC and then the pod of a member that was dropped from the database.
     ResetMember {
         claim: ObjectKey,
@@ -81,6 +85,9 @@ impl UserAction {
             }
             ([Fix::Edit(StackChange::AddVolumes(tier))], _) => {
                 with_volumes(world, stack, tier.name()).map(Self::Edit)
+            }
+            ([Fix::Kubectl(KubectlCall::Scale { set, replicas })], _) => {
+                Some(Self::Scale { set: set.clone(), replicas: *replicas })
             }
             ([Fix::Command(Subcommand::Repair)], Rule::UncleanStop) => Some(Self::Repair),
             ([Fix::Kubectl(KubectlCall::Delete(object)), ..], Rule::Foreign | Rule::KeptClaims) => {

@@ -4,8 +4,9 @@ use db_engine::cluster::Role;
 use db_engine::drivers::{driver, terms_for_member};
 use db_engine::placement::evacuate::EvacuationError;
 use serde_json::Value;
+use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::fix::StackChange;
+use tsinfra_model::plan::fix::{KubectlCall, StackChange};
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
@@ -244,10 +245,35 @@ pub fn refuse_other_changes(
     if restart || change.operation != ChangeOperation::Update {
         let other_change =
             if restart { "restart the remaining members" } else { "re-create the StatefulSet" };
+        let reason = format!("cannot scale in and {other_change} in the same plan");
+        // The other changes would wait for a pod that cannot start.
+        let never_runs = |ordinal: &u32| {
+            let member = input.observed.member(name, &pool.stateful_set, *ordinal);
+            member.pod_state() == Some(PodState::Unschedulable)
+                && member.volumes().next().is_none()
+                && member.has_topology
+                && member.listed.is_none()
+        };
+        let surplus = (pool.replicas()..shrinking.current_replicas).rev();
+        if let Some(replicas) = surplus.take_while(never_runs).last() {
+            let call = KubectlCall::Scale { set: pool.stateful_set.clone(), replicas };
+            let help = format!(
+                "first remove the unschedulable pods, which have no data, with `{}`",
+                input.kubectl(call.clone())
+            );
+            found.block_with_fixes(
+                input.stack.pool_address(name, &pool.name),
+                Rule::ScaleIn,
+                reason,
+                help,
+                [call],
+            );
+            return found;
+        }
         found.block_with_fixes(
             input.stack.pool_address(name, &pool.name),
             Rule::ScaleIn,
-            format!("cannot scale in and {other_change} in the same plan"),
+            reason,
             format!(
                 "set nodes = {} and apply the other changes first, then scale in",
                 shrinking.current_replicas
