@@ -137,7 +137,11 @@ impl<'a> ShrinkingPool<'a> {
 
     /// Returns the ordinals of members that the database still lists, but that are beyond the
     /// StatefulSet's replica count.
-    fn listed_surplus_ordinals(&self, input: &PlanInput<'_>, topology: &Topology) -> BTreeSet<u32> {
+    pub fn listed_surplus_ordinals(
+        &self,
+        input: &PlanInput<'_>,
+        topology: &Topology,
+    ) -> BTreeSet<u32> {
         let set = &self.desired.stateful_set;
         let ordinals = topology.members.keys().filter_map(|address| {
             let ordinal =

@@ -82,7 +82,7 @@ pub fn refusal(
                 );
                 RefusalDraft::new(unsupported.reason, help).with_fixes([cancel])
             }
-            None => unsupported.into(),
+            None => with_stopped_members(input, shrinking, unsupported.into()),
         },
         DepartureError::NeedsForce(pod, refused, forced) => {
             let elsewhere = if input
@@ -106,6 +106,29 @@ pub fn refusal(
             forced_removals::data_loss_refusal(&forced, Some(&pod)).with_prefix(&pod.name)
         }
     }
+}
+
+/// Adds the fix for the listed members that were scaled away, because waiting does not start them.
+fn with_stopped_members(
+    input: &PlanInput<'_>,
+    shrinking: &ShrinkingPool<'_>,
+    refusal: RefusalDraft,
+) -> RefusalDraft {
+    let Some(topology) = shrinking.cluster.topology else { return refusal };
+    let Some(last) = shrinking.listed_surplus_ordinals(input, topology).pop_last() else {
+        return refusal;
+    };
+    if retired_pools::is_retired(shrinking.desired) {
+        return refusal;
+    }
+    let pool = input.stack.pool_address(shrinking.cluster.name, &shrinking.desired.name);
+    let change = StackChange::SetNodes { pool, nodes: last + 1 };
+    let help = format!(
+        "{}. To start {} again, {change} and apply",
+        refusal.help,
+        shrinking.pod(last).name
+    );
+    RefusalDraft { help, ..refusal }.with_fixes([change])
 }
 
 /// Returns the fix if a member cannot recover before the scale-in, because its node is taken.
