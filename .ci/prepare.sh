@@ -69,6 +69,7 @@ install_linters() {
 # Builds what any scenario needs, so that a broken build script fails the gate.
 build_fixtures() {
     tests/live/pods/build-tools backup
+    tests/live/pods/build-tools kubernetes 1.24
     if needs_nodes; then
         tests/live/pods/build-client
         tests/live/pods/build-image

@@ -21,6 +21,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(180);
 /// The number of log lines to show if the control plane fails to start.
 const LOG_TAIL_LINES: usize = 40;
 
+/// Selects an older release series of Kubernetes, such as `1.24`.
+pub(crate) const VERSION_VARIABLE: &str = "TSINFRA_KUBERNETES";
+
 /// A running control plane.
 pub(crate) struct Bed {
     /// The administrator's kubeconfig.
@@ -163,7 +166,12 @@ fn run_script(script: &str, arguments: &[&str]) -> Result<PathBuf, String> {
 }
 
 fn spawn(program: &Path, directory: &Path, log: &Path, flags: &[&str]) -> std::io::Result<Child> {
-    Command::new("unshare")
+    let mut command = Command::new("unshare");
+    if let Ok(version) = std::env::var(VERSION_VARIABLE) {
+        let programs = run_script("pods/build-tools", &["kubernetes", &version]);
+        command.env("BED_KUBERNETES", programs.map_err(std::io::Error::other)?);
+    }
+    command
         .args(["-n", "--"])
         .arg(program)
         .args(["up", "--dir"])

@@ -35,14 +35,30 @@ func (all *children) start(name string, flags []string) error {
 	if err != nil {
 		return err
 	}
+	command := exec.Command(self, append([]string{name}, flags...)...)
+	if program := olderProgram(processName(name)); program != "" {
+		command = exec.Command(program, flags...)
+	}
+	command.Args[0] = processName(name)
+	return all.run(name, command)
+}
+
+// olderProgram returns a program of the Kubernetes release in BED_KUBERNETES, or "" for the built-in component.
+func olderProgram(name string) string {
+	directory := os.Getenv("BED_KUBERNETES")
+	if directory == "" || !strings.HasPrefix(name, "kube") {
+		return ""
+	}
+	return filepath.Join(directory, name)
+}
+
+func (all *children) run(name string, command *exec.Cmd) error {
 	log, err := os.Create(all.logPath(name))
 	if err != nil {
 		return err
 	}
 	defer log.Close()
 
-	command := exec.Command(self, append([]string{name}, flags...)...)
-	command.Args[0] = processName(name)
 	command.Dir = all.dir
 	command.Stdout, command.Stderr = log, log
 	// kwok would otherwise read a configuration out of the user's home.

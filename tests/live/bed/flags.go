@@ -3,7 +3,10 @@
 // made for clusters that matter.
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
+)
 
 const (
 	etcdURL = "http://127.0.0.1:2379"
@@ -92,12 +95,16 @@ func (p *plane) schedulerFlags() []string {
 }
 
 func (p *plane) schedulerConfig() []byte {
-	return fmt.Appendf(nil, `apiVersion: kubescheduler.config.k8s.io/v1
+	version := "v1"
+	if strings.Contains(olderProgram("kube-scheduler"), "-1.24/") {
+		version = "v1beta3"
+	}
+	return fmt.Appendf(nil, `apiVersion: kubescheduler.config.k8s.io/%s
 kind: KubeSchedulerConfiguration
 leaderElection: {leaderElect: false}
 clientConnection: {kubeconfig: %q, qps: 300, burst: 600}
 podMaxBackoffSeconds: 2
-`, p.file("kubeconfig"))
+`, version, p.file("kubeconfig"))
 }
 
 func (p *plane) kwokFlags() []string {

@@ -44,7 +44,12 @@ func inside(args []string) error {
 		return err
 	}
 	// The name of the program may be covered by the disk; what this process is made from never is.
-	agent, err := run("kubelet", "/proc/self/exe", "kubelet", "--config=/var/bed/kubelet.yaml",
+	kubelet := []string{"/proc/self/exe", "kubelet"}
+	if program := olderProgram("kubelet"); program != "" {
+		// Before 1.27, the configuration file cannot name the runtime.
+		kubelet = []string{program, "--container-runtime-endpoint=unix:///run/containerd/containerd.sock"}
+	}
+	agent, err := run("kubelet", kubelet[0], kubelet[1], "--config=/var/bed/kubelet.yaml",
 		"--kubeconfig=/var/bed/kubeconfig", "--hostname-override="+name, "--node-ip="+machineAddress(number))
 	if err != nil {
 		return err

@@ -81,7 +81,7 @@ func (p *plane) startMachines(ctx context.Context, client kubernetes.Interface, 
 		return err
 	}
 	p.machines = all
-	if err := errors.Join(serveNames(client), serveAPIService(), p.startControllers(), p.populate(ctx, client, 0)); err != nil {
+	if err := errors.Join(p.startDNS(), serveAPIService(), p.startControllers(), p.populate(ctx, client, 0)); err != nil {
 		return err
 	}
 	return all.on(ctx, slices.Sorted(maps.Keys(all.all))...)
