@@ -17,6 +17,7 @@ mod movement;
 mod access;
 mod import;
 
+pub(crate) use self::releases::share_numbers;
 pub use access::{ClientAccess, ClientEndpoint};
 pub use bootstrap::Bootstrap;
 pub(crate) use import::check_fixed_port;
@@ -32,7 +33,7 @@ pub use protocol::{
 };
 pub use releases::{DowngradeSupport, Releases, UpgradeError};
 pub use replication::{LagSource, Replication, Setting, UNCLEAN_STOP};
-pub use settings::{DiskReserve, EngineSettings, InvalidSetting, ReserveSize};
+pub use settings::{DiskReserve, EngineSettings, InvalidSetting, ReserveSize, SettingProblem};
 pub use stack_keys::{CountKey, CountKind, DatabaseKeys, EngineCount, OptionConflict};
 pub use topology_queries::{Outage, OutageCause, ResponseError, TopologyQueries};
 pub use workloads::{RegionBuffers, StopDelay, Workloads};

@@ -190,6 +190,12 @@ impl Bootstrap for Iotdb {
 }
 
 impl MembershipChanges for Iotdb {
+    /// `RemoveDataNodeHandler.stopDataNodes` retries `STOP_AND_CLEAR_DATA_NODE`, and each attempt can
+    /// wait a minute for its connection.
+    fn shutdown_retry_seconds(&self) -> Option<u64> {
+        Some(310)
+    }
+
     fn remove_member(
         &self,
         cluster: &ClusterSpec,

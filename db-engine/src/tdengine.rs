@@ -7,6 +7,7 @@ mod durability;
 pub mod globals;
 pub mod decommission;
 pub mod lifecycle;
+mod memory;
 pub mod force_remove;
 pub mod moves;
 pub mod options;
@@ -67,6 +68,10 @@ impl Workloads for Tdengine {
 
     fn workload(&self, cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         workload::workload(cluster, pool)
+    }
+
+    fn buffer_bytes(&self, cluster: &ClusterSpec, topology: Option<&Topology>) -> u64 {
+        memory::buffer_bytes(cluster, topology)
     }
 
     fn is_revised_variable(&self, name: &str) -> bool {

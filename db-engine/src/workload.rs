@@ -15,6 +15,12 @@ pub const MEMBER_CONTAINERS: [&str; 7] =
 /// The environment variable with the zone of a member's node, if the engine takes that zone.
 pub const ZONE_VARIABLE: &str = "POD_ZONE";
 
+/// The environment variable with the name of a member's Kubernetes node.
+pub const NODE_VARIABLE: &str = "TSINFRA_NODE";
+
+/// The environment variable with the words `NODE=ZONE`, for a member whose pod has no zone label.
+pub const NODE_ZONES_VARIABLE: &str = "TSINFRA_NODE_ZONES";
+
 /// The process that every member of a pool runs. Only the member's name differs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Workload {

@@ -182,7 +182,7 @@ impl TemplateParts<'_> {
             variable.name().is_some_and(|name| !set.resolved.env.contains_key(name))
         }) {
             let name = variable.name().unwrap_or_default();
-            match engine.info().known_settings.lines().find(|setting| engine.setting_variable(setting) == name).zip(variable.secret()) {
+            match engine.info().setting_names().find(|setting| engine.setting_variable(setting) == name).zip(variable.secret()) {
                 Some((setting, secret)) => self.add(&format!("setting {setting}"), json!({ "settings": { setting: { "secret": secret, "key": variable.secret_key() } } })),
                 None if variable.secret().is_some() && variable.secret() == self.cluster.database.credentials.as_deref() => {}
                 None => add(self, name, variable.0.clone()),

@@ -1,5 +1,6 @@
 //! Reads from the API server: lists, watches, events and permission checks.
 
+mod version;
 pub(crate) mod informer;
 pub(crate) mod item;
 pub(crate) mod listing;

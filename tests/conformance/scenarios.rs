@@ -208,7 +208,8 @@ impl Run<'_> {
             Scenario::Load => self.load().await?,
             Scenario::Upgrade => {
                 self.deployment.reshape(|shape| shape.version = None)?;
-                self.restart_with("apply").await?;
+                // Some upgrades stop all members.
+                self.restart_with("apply --consent cluster.db").await?;
             }
             Scenario::Restart => self.restart_with("restart").await?,
             Scenario::ScaleOut | Scenario::ScaleIn => {

@@ -21,6 +21,7 @@ mod registry;
 mod journeys;
 mod admission;
 mod kills;
+mod older_kubernetes;
 mod online_settings;
 mod kubernetes;
 #[path = "../large/stacks.rs"]

@@ -28,7 +28,10 @@ use crate::stack::{DatabaseRestore, Retention};
 
 /// The state format that this program writes. It reads any state with the same major version.
 /// Unknown fields from a later minor version are ignored, and dropped on the next write.
-pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 16 };
+pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 17 };
+
+/// The ConfigMap key from which members read [`Inventory::node_zones`].
+pub const NODE_ZONES_KEY: &str = "node-zones";
 
 /// The state of a stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +58,9 @@ pub struct Inventory {
     /// never stored.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub inputs: BTreeSet<String>,
+    /// The zone of each node, if members need their zone and Kubernetes does not label their pods.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub node_zones: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -284,6 +290,7 @@ impl Inventory {
                     && self.names == other.names
                     && self.pools == other.pools
                     && self.inputs == other.inputs
+                    && self.node_zones == other.node_zones
             }
             None => self.items.is_empty(),
         }
@@ -356,6 +363,10 @@ impl Inventory {
             inherited.filter_map(|(key, _)| self.pools.member_of_claim(key)).collect();
         if !members.is_empty() {
             map["data"][INHERITED_MEMBERS_KEY] = json!(members.join(" "));
+        }
+        if !self.node_zones.is_empty() {
+            let entries = self.node_zones.iter().map(|(node, zone)| format!("{node}={zone}"));
+            map["data"][NODE_ZONES_KEY] = json!(Vec::from_iter(entries).join(" "));
         }
         if let Some(packed) = packed {
             map["binaryData"] = json!({ COMPRESSED_STATE_KEY: packed });

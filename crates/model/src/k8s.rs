@@ -1,5 +1,6 @@
 //! Kubernetes objects as plain data: kinds, keys, typed views and field ownership.
 
+pub mod version;
 pub mod rbac;
 pub mod kinds;
 pub mod object;

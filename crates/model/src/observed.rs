@@ -29,6 +29,7 @@ use crate::inventory::{Inventory, apply_set_id};
 use crate::k8s::fields::restored;
 use crate::k8s::object;
 use crate::k8s::object::{Kind, LABEL_JOB, LABEL_PART_OF, LABEL_STACK, ObjectKey};
+use crate::k8s::version::{KubernetesFeature, KubernetesVersion};
 use crate::k8s::views::{
     ClaimView, JobView, NodeView, ObjectView, PodView, ServiceView, StatefulSetView,
     StorageClassView, VolumeView,
@@ -88,6 +89,9 @@ pub struct Observed {
     /// The time of the observation in Unix seconds. Set only by a survey of the whole stack.
     #[serde(skip)]
     pub time: i64,
+    /// The API server's version, if it was requested and the server reports it.
+    #[serde(skip)]
+    pub kubernetes: Option<KubernetesVersion>,
     /// The stack's state.
     pub inventory: Option<Inventory>,
     /// The state's object names plus the inherited names of clusters that are not in the state yet,
@@ -367,6 +371,11 @@ impl<E: ToString> From<Result<ReplicaMap, E>> for ReplicaMapView {
 }
 
 impl Observed {
+    /// A server of an unknown version counts as current.
+    pub fn supports(&self, feature: KubernetesFeature) -> bool {
+        self.kubernetes.is_none_or(|version| version.has(feature))
+    }
+
     /// Returns the pools' object names from the stack's state, or tsinfra's default names if the
     /// state was not read.
     pub fn names(&self) -> &NameIndex {

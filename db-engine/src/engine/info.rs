@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::backup::Backups;
+use crate::cluster::Durability;
 use crate::cluster::{KaiwudbVariant, Role};
 use crate::engine::{CountKind, DatabaseKeys, EngineCount, Monitoring, Replication};
 use crate::placement::separation::Separation;
@@ -31,7 +32,8 @@ pub struct EngineInfo {
     pub engine_counts: &'static [EngineCount],
     /// The keys that `[cluster.NAME.database.NAME]` accepts.
     pub database_keys: &'static DatabaseKeys,
-    pub has_durability: bool,
+    /// The values of the stack's `durability` that the engine can keep.
+    pub durabilities: &'static [Durability],
     /// The engine's dialects, if it has several. A cluster's dialect cannot change.
     pub dialects: &'static [KaiwudbVariant],
     /// The key in `[cluster.NAME.ENGINE]` that allows members to run without TLS certificates.
@@ -204,5 +206,12 @@ impl RoleTitle {
 
     pub fn describe(&self) -> String {
         format!("{} {}", self.title, self.qualifier).trim_end().to_owned()
+    }
+}
+
+impl EngineInfo {
+    /// Returns the first word of each line of [`Self::known_settings`].
+    pub fn setting_names<'a>(&self) -> impl Iterator<Item = &'a str> + Clone + use<'a> {
+        self.known_settings.lines().filter_map(|line| line.split(' ').next())
     }
 }

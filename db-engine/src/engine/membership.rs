@@ -33,6 +33,12 @@ pub trait MembershipChanges {
         address: &str,
     ) -> Result<Statement, Unsupported>;
 
+    /// How long the database keeps sending a shutdown request to the address of a removed storage
+    /// member whose node is down. A new member at that address would obey the request.
+    fn shutdown_retry_seconds(&self) -> Option<u64> {
+        None
+    }
+
     /// The statement that cancels a member's removal, even after the drain has finished. `None` if
     /// the engine cannot cancel one.
     fn cancel_removal(&self, _id: i64) -> Option<Statement> {

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::version_numbers;
 use crate::database_change::DatabaseChange;
 use crate::engine::Unsupported;
 use crate::topology::Topology;
@@ -54,10 +55,10 @@ pub trait Releases {
         version
     }
 
-    /// Whether members of these two versions can run in one cluster. If not, all members restart at
-    /// once.
-    fn versions_interoperate(&self, _one: &str, _other: &str) -> bool {
-        true
+    /// Whether members of these two versions are known to work in one cluster. If not, all members
+    /// restart at once. Two release series need evidence, from a run or from the vendor.
+    fn versions_interoperate(&self, one: &str, other: &str) -> bool {
+        share_numbers(one, other, 2)
     }
 
     /// Returns the changes that must be complete before any member stops for an upgrade.
@@ -78,4 +79,10 @@ pub trait Releases {
     ) -> Result<(), UpgradeError> {
         Ok(())
     }
+}
+
+/// True if two versions agree in those of their first `count` numbers that both have.
+pub(crate) fn share_numbers(one: &str, other: &str, count: usize) -> bool {
+    let pairs = version_numbers(one).into_iter().zip(version_numbers(other));
+    pairs.take(count).all(|(one, other)| one == other)
 }

@@ -20,6 +20,26 @@ pub trait EngineSettings {
         Ok(())
     }
 
+    /// False if the members of this role ignore their own value of a setting.
+    fn is_read_by(&self, _setting: &str, _role: crate::cluster::Role) -> bool {
+        true
+    }
+
+    /// Checks what a valid setting does in the database.
+    fn check_setting_effect(&self, _setting: &str, _value: &str) -> Option<SettingProblem> {
+        None
+    }
+
+    /// True if a process beside the database server reads this setting.
+    fn is_companion_setting(&self, _setting: &str) -> bool {
+        false
+    }
+
+    /// True for a fixed setting that states before format 1.17 do not record.
+    fn is_newly_fixed(&self, _setting: &str) -> bool {
+        false
+    }
+
     /// Returns the free space below which a member rejects writes, if the engine has such a limit.
     fn disk_reserve(&self, _settings: &BTreeMap<String, String>) -> Option<DiskReserve> {
         None
@@ -103,6 +123,14 @@ pub trait EngineSettings {
     fn has_value(&self, seen: &str, value: &str) -> bool {
         seen == value
     }
+}
+
+/// A setting that the database accepts, but that does not do what it seems to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SettingProblem {
+    Ineffective(super::Unsupported),
+    /// The user may intend the effect.
+    Doubtful(super::Unsupported),
 }
 
 /// The part of a data volume that a database keeps free.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
 use crate::engine::Unsupported;
 use crate::placement::layout::RegionCounts;
+use crate::topology::Topology;
 use crate::workload::Workload;
 
 pub trait Workloads {
@@ -48,6 +49,11 @@ pub trait Workloads {
     /// that the database reports, limits the number of regions.
     fn region_buffers(&self, _cluster: &ClusterSpec, _pool: &PoolSpec) -> Option<RegionBuffers> {
         None
+    }
+
+    /// The memory that the databases' own options let all replicas together use for buffers.
+    fn buffer_bytes(&self, _cluster: &ClusterSpec, _topology: Option<&Topology>) -> u64 {
+        0
     }
 
     /// Infers how long a pod outlives its database process from `_script`, an argument of the pod's

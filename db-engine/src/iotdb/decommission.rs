@@ -79,7 +79,7 @@ pub fn is_transient_error(code: i64, message: &str) -> bool {
 pub(super) fn check_release_supports_removal(topology: &Topology) -> Result<(), Unsupported> {
     let version = &topology.version;
     if !releases::for_version(version).removes_members {
-        let since = releases::first_with(|release| release.removes_members);
+        let since = releases::next_with(version, |release| release.removes_members);
         return Err(Unsupported::new(
             format!("IoTDB {version} has no SQL statement to remove a member"),
             format!("upgrade the cluster to {since} or later first"),

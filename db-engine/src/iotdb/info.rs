@@ -5,6 +5,7 @@ mod monitoring;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use crate::cluster::Durability;
 use crate::cluster::Role;
 use crate::engine::{CountKey, CountKind, EngineCount, EngineInfo, EngineTerms, RoleTitle};
 use crate::iotdb::{Iotdb, databases, queries, releases, replication, settings};
@@ -73,7 +74,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
                  overhead",
     engine_counts: &COUNTS,
     database_keys: &databases::KEYS,
-    has_durability: true,
+    durabilities: &Durability::ALL,
     dialects: &[],
     insecure_key: None,
     supports_certificates: true,

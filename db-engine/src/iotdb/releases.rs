@@ -95,10 +95,13 @@ const V1_3_3: IotdbRelease = IotdbRelease {
     ..V1_3_1
 };
 
+/// IoTDB 1.3.4 removes members by SQL (`RELEASE_NOTES.md`; pull request 14854).
+const V1_3_4: IotdbRelease = IotdbRelease { since: "1.3.4", removes_members: true, ..V1_3_3 };
+
 /// IoTDB 1.3.5 to 1.3.7 bind the client port to `dn_rpc_address` (pull request 16730, a backport of
 /// 16717).
 const V1_3_5: IotdbRelease =
-    IotdbRelease { since: "1.3.5", binds_rpc_address: true, sends_memory_size: true, ..V1_3_3 };
+    IotdbRelease { since: "1.3.5", binds_rpc_address: true, sends_memory_size: true, ..V1_3_4 };
 
 /// IoTDB 1.3.8 (inferred) replaces `DATA_REGION_GROUP_NUM` and caps REST rows: backports 18391 and
 /// 18197, merged after 1.3.7.
@@ -119,6 +122,7 @@ const V2_0_2: IotdbRelease = IotdbRelease {
     ..V2_0_0
 };
 
+/// IoTDB 2.0.5 is the first 2.0 release after pull request 15713.
 const V2_0_5: IotdbRelease = IotdbRelease { since: "2.0.5", sends_memory_size: true, ..V2_0_2 };
 
 /// IoTDB 2.0.7 binds the client port to `dn_rpc_address` (pull request 16717, listed in the 2.0.7
@@ -148,8 +152,10 @@ const V2_0_11: IotdbRelease = IotdbRelease {
 };
 
 /// The IoTDB releases that changed a behaviour that tsinfra depends on, oldest first.
-pub const TABLE: [IotdbRelease; 11] =
-    [V1_3_0, V1_3_1, V1_3_3, V1_3_5, V1_3_8, V2_0_0, V2_0_2, V2_0_5, V2_0_7, V2_0_10, V2_0_11];
+pub const TABLE: [IotdbRelease; 12] = [
+    V1_3_0, V1_3_1, V1_3_3, V1_3_4, V1_3_5, V1_3_8, V2_0_0, V2_0_2, V2_0_5, V2_0_7, V2_0_10,
+    V2_0_11,
+];
 
 /// Returns the features of an IoTDB version. A version that is too old or unparsable gets the
 /// features of 1.3.0.
@@ -161,6 +167,12 @@ pub fn for_version(version: &str) -> IotdbRelease {
 /// Returns the first release that has a feature, for messages that recommend an upgrade.
 pub(super) fn first_with(feature: impl Fn(&IotdbRelease) -> bool) -> &'static str {
     TABLE.into_iter().find(feature).map_or(NEWEST, |row| row.since)
+}
+
+/// Returns the nearest release after `version` that has a feature. A later series can lack a
+/// feature at first.
+pub(super) fn next_with(version: &str, feature: impl Fn(&IotdbRelease) -> bool) -> &'static str {
+    first_with(|row| feature(row) && version_numbers(row.since) > version_numbers(version))
 }
 
 impl Releases for Iotdb {
@@ -187,6 +199,20 @@ impl Releases for Iotdb {
         to: &str,
         _: Option<&Topology>,
     ) -> Result<(), UpgradeError> {
+        // TsFile 2.5.0 does not find the deeper devices in a file of TsFile 1.1.3 whose devices have
+        // different depths. A restore from 1.3.6 into 2.0.12 returns those devices.
+        if version_numbers(from).first() == Some(&1) && for_version(to).has_tables {
+            return Err(UpgradeError::NeedsPreparation(Unsupported::new(
+                format!(
+                    "an upgrade in place risks data loss, because IoTDB {to} may be unable to read \
+                     some devices in the files of {from}"
+                ),
+                format!(
+                    "revert `version`, take a backup, and restore it into a new cluster of {to}. To \
+                     upgrade in place anyway, stop all writes and take a backup"
+                ),
+            )));
+        }
         let old = for_version(from);
         // Without a cluster ID, tsinfra cannot restart members one at a time, so the releases never
         // run together.

@@ -4,6 +4,7 @@ mod online;
 
 use std::collections::BTreeMap;
 
+use crate::cluster::Role;
 use crate::engine::{DiskReserve, EngineSettings, InvalidSetting, ReserveSize, Unsupported};
 use crate::iotdb::Iotdb;
 use crate::iotdb::workload::tls;
@@ -12,11 +13,29 @@ use crate::statement::Statement;
 /// The names of the settings that 2.0.1-beta reads (`IoTDBDescriptor`, `ConfigNodeDescriptor`,
 /// `CommonDescriptor` and `TSFileDescriptor` in the jars on Maven Central), and those in
 /// `iotdb-system.properties.template` of 2.0.12.
+///
+/// The second word is the process whose value counts: `confignode`, `datanode`, `both` or
+/// `unknown`. It follows the configuration classes in the jars of 2.0.12. DataNodes replace some of
+/// their values with the ConfigNodes' (`loadGlobalConfig` in the descriptors).
+/// A change needs a restart, unless the setting is in [`FIXED`] or in [`online`].
 pub const KNOWN: &str = include_str!("settings.txt");
 
 impl EngineSettings for Iotdb {
     fn check_setting_name(&self, setting: &str) -> Result<(), InvalidSetting> {
         check_setting_name(setting)
+    }
+
+    fn is_read_by(&self, setting: &str, role: Role) -> bool {
+        match KNOWN.lines().find_map(|line| line.strip_prefix(setting)?.strip_prefix(' ')) {
+            Some("confignode") => role == Role::Control,
+            Some("datanode") => role != Role::Control,
+            _ => true,
+        }
+    }
+
+    fn is_newly_fixed(&self, setting: &str) -> bool {
+        ["schema_engine_mode", "tag_attribute_total_size"].contains(&setting)
+            || setting.starts_with("iotdb_server_encrypt_decrypt_provider")
     }
 
     fn is_online_setting(&self, version: &str, variable: &str, value: &str) -> bool {
@@ -84,8 +103,33 @@ const CONSENSUS_CLASSES: [&str; 3] = [
 /// Other editions have more consensus classes, so only a misspelling of a known one is rejected.
 fn check_fixed_value(setting: &str, value: &str) -> Result<(), InvalidSetting> {
     let value = value.trim();
-    if setting == "timestamp_precision" && !["ms", "us", "ns"].contains(&value) {
-        return Err(InvalidSetting::new("use \"ms\", \"us\" or \"ns\""));
+    let rule = match setting {
+        "timestamp_precision" if !["ms", "us", "ns"].contains(&value) => {
+            Some("use \"ms\", \"us\" or \"ns\"")
+        }
+        "schema_engine_mode" if !["Memory", "PBTree"].contains(&value) => {
+            Some("use \"Memory\" or \"PBTree\"")
+        }
+        "series_slot_num" | "tag_attribute_total_size"
+            if !matches!(value.parse::<i32>(), Ok(1..)) =>
+        {
+            Some("use a whole number from 1 to 2147483647")
+        }
+        "time_partition_interval" if !matches!(value.parse::<i64>(), Ok(1..)) => {
+            Some("use a positive number of milliseconds, without a unit")
+        }
+        "time_partition_origin" if value.parse::<i64>().is_err() => {
+            Some("use a number of milliseconds since 1970, without a unit")
+        }
+        "series_partition_executor_class" | "iotdb_server_encrypt_decrypt_provider"
+            if !value.contains('.') =>
+        {
+            Some("use the name of a Java class, with its package")
+        }
+        _ => None,
+    };
+    if let Some(rule) = rule {
+        return Err(InvalidSetting::new(rule));
     }
     if !setting.ends_with("_consensus_protocol_class") {
         return Ok(());
@@ -133,7 +177,9 @@ pub fn check_persistent_dir(setting: &str, value: &str) -> Result<(), InvalidSet
 /// The settings that cannot change after bootstrap, each with the reason.
 ///
 /// Sources: the System-Config-Manual of apache/iotdb-docs at ec936229 ("effective mode: only
-/// allowed to be modified in the first start up"), and runs of 2.0.1-beta.
+/// allowed to be modified in the first start up"), and runs of 2.0.1-beta. The template also marks
+/// `dn_session_timeout_threshold`, `tag_attribute_flush_interval` and `pipe_lib_dir` as
+/// `first_start`, but they determine no format of stored data.
 pub const FIXED: &[(&str, &str)] = &[
     (
         "cluster_name",
@@ -172,6 +218,13 @@ pub const FIXED: &[(&str, &str)] = &[
     ("time_partition_origin", "existing time partitions are aligned to the original origin"),
     ("time_partition_interval", "existing time partitions use the original interval"),
     ("timestamp_precision", "existing timestamps would be read in the wrong unit"),
+    (
+        "schema_engine_mode",
+        "the other engine cannot read the schema, so all series disappear or the DataNodes stop",
+    ),
+    ("tag_attribute_total_size", "existing tags and attributes are stored in blocks of this size"),
+    ("iotdb_server_encrypt_decrypt_provider", "existing passwords would no longer match"),
+    ("iotdb_server_encrypt_decrypt_provider_parameter", "existing passwords would no longer match"),
     ("cn_internal_address", "members identify a ConfigNode by its registered address"),
     ("cn_internal_port", "members identify a ConfigNode by its registered port"),
     ("cn_consensus_port", "ConfigNodes identify their consensus peers by this port"),

@@ -322,8 +322,9 @@ fn release_defaults(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, Stri
     // Container runtimes forward ports to `localhost` in the pod. Releases that listen there anyway
     // advertise the pod's name, which lets clients follow redirections. With TLS, 2.0.1-beta also
     // listens only on this address.
-    let address =
-        if release.binds_rpc_address || cluster.serves_tls { ALL_INTERFACES } else { POD_DNS_NAME };
+    // Clients must not be redirected to a storage pool.
+    let is_hidden = release.binds_rpc_address || cluster.serves_tls || !pool.role.serves_clients();
+    let address = if is_hidden { ALL_INTERFACES } else { POD_DNS_NAME };
     // `SHOW REGIONS` of the table model cannot be read in pages.
     let rows = (release.has_tables && release.caps_row_limit)
         .then(|| (ROW_LIMIT.to_owned(), rest::TABLE_ROWS_MAX.to_string()));

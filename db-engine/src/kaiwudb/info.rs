@@ -4,6 +4,7 @@ mod monitoring;
 
 use std::time::Duration;
 
+use crate::cluster::Durability;
 use crate::cluster::{KaiwudbVariant, Role};
 use crate::engine::{CountKind, EngineCount, EngineInfo, EngineTerms, RoleTitle};
 use crate::kaiwudb::backup::KwdbBackups;
@@ -50,13 +51,18 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
                      25% for queries",
         engine_counts: &COUNTS,
         database_keys: &databases::KEYS,
-        has_durability: false,
+        // KWDB 3.2.1 lost acknowledged rows in power cuts, even with its sync settings.
+        durabilities: if matches!(dialect.variant, KaiwudbVariant::Kwdb) {
+            &[Durability::Async]
+        } else {
+            &[]
+        },
         dialects: &KaiwudbVariant::ALL,
         insecure_key: Some("insecure"),
         supports_certificates: dialect.direct.is_some(),
         oldest_release: releases.rows.first().map_or(releases.newest, |row| row.since),
         newest_release: releases.newest,
-        default_release: releases.newest,
+        default_release: releases.tested.unwrap_or(releases.newest),
         image_needs_root: true,
         image_words: &["kwdb", "kaiwudb", "bini", "znbase", "cockroach"],
         known_settings: dialect.settings.names(),

@@ -3,6 +3,7 @@
 //! A row applies from its release up to the next row.
 
 use crate::cluster::{KaiwudbVariant, version_numbers};
+use crate::engine::share_numbers;
 use crate::engine::{Releases, Unsupported, UpgradeError};
 use crate::kaiwudb::Kaiwudb;
 use crate::topology::Topology;
@@ -10,6 +11,8 @@ use crate::topology::Topology;
 #[derive(Debug)]
 pub struct KaiwudbReleaseTable {
     pub newest: &'static str,
+    /// The release that has run in pods, which new stacks get.
+    pub tested: Option<&'static str>,
     /// The releases that changed a relevant behaviour, oldest first. The first entry is the oldest
     /// supported release.
     pub rows: &'static [KaiwudbRelease],
@@ -45,9 +48,11 @@ const fn release(since: &'static str) -> KaiwudbRelease {
 }
 
 /// KWDB's releases and image tags, from the 3.2.1 manual (`db-operation/db-upgrade.md` of KWDB/docs
-/// at d0f4f362).
+/// at d0f4f362). The notes of 3.2.2 (`release-notes/3.2.2.md` at 3099f02b) add no upgrade step.
+/// 3.3.0 is assumed to behave like 3.2.
 const KWDB: KaiwudbReleaseTable = KaiwudbReleaseTable {
-    newest: "3.2.1",
+    newest: "3.3.0",
+    tested: Some("3.2.1"),
     rows: &[
         release("3.0"),
         KaiwudbRelease {
@@ -65,6 +70,7 @@ const KWDB: KaiwudbReleaseTable = KaiwudbReleaseTable {
 /// Yangjxxxxx/ZNBase at dcf993b7.
 const ZNBASE: KaiwudbReleaseTable = KaiwudbReleaseTable {
     newest: "2.1.6",
+    tested: None,
     rows: &[release("2.0")],
     upgrades: UpgradePolicy::UnknownAcrossMajor,
 };
@@ -74,6 +80,7 @@ const ZNBASE: KaiwudbReleaseTable = KaiwudbReleaseTable {
 /// (`pkg/migration/migrationcluster/nodes.go` at a5174c42).
 const COCKROACH: KaiwudbReleaseTable = KaiwudbReleaseTable {
     newest: "21.2.6",
+    tested: None,
     rows: &[
         release("20.1"),
         KaiwudbRelease { new_zones: &["TABLE system.public.tenant_usage"], ..release("21.2") },
@@ -85,6 +92,7 @@ const COCKROACH: KaiwudbReleaseTable = KaiwudbReleaseTable {
 /// image.
 const BINI: KaiwudbReleaseTable = KaiwudbReleaseTable {
     newest: "2.0",
+    tested: None,
     rows: &[release("1.0")],
     upgrades: UpgradePolicy::UnknownAcrossMajor,
 };
@@ -173,6 +181,12 @@ fn check_series(from: &str, to: &str, needs_all_nodes: bool) -> Result<(), Upgra
 }
 
 impl Releases for Kaiwudb {
+    /// The notes of KWDB 3.1.0 to 3.2.2 promise only offline upgrades, even from 3.2.0 to 3.2.1
+    /// (`release-notes` in KWDB/docs). The other dialects keep CockroachDB's rolling upgrades.
+    fn versions_interoperate(&self, one: &str, other: &str) -> bool {
+        self.dialect.variant != KaiwudbVariant::Kwdb || share_numbers(one, other, 3)
+    }
+
     fn check_upgrade(
         &self,
         from: &str,

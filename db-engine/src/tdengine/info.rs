@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use crate::cluster::Durability;
 use crate::cluster::Role;
 use crate::engine::{
     Alert, CountKey, CountKind, DatabaseKeys, EngineCount, EngineInfo, EngineTerms, Exporter,
@@ -92,7 +93,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     memory_use: "increase `resources.memory`: it must cover taosd, taosAdapter and every vnode",
     engine_counts: &COUNTS,
     database_keys: &DATABASE,
-    has_durability: true,
+    durabilities: &Durability::ALL,
     dialects: &[],
     insecure_key: None,
     supports_certificates: true,

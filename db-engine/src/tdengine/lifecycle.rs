@@ -6,7 +6,8 @@
 //! Mnodes find each other by the DNS names of their pods, and a name disappears with its pod. An
 //! mnode that is elected while such a name does not resolve hangs ("failed to get ip from fqdn" in
 //! its log), and the cluster stops responding until that process restarts (observed on 3.3.6.6 to
-//! 3.3.7.5). So a stopping pod stays until the elections are over.
+//! 3.3.7.5). So a stopping pod stays until the elections are over, and a new pod waits until DNS
+//! caches have expired.
 
 use crate::engine::StopDelay;
 

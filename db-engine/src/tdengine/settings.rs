@@ -5,13 +5,17 @@
 //! (`source/util/src/tenv.c` of taosdata/TDengine at f06cf229; observed on 3.3.7.5). It silently
 //! ignores unknown names.
 
+mod effects;
+
 use std::collections::BTreeMap;
 
+use crate::engine::SettingProblem;
 use crate::engine::{DiskReserve, EngineSettings, InvalidSetting, ReserveSize, Unsupported};
 use crate::tdengine::{Tdengine, globals, releases};
 
 /// The setting names that `SHOW DNODE 1 VARIABLES` lists in 3.3.7.5, plus their former `s3…` names
-/// (taosdata/TDengine, `docs/en/14-reference/01-components/01-taosd.md`).
+/// (taosdata/TDengine, `docs/en/14-reference/01-components/01-taosd.md`) and those in `tglobal.c`
+/// of 3.3.6.6.
 pub const KNOWN: &str = include_str!("settings.txt");
 
 /// taosAdapter's sample configuration marks `[ssl]` as an enterprise feature, and its open-source
@@ -57,7 +61,29 @@ impl EngineSettings for Tdengine {
     }
 
     fn check_setting_value(&self, setting: &str, value: &str) -> Result<(), InvalidSetting> {
-        if setting == SUPPORT_VNODES { check_support_vnodes(value) } else { Ok(()) }
+        let value = globals::normalize(value);
+        match setting {
+            SUPPORT_VNODES => check_support_vnodes(value),
+            "statusInterval" if !matches!(value.parse::<u8>(), Ok(1..=30)) => {
+                Err(InvalidSetting::new("use a number of seconds from 1 to 30"))
+            }
+            "ttlChangeOnWrite" | "enableWhiteList" if !["0", "1"].contains(&value) => {
+                Err(InvalidSetting::new("use true or false"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_setting_effect(&self, setting: &str, value: &str) -> Option<SettingProblem> {
+        if setting == "timezone" {
+            effects::check_time_zone(value)
+        } else {
+            effects::check_adapter_name(setting)
+        }
+    }
+
+    fn is_companion_setting(&self, setting: &str) -> bool {
+        effects::ADAPTER.lines().any(|name| name == setting)
     }
 
     fn setting_variable(&self, setting: &str) -> String {

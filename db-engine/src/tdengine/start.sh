@@ -103,6 +103,25 @@ join() {
   done
 }
 
+# CoreDNS can deny the name of a new pod for 30 s, and an mnode that is elected while a dnode's name does not resolve hangs.
+# tsinfra stops the next member only when this one runs, so this wait keeps its elections out of that time.
+wait_for_dns_caches() {
+  local now age
+  printf -v now '%(%s)T' -1
+  age=$((now - pod_started))
+  [ $age -lt 35 ] || return 0
+  log 'waiting for DNS caches to expire'
+  pause $((age > 0 ? 35 - age : 35))
+}
+
+# Sets "pod_started" to the start time of the pod's first container. /dev/shm lasts as long as the pod.
+read_pod_start() {
+  local file=/dev/shm/tsinfra-started
+  read -r pod_started < $file && return
+  printf -v pod_started '%(%s)T' -1
+  echo "$pod_started" > $file
+} 2> /dev/null
+
 # Sets the password of root in a new cluster. If TDengine rejects the password, the pod must not become Ready.
 set_password() {
   local output line
@@ -199,6 +218,7 @@ stop() {
 
 main() {
   trap stop TERM INT
+  read_pod_start
   # taosd reads its time zone from these files, and all dnodes must have the same one.
   { ln -sf "/usr/share/zoneinfo/$TZ" /etc/localtime; echo "$TZ" > /etc/timezone; } 2> /dev/null
 
@@ -208,8 +228,11 @@ main() {
       log 'bootstrapping a new cluster'
       [ "$password" = taosdata ] || { : > "$password_due"; sync "$data"; }
     else
+      [ -z "$TSINFRA_CLUSTER_ID" ] || wait_for_dns_caches
       join
     fi
+  elif [[ $(< "$data/dnode/dnode.json") = *'"fqdn"'*'"fqdn"'* ]]; then
+    wait_for_dns_caches
   fi
   taosd &
   server=$!

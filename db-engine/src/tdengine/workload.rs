@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::{ClientProtocol, ClusterSpec, PoolSpec, Role, VolumeContent};
 use crate::engine::{ClientAccess, ClientEndpoint};
+use crate::tdengine::memory;
 use crate::tdengine::queries::DNODE;
 use crate::tdengine::settings::{RESERVED, SUPPORT_VNODES, check_setting_name, env_name};
 use crate::tdengine::{Tdengine, globals, lifecycle, releases};
@@ -37,6 +38,8 @@ pub const FIRST_ENDPOINT: &str = "TAOS_FIRST_EP";
 /// The environment variable for the ID of an existing cluster. If it is set, the start script never
 /// bootstraps.
 pub const CLUSTER_ID: &str = "TSINFRA_CLUSTER_ID";
+
+const MONITOR_HOST: &str = "monitorFqdn";
 
 const DATA_DIR: &str = "/var/lib/taos";
 const LOG_DIR: &str = "/var/log/taos";
@@ -104,11 +107,18 @@ fn exec_probe(command: Vec<String>, period_seconds: u32, failure_threshold: u32)
 /// already rejected them.
 fn env(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, EnvValue)> {
     let mut settings: BTreeMap<&str, String> = defaults();
+    let queue_bytes = memory::queue_bytes(pool.memory_bytes);
+    settings.extend(memory::QUEUE_SETTINGS.map(|name| (name, queue_bytes.to_string())));
+    // The vendor's image has the name of its build host here, which never resolves.
+    settings.insert(MONITOR_HOST, "localhost".to_owned());
     let reserved = |name: &str| RESERVED.iter().any(|&(reserved, _)| reserved == name);
     let in_template =
         |(name, _): &(&String, &String)| !globals::is_set_by_statement(&cluster.version, name);
     for (name, value) in cluster.settings.iter().filter(in_template).chain(&pool.settings) {
         if check_setting_name(name).is_ok() && !reserved(name) {
+            // taosd ignores the case of a name, but each spelling has its own variable.
+            settings
+                .retain(|other, _| !is_later_default(other) || !other.eq_ignore_ascii_case(name));
             settings.insert(name, escape_env(value));
         }
     }
@@ -128,7 +138,14 @@ fn env(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, EnvValue)> {
 pub(super) fn is_revised_variable(name: &str) -> bool {
     let setting = name.strip_prefix("TAOS_").unwrap_or_default().replace('_', "");
     [CLUSTER_ID, "TAOS_DISABLE_KEEPER", "TAOS_DISABLE_EXPLORER"].contains(&name)
+        || is_later_default(&setting)
         || globals::effect(&setting).is_some_and(globals::AlterEffect::is_alterable)
+}
+
+/// True for a default that earlier releases of tsinfra did not set.
+fn is_later_default(setting: &str) -> bool {
+    let mut names = memory::QUEUE_SETTINGS.into_iter().chain([MONITOR_HOST]);
+    names.any(|name| name.eq_ignore_ascii_case(setting))
 }
 
 /// Returns the taosd defaults that a user may override. Reports to the vendor are off. The disk ID

@@ -19,6 +19,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::k8s::object::{Kind, ObjectKey};
+use crate::k8s::version::KubernetesVersion;
 use crate::live::client::errors::{
     ApiError, RequestAttributes, TransportError, parse_status, transport_error,
 };
@@ -55,6 +56,8 @@ pub(crate) struct ApiClient {
     pub(crate) trace: Trace,
     /// Whether the server has denied permission to list Nodes.
     pub(crate) nodes_forbidden: Arc<AtomicBool>,
+    /// The server's version, once it has been read.
+    pub(crate) version: Arc<tokio::sync::OnceCell<Option<KubernetesVersion>>>,
     /// The permissions for which a dry run was denied.
     pub(crate) denied: Arc<Mutex<BTreeSet<Permission>>>,
     /// The time after which the client sends no more requests, if there is a deadline.
@@ -147,6 +150,7 @@ impl ApiClient {
             idle: Arc::default(),
             trace,
             nodes_forbidden,
+            version: Arc::default(),
             denied,
             deadline: None,
             request_timeout: REQUEST_TIMEOUT,

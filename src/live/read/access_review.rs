@@ -6,8 +6,10 @@ use futures_util::{StreamExt as _, stream};
 use hyper::Method;
 use serde_json::json;
 
+use crate::k8s::version::KubernetesFeature;
 use crate::k8s::views::AccessReviewView;
 use crate::live::client::request::{ApiClient, ApiRequest, BodyKind};
+use crate::live::read::version::server_version;
 use crate::world::{Permission, Permissions};
 
 const PATH: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
@@ -15,10 +17,6 @@ const PATH: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 /// The maximum number of concurrent SelfSubjectAccessReviews. Each review is cheap for the API
 /// server.
 const MAX_CONCURRENT: usize = 8;
-
-/// The first Kubernetes minor version that requires `create` for exec and port-forward over a GET
-/// (feature gate `AuthorizePodWebsocketUpgradeCreatePermission`).
-const CREATE_REQUIRED_SINCE: u32 = 35;
 
 /// Returns the permissions that the user definitely lacks. If a SelfSubjectAccessReview request
 /// fails, its permission counts as missing only if an earlier dry run was denied for lack of that
@@ -38,10 +36,11 @@ pub(crate) async fn missing_permissions(
         permission.verb == "create" && permission.resource.starts_with("pods/")
     };
     // If the server's version is unknown, `create` may not be required.
-    if missing.iter().any(is_pod_connect)
-        && minor_version(api).await.is_none_or(|minor| minor < CREATE_REQUIRED_SINCE)
-    {
-        missing.retain(|permission| !is_pod_connect(permission));
+    if missing.iter().any(is_pod_connect) {
+        let version = server_version(api).await.ok().flatten();
+        if !version.is_some_and(|version| version.has(KubernetesFeature::CreateForPodConnections)) {
+            missing.retain(|permission| !is_pod_connect(permission));
+        }
     }
     missing
 }
@@ -86,13 +85,6 @@ pub(crate) async fn send_review(
     });
     let request = ApiRequest::with_body(Method::POST, PATH.to_owned(), BodyKind::Plain, review);
     AccessReviewView(&api.send(&request).await.ok()?).allowed()
-}
-
-async fn minor_version(api: &ApiClient) -> Option<u32> {
-    let version: serde_json::Value = api.read("/version").await.ok()?;
-    let digits =
-        version["minor"].as_str()?.trim_end_matches(|character: char| !character.is_ascii_digit());
-    digits.parse().ok()
 }
 
 #[cfg(test)]

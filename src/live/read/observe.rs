@@ -16,6 +16,7 @@ use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::read::diagnostics::DiagnosticsCache;
 use crate::live::read::listing::{list, list_all_pages, list_by_selector, live_object};
 use crate::live::read::reads::{self, ReadRequest};
+use crate::live::read::version::server_version;
 use crate::live::read::watch::{Watches, list_query};
 use crate::live::{database, exec};
 use crate::observed::replication::metrics_port;
@@ -64,7 +65,9 @@ impl Observer {
         let is_cached = cached.is_some();
         let reads =
             if is_cached { Vec::new() } else { reads::for_scope(scope, &self.sizes.borrow()) };
-        let (found, optional, events, inventory) = tokio::join!(
+        let version = async { if scope.version { server_version(api).await } else { Ok(None) } };
+        let (version, found, optional, events, inventory) = tokio::join!(
+            version,
             join_all(reads.iter().map(|read| with_permit(&self.reads, self.read(api, read)))),
             join_all(scope.optional_lists.iter().map(|request| list(api, request))),
             self.diagnostics.events(api, scope.events_in.as_deref(), scope.allow_cached),
@@ -78,6 +81,10 @@ impl Observer {
         if let Some(error) = merge_errors(errors) {
             return Err(error);
         }
+        let kubernetes = version.map_err(|error| ReadError {
+            operation: "reading the version of Kubernetes".to_owned(),
+            cause: error.message().to_string(),
+        })?;
         let found = cached.unwrap_or(found);
         let mut objects = requested_objects(scope, &found);
         for (request, listed) in scope.optional_lists.iter().zip(optional) {
@@ -92,6 +99,7 @@ impl Observer {
             expiring,
             inventory,
             copied_from,
+            kubernetes,
             ..from_databases
         };
         observed.expired = certificates::served::expired_pods(&observed.objects, Timestamp::now());

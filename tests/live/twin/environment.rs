@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use db_engine::simulated::environment;
 use serde_json::Value;
+use tsinfra::inventory::NODE_ZONES_KEY;
 
 use super::pods::ByName;
 
@@ -17,7 +18,18 @@ pub(super) struct Sources {
 
 /// The namespace and name of each ConfigMap in the `envFrom` of a pod's containers.
 pub(super) fn config_maps(pod: &Value) -> impl Iterator<Item = (String, String)> {
-    items(&pod["spec"]["containers"]).flat_map(|container| config_maps_of(pod, container))
+    let containers = || items(&pod["spec"]["containers"]);
+    let variables = containers().flat_map(|container| items(&container["env"]));
+    containers()
+        .flat_map(|container| config_maps_of(pod, container))
+        .chain(variables.filter_map(|variable| zone_list(pod, variable)))
+}
+
+/// The ConfigMap with the nodes' zones, if the variable reads that list.
+fn zone_list(pod: &Value, variable: &Value) -> Option<(String, String)> {
+    let source = &variable["valueFrom"]["configMapKeyRef"];
+    (source["key"] == NODE_ZONES_KEY)
+        .then(|| (text(&pod["metadata"]["namespace"]), text(&source["name"])))
 }
 
 fn config_maps_of(pod: &Value, container: &Value) -> impl Iterator<Item = (String, String)> {
@@ -44,6 +56,7 @@ pub(super) fn of_container(
         let value = match (source["fieldRef"]["fieldPath"].as_str(), source.get("secretKeyRef")) {
             (Some("metadata.name"), _) => text(&metadata["name"]),
             (Some("metadata.namespace"), _) => text(&metadata["namespace"]),
+            (Some("spec.nodeName"), _) => text(&pod["spec"]["nodeName"]),
             (_, Some(secret)) => {
                 let data =
                     sources.secrets.get(&(text(&metadata["namespace"]), text(&secret["name"])));
@@ -51,7 +64,10 @@ pub(super) fn of_container(
                 let plain = encoded.and_then(|encoded| STANDARD.decode(encoded).ok());
                 plain.and_then(|plain| String::from_utf8(plain).ok()).unwrap_or_default()
             }
-            _ => text(&variable["value"]),
+            _ => match zone_list(pod, variable).and_then(|key| sources.config_maps.get(&key)) {
+                Some(data) => text(&data[NODE_ZONES_KEY]),
+                None => text(&variable["value"]),
+            },
         };
         (text(&variable["name"]), value)
     });

@@ -24,7 +24,7 @@ fn observed(conditions: Value, pod_status: Option<Value>) -> Observed {
         }),
     );
     if let Some(status) = pod_status {
-        let labels = json!({ "batch.kubernetes.io/job-name": job().name });
+        let labels = json!({ "job-name": job().name });
         let pod = json!({ "metadata": { "labels": labels }, "status": status });
         put(&mut observed, Kind::Pod, "prepare-ssd-worker-1-0a-x1y2z", pod);
     }
@@ -82,7 +82,7 @@ fn pending_job_reports_events() {
                 PodSecurity \"baseline:latest\"";
     assert_eq!(why, [expected]);
 
-    let labels = json!({ "batch.kubernetes.io/job-name": job().name });
+    let labels = json!({ "job-name": job().name });
     put(
         &mut observed,
         Kind::Pod,

@@ -397,14 +397,21 @@ fn kaiwudb_gets_its_zone_as_locality() {
     let source = &container.variable("POD_ZONE").unwrap().0["valueFrom"]["fieldRef"]["fieldPath"];
     assert_eq!(*source, format!("metadata.labels['{LABEL_ZONE}']"));
     let words: Vec<&str> = container.command().map(|it| it.as_str().unwrap()).collect();
-    for (zone, end) in [("eu-1a", " --locality=zone=eu-1a\n"), ("", "\n")] {
+    for (label, node, end) in [
+        ("eu-1a", "n1", " --locality=zone=eu-1a\n"),
+        ("", "n1", " --locality=zone=b\n"),
+        ("", "n", "\n"),
+    ] {
         let mut shell = std::process::Command::new(words[0]);
-        let output =
-            shell.args(&words[1..4]).arg("echo").args(&words[4..]).env("POD_ZONE", zone).output();
-        assert_eq!(String::from_utf8(output.unwrap().stdout).unwrap(), words[4..].join(" ") + end);
+        shell.args(&words[1..4]).arg("echo").args(&words[4..]);
+        shell.envs([
+            ("POD_ZONE", label),
+            ("TSINFRA_NODE", node),
+            ("TSINFRA_NODE_ZONES", "n10=a n1=b xn1=c"),
+        ]);
+        assert_eq!(
+            String::from_utf8(shell.output().unwrap().stdout).unwrap(),
+            words[4..].join(" ") + end
+        );
     }
-    rewrite(&world, Kind::Pod, |it| {
-        drop(it["metadata"]["labels"].as_object_mut().unwrap().remove(LABEL_ZONE))
-    });
-    assert!(plan(&world, &stack).notes.concat().contains("Kubernetes 1.35"));
 }

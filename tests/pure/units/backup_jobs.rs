@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use tsinfra::backup::job::{self, JobSetting, StagingVolume};
 use tsinfra::desired;
 use tsinfra::k8s::object::Kind;
+use tsinfra::k8s::version::KubernetesVersion;
 use tsinfra::observed::{LiveObject, Observed};
 use tsinfra::stack::Stack;
 
@@ -26,6 +27,15 @@ fn stack() -> Stack {
 }
 
 fn beside_member(stack: &Stack, security: &Value, label: &str) -> Value {
+    on_kubernetes(None, stack, security, label)
+}
+
+fn on_kubernetes(
+    version: Option<KubernetesVersion>,
+    stack: &Stack,
+    security: &Value,
+    label: &str,
+) -> Value {
     let container =
         json!({ "name": "db", "volumeMounts": [{ "name": "data", "mountPath": "/data" }] });
     let volume = json!({ "name": "data", "persistentVolumeClaim": { "claimName": "data-0" } });
@@ -38,7 +48,7 @@ fn beside_member(stack: &Stack, security: &Value, label: &str) -> Value {
         options: &stack.jobs,
     };
     let volume = StagingVolume::find(&pod.value, "/data/backup").expect("a PVC");
-    job::for_member(&job::key("plant", "db-0"), setting, &pod, &volume, label)
+    job::for_member(&job::key("plant", "db-0"), setting, &pod, &volume, label, version)
 }
 
 #[test]
@@ -94,5 +104,16 @@ fn job_shares_the_selinux_level_of_its_member() {
     assert_eq!(level(json!({ "seLinuxOptions": { "level": "s0:c1,c2" } }), label), "s0:c1,c2");
     for other in ["", "kernel\0", "cri-containerd.apparmor.d (enforce)\n", "a:b:c:s0; rm -rf /"] {
         assert_eq!(level(json!({}), other), Value::Null, "{other}");
+    }
+}
+
+#[test]
+fn job_omits_the_selinux_change_policy_on_older_servers() {
+    for (minor, has_policy) in [(24, false), (31, false), (33, true)] {
+        let label = "system_u:system_r:container_t:s0:c12,c345";
+        let job = on_kubernetes(Some(KubernetesVersion { minor }), &stack(), &json!({}), label)
+            .to_string();
+        assert!(job.contains("s0:c12,c345"));
+        assert_eq!(job.contains("seLinuxChangePolicy"), has_policy);
     }
 }

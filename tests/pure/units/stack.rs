@@ -16,12 +16,12 @@ use tsinfra::stack::nearest::one_edit_away;
 fn index_matches_full_scan() {
     for kind in EngineKind::ALL {
         let (known, names) =
-            (KnownSettings::for_engine(driver(kind)), driver(kind).info().known_settings);
-        for name in names.lines() {
+            (KnownSettings::for_engine(driver(kind)), driver(kind).info().setting_names());
+        for name in names.clone() {
             assert_eq!(known.suggest(name), None, "{name}");
             let (start, _) = name.split_at(name.len() - 1);
             for typed in [format!("{start}§"), format!("{name}§")] {
-                let scanned = one_edit_away(&typed, names.lines());
+                let scanned = one_edit_away(&typed, names.clone());
                 assert_eq!(known.suggest(&typed), scanned, "{typed}");
                 assert!(scanned.is_some() || name.len() >= 64, "{typed}");
             }

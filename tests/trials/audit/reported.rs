@@ -311,7 +311,7 @@ fn failed_pull_does_not_hide_that_a_member_has_run_the_new_version() {
     let mut site = Site::loaded(original.clone());
     site.crash("east-data-2");
     site.document["cluster"]["east"]["version"] = json!("3.2.1");
-    assert!(!site.attempt(Command::Apply, &[]).is_success);
+    assert!(!site.attempt(Command::Apply, &["cluster.east"]).is_success);
     site.sandbox.modify_cluster(SimCluster::clear_faults);
     site.pass(600);
     site.document["cluster"]["east"]["image"] = json!({ "tag": "3.2.1-does-not-exist" });
@@ -397,4 +397,22 @@ fn only_new_volumes_need_a_second_plan_for_their_reclaim_policy() {
     assert!(!announces(&site));
     site.document["cluster"]["east"]["pool"]["data"]["nodes"] = json!(4);
     assert!(announces(&site));
+}
+
+#[test]
+fn no_consent_lets_empty_config_nodes_start_beside_old_data() {
+    let mut site = Site::loaded(plain("iotdb", &["east"]));
+    site.succeed(Command::Destroy("cluster.east".to_owned()));
+    let mut consents = vec!["cluster.east".to_owned(), "cluster.east.degraded".to_owned()];
+    for ordinal in 0..3 {
+        site.lose_claim(&format!("east-config-{ordinal}"));
+        consents.push(format!("Pod/mill/east-config-{ordinal}"));
+        consents.push(format!("PersistentVolumeClaim/mill/data-east-config-{ordinal}"));
+    }
+    for _ in 0..3 {
+        let run = site.run(&Command::Apply, &consents).unwrap();
+        assert!(!run.has_applied && !run.refusals.is_empty());
+        consents.extend(run.consents());
+    }
+    site.follow_advice();
 }

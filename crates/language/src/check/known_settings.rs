@@ -18,7 +18,7 @@ pub struct KnownSettings {
 impl KnownSettings {
     pub fn for_engine(engine: &'static dyn Engine) -> Self {
         let mut candidates: BTreeMap<usize, Vec<&'static str>> = BTreeMap::new();
-        for name in engine.info().known_settings.lines() {
+        for name in engine.info().setting_names() {
             let length = name.len();
             let shorter =
                 [PREFIX_LENGTH, 1].into_iter().filter_map(|omitted| length.checked_sub(omitted));

@@ -130,11 +130,20 @@ fn check_durability(cluster: &Cluster, findings: &ErrorLog) {
             findings.report_conflict(error.help(format!("remove `{name}` from the settings")));
         }
     }
-    if !driver(cluster.engine).info().has_durability {
+    if info.durabilities.is_empty() {
         let error =
             StackError::new(format!("engine `{}` does not support `durability`", cluster.engine))
                 .label(findings.key_span(&path), "not supported")
                 .help("remove the key");
+        findings.report_conflict(error);
+    } else if !info.durabilities.contains(&declared) {
+        let message = format!(
+            "{} can lose acknowledged rows in a power failure, even with its sync settings",
+            cluster.engine.title()
+        );
+        let error = StackError::new(message)
+            .label(findings.value_span(&path), "cannot be guaranteed")
+            .help("set `durability = \"async\"`, and give the members independent power supplies");
         findings.report_conflict(error);
     }
 }

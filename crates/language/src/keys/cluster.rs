@@ -57,7 +57,7 @@ const COMMON_KEYS: [Key; 10] = [
         ValueType::Keyword(|| Durability::ALL.map(Durability::as_str).into()),
         "Controls when IoTDB or TDengine acknowledges a write. `sync` waits until the write-ahead \
          log is on disk. `async` is faster but risks data loss: a power failure or a killed \
-         process can lose acknowledged rows.",
+         process can lose acknowledged rows. KWDB accepts only `async`.",
     )
     .default("`sync` for a new cluster; an existing cluster keeps its mode")
     .example("\"sync\""),

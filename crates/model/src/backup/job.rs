@@ -13,6 +13,7 @@ use super::worker::{CONTAINER, SCRIPT};
 use crate::k8s::fields::hex;
 use crate::k8s::job::JobBuilder;
 use crate::k8s::object::{ANNOTATION_CONTAINER, Kind, LABEL_HOSTNAME, ObjectKey};
+use crate::k8s::version::{KubernetesFeature, KubernetesVersion};
 use crate::k8s::views::PodView;
 use crate::observed::{LiveObject, Observed};
 use crate::stack::{JobNode, JobOptions, Repository, is_within};
@@ -230,6 +231,7 @@ pub fn for_member(
     pod: &LiveObject,
     volume: &StagingVolume,
     process_label: &str,
+    kubernetes: Option<KubernetesVersion>,
 ) -> Value {
     let mut inherited = inherited_spec(&pod.value);
     // Without a level, the runtime picks a new one for the Job, and relabels the volume. That would
@@ -237,7 +239,9 @@ pub fn for_member(
     if let Some(level) = selinux_level(process_label).filter(|_| !has_selinux_level(&pod.value)) {
         inherited["securityContext"]["seLinuxOptions"]["level"] = json!(level);
         // The member's volume is not mounted with a level.
-        inherited["securityContext"]["seLinuxChangePolicy"] = json!("Recursive");
+        if kubernetes.is_none_or(|version| version.has(KubernetesFeature::SeLinuxChangePolicy)) {
+            inherited["securityContext"]["seLinuxChangePolicy"] = json!("Recursive");
+        }
     }
     let mut manifest = build(job, setting, &inherited, JobNode::Fixed);
     let name = &pod.value["metadata"]["name"];

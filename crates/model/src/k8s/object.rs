@@ -25,8 +25,9 @@ pub const LABEL_NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 pub const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 /// Label on a helper Job and its pods: the Job's task, such as `prepare`.
 pub const LABEL_TASK: &str = "tsinfra.dev/task";
-/// Label that Kubernetes sets on a Job's pods: the Job's name (stable since 1.27).
-pub const LABEL_JOB: &str = "batch.kubernetes.io/job-name";
+/// Label that Kubernetes sets on a Job's pods: the Job's name. The label with the prefix
+/// `batch.kubernetes.io` exists only from 1.27 on.
+pub const LABEL_JOB: &str = "job-name";
 /// Label: the voting group of a pod (`control`, `storing` or `compute`). PodDisruptionBudgets
 /// select on it.
 pub const LABEL_DOMAIN: &str = "tsinfra.dev/quorum-domain";

@@ -53,6 +53,8 @@ pub struct ReadScope {
     pub inventory: Option<(String, String)>,
     /// Whether to list all Nodes, if permitted.
     pub nodes: bool,
+    /// Whether to read the API server's version.
+    pub version: bool,
     /// Whether objects may come from a cache that lags behind; see
     /// [`Observed::is_cached`](super::Observed::is_cached).
     pub allow_cached: bool,

@@ -89,7 +89,7 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
 }
 
 /// True if a cluster's engine can replicate asynchronously.
-pub(super) fn has_replication(cluster: &Cluster) -> bool {
+pub fn has_replication(cluster: &Cluster) -> bool {
     driver(cluster.engine).info().replication.is_some()
 }
 

@@ -10,6 +10,7 @@ pub mod online;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::drivers::driver;
+use db_engine::workload::{NODE_VARIABLE, NODE_ZONES_VARIABLE};
 use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{
@@ -25,7 +26,7 @@ use super::model::{Desired, PoolInput};
 
 /// The current revision of tsinfra's pod templates. Raise it with any change that alters the
 /// template of an unchanged stack.
-const REVISION: &str = "7";
+const REVISION: &str = "8";
 
 /// The container fields that only tsinfra and `pod.patch` determine. A changed patch also changes
 /// an annotation.
@@ -121,6 +122,9 @@ fn is_revised(cluster: &Cluster, wanted: &Value, live: &Value, path: &str) -> bo
     let inside = lists.iter().find_map(|list| path.strip_prefix(list)?.split_once("]."));
     let Some((_, field)) = inside else { return false };
     if let Some((name, _)) = field.strip_prefix("env[name=").and_then(|rest| rest.split_once(']')) {
+        if [NODE_VARIABLE, NODE_ZONES_VARIABLE].contains(&name) {
+            return true;
+        }
         let engine = driver(cluster.engine);
         let tables = std::iter::once(&cluster.settings)
             .chain(cluster.pools.values().map(|pool| &pool.settings));

@@ -61,7 +61,6 @@ pub fn template(
             "maxSkew": 1,
             "topologyKey": "kubernetes.io/hostname",
             "whenUnsatisfiable": spread,
-            "nodeTaintsPolicy": "Honor",
             "labelSelector": { "matchLabels": names.selector },
         }],
     });

@@ -46,6 +46,7 @@ pub fn scope(stack: &Stack) -> ReadScope {
         optional_lists: optional.map(list).collect(),
         gets,
         databases: members::databases(stack),
+        version: true,
         // The zones of the nodes determine the pod templates.
         nodes: !has_local_tier && stack.clusters.values().any(|cluster| cluster.spread.is_some()),
         tls_secrets: stack

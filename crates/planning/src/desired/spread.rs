@@ -3,6 +3,7 @@
 
 pub mod layout;
 pub mod constraints;
+pub mod locality;
 pub mod balance;
 pub mod report;
 

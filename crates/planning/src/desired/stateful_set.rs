@@ -11,6 +11,7 @@ use tsinfra_model::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, ObjectKey, claim_templates,
     tier_address_annotation,
 };
+use tsinfra_model::k8s::version::KubernetesFeature;
 use tsinfra_model::k8s::views::{ClaimView, claim_requests_mut};
 use tsinfra_model::observed::{Memo, Observed};
 use tsinfra_model::plan::actions::expansion::bytes;
@@ -32,6 +33,7 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
     let workload = members::workload_for(&spec, stack, cluster, pool);
     let spread = spread::when_unsatisfiable(input, hosts);
     let mut template = pod::template(stack, cluster, pool, &workload, spread);
+    spread::constraints::honor_taints(&mut template["spec"]["topologySpreadConstraints"][0], input);
     seed::add_cluster_id(&mut template, stack, cluster);
     // Kubernetes also stores the account in a second field, and restores `serviceAccountName` from
     // it if that is merely omitted.
@@ -61,18 +63,19 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
             // tsinfra orders restarts itself: a ready pod may not be serving yet, and the leader
             // restarts last.
             "updateStrategy": { "type": "OnDelete" },
-            // Only tsinfra can verify that a member is drained, so Kubernetes must never delete a
-            // PVC.
-            "persistentVolumeClaimRetentionPolicy": {
-                "whenDeleted": "Retain", "whenScaled": "Retain",
-            },
             "selector": { "matchLabels": names.selector },
             "volumeClaimTemplates": claims(input),
         },
     });
     let mut manifest = manifest_of(set, labels::for_pool(stack, cluster, pool), fields);
     manifest["spec"]["template"] = template;
+    if observed.supports(KubernetesFeature::ClaimRetentionPolicy) {
+        // Only tsinfra can verify that a member is drained, so Kubernetes must never delete a PVC.
+        manifest["spec"]["persistentVolumeClaimRetentionPolicy"] =
+            json!({ "whenDeleted": "Retain", "whenScaled": "Retain" });
+    }
     spread::constraints::add(&mut manifest, input);
+    spread::locality::pass_zone(&mut manifest["spec"]["template"], input);
     let volumes = pool.storage().map(|(content, storage)| {
         let purpose = match content {
             VolumeContent::Data => "",

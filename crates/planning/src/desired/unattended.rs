@@ -18,6 +18,7 @@ use tsinfra_model::k8s::object::{
     ANNOTATION_ALLOW, ANNOTATION_RELEASE, ANNOTATION_REPLACE_AFTER, ANNOTATION_SCHEDULES,
     ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, ANNOTATION_WINDOW, Kind, ObjectKey,
 };
+use tsinfra_model::k8s::version::KubernetesFeature;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{JobNode, Repair, Stack, Unattended};
 use tsinfra_model::wording::seconds;
@@ -53,12 +54,11 @@ pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, Des
         (key(kind), DesiredObject::new(manifest, summary))
     };
     let account = key(Kind::ServiceAccount).name;
-    let live = observed.objects.get(&key(Kind::CronJob));
     let mut objects = vec![
         object(Kind::ServiceAccount, json!({}), "identity of unattended runs".to_owned()),
         object(
             Kind::CronJob,
-            cron_job(stack, unattended, &account, live),
+            cron_job(stack, unattended, &account, observed),
             format!(
                 "runs every {}; allows {}",
                 seconds(unattended.every_seconds),
@@ -79,12 +79,8 @@ pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, Des
     objects
 }
 
-fn cron_job(
-    stack: &Stack,
-    unattended: &Unattended,
-    account: &str,
-    live: Option<&LiveObject>,
-) -> Value {
+fn cron_job(stack: &Stack, unattended: &Unattended, account: &str, observed: &Observed) -> Value {
+    let live = observed.objects.get(&key(Kind::CronJob, &stack.namespace, &stack.name));
     let text = stack.to_stored();
     // Compression may give different bytes on different CPUs, which must not look like a change.
     let unchanged =
@@ -125,18 +121,21 @@ fn cron_job(
         (ANNOTATION_STACK_DIGEST, digest(&text)),
         (ANNOTATION_RELEASE, RELEASE.to_owned()),
     ]);
-    json!({
+    let mut fields = json!({
         "metadata": { "annotations": annotations },
         "spec": {
             "schedule": unattended.schedule(),
-            // An interval has no local time, and UTC has no clock changes.
-            "timeZone": "Etc/UTC",
             "concurrencyPolicy": "Forbid",
             "successfulJobsHistoryLimit": 1,
             "failedJobsHistoryLimit": 1,
             "jobTemplate": template,
         },
-    })
+    });
+    if observed.supports(KubernetesFeature::CronJobTimeZone) {
+        // An interval has no local time, and UTC has no clock changes.
+        fields["spec"]["timeZone"] = json!("Etc/UTC");
+    }
+    fields
 }
 
 /// Returns what a person approves with `[unattended]`, as annotations of the CronJob. The stored

@@ -343,7 +343,8 @@ fn finish_interrupted(
     for (index, restart) in restarts.iter().enumerate() {
         let shared = shared_idle_wait(input, cluster.name, restarts[index + 1..].iter());
         plan.steps.reserve(reserved.iter().cloned().chain(shared).collect());
-        let earlier = restarts[..index].iter().filter(|other| other.can_run());
+        let takes_turns = !needs_full_restart(input, cluster.name);
+        let earlier = restarts[..index].iter().filter(|other| takes_turns && other.can_run());
         // The control members can be observed only through running members.
         let is_running = restart.pool.members.iter().all(|member| member.has_ready_pod());
         let peers = earlier

@@ -19,6 +19,7 @@ use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{BackupSpec, Stack};
 
+use crate::desired::spread::locality;
 use crate::model::cluster::ClusterModel;
 use crate::model::{replication, upgrade};
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
@@ -43,6 +44,9 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     }
     if plan.purpose == PlanPurpose::Apply {
         inventory.inputs.extend(input.stack.inputs.set.iter().cloned());
+        if let Some(zones) = locality::node_zones(input.stack, input.observed) {
+            inventory.node_zones = zones;
+        }
     }
     inventory.items = refresh_items(input, inventory.items);
     for step in plan.steps.values() {

@@ -13,6 +13,7 @@ use tsinfra_model::k8s::fields::path::touches;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::k8s::fields::{hex, names};
 use tsinfra_model::k8s::object::{ANNOTATION_RESTARTED, Kind, Labels, ObjectKey};
+use tsinfra_model::k8s::version::KubernetesVersion;
 use tsinfra_model::observed::{LiveObject, Managers, WarningEvent};
 
 use super::activity::ActivityLog;
@@ -66,6 +67,9 @@ pub struct SimCluster {
     /// The Nodes that the user has deleted, with their labels. No stack brings them back.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deleted_nodes: BTreeMap<String, Labels>,
+    /// The version that the API server reports, in tests and in a copy of a real cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kubernetes: Option<KubernetesVersion>,
     /// In a copy of a real cluster: the real name of each pod template's revision, by its
     /// simulated name.
     #[serde(skip)]

@@ -82,6 +82,7 @@ fn container_env<'a>(
     list(container, "/env").iter().map(|variable| {
         let field_ref = || match text(variable, "/valueFrom/fieldRef/fieldPath") {
             "metadata.name" => text(pod, "/metadata/name"),
+            "spec.nodeName" => text(pod, "/spec/nodeName"),
             "metadata.namespace" => text(pod, "/metadata/namespace"),
             path => {
                 let label =

@@ -55,6 +55,7 @@ impl SimCluster {
     ) -> Self {
         let mut cluster = Self::empty(SEED);
         cluster.clock_ms = stopped.clock_ms;
+        cluster.kubernetes = observed.kubernetes;
         for (name, database) in stopped.databases {
             cluster.databases.insert(name, database);
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use db_engine::cluster::VolumeContent;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::version::KubernetesVersion;
 use tsinfra_model::observed::usage::VolumeUsage;
 use tsinfra_model::observed::{
     DatabaseView, LiveObject, Observed, ReadScope, WarningEvent, certificates,
@@ -32,6 +33,9 @@ pub(super) fn observe(
                 add_object(cluster, key, &mut observed);
             }
         }
+    }
+    if scope.version {
+        observed.kubernetes = Some(cluster.kubernetes.unwrap_or(KubernetesVersion::NEWEST));
     }
     if scope.nodes {
         cluster.of_kind(Kind::Node).for_each(|(key, _)| add_object(cluster, key, &mut observed));

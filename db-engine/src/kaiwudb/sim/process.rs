@@ -11,7 +11,7 @@ use crate::kaiwudb::compute::LOCALITY;
 use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
 use crate::statement::{Answer, Statement};
-use crate::workload::ZONE_VARIABLE;
+use crate::workload::{NODE_VARIABLE, NODE_ZONES_VARIABLE, ZONE_VARIABLE};
 
 impl Simulation for KaiwudbSim {
     fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {
@@ -33,7 +33,13 @@ impl Simulation for KaiwudbSim {
         } else {
             self.compute_nodes.remove(&process.address)
         };
-        match process.value(ZONE_VARIABLE) {
+        let mut zone = process.value(ZONE_VARIABLE);
+        if zone.is_empty() {
+            let prefix = format!("{}=", process.value(NODE_VARIABLE));
+            let mut entries = process.value(NODE_ZONES_VARIABLE).split(' ');
+            zone = entries.find_map(|entry| entry.strip_prefix(&prefix)).unwrap_or_default();
+        }
+        match zone {
             "" => self.zones.remove(&process.address),
             zone => self.zones.insert(process.address.clone(), zone.to_owned()),
         };

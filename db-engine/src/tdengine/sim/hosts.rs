@@ -11,8 +11,8 @@ use super::Entrypoint;
 pub(super) const CHECK_MS: u64 = 1_000;
 
 /// The delay from a pod's creation until its name resolves, because DNS caches earlier failed
-/// lookups for a few seconds (Kubernetes documentation, StatefulSets, "Stable Network ID").
-const DNS_DELAY_MS: u64 = 5_000;
+/// lookups (`cache 30` in the Corefile of kubeadm 1.31).
+const DNS_DELAY_MS: u64 = 30_000;
 
 /// The host of a pod, identified by its stable DNS name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -29,6 +29,11 @@ impl TdengineSim {
     pub(super) fn run_start_script(&mut self, address: &str, now_ms: u64) {
         let Some(host) = self.hosts.get(address) else { return };
         if host.taosd_ms.is_none() {
+            let has_peers = self.hosts.len() > 1;
+            if has_peers && let Some(at) = host.resolves_ms.filter(|at| *at > now_ms) {
+                self.entrypoint_polls.insert((at, address.to_owned()));
+                return;
+            }
             if host.identity().is_some() || self.bootstraps(address) {
                 self.start(address, now_ms);
                 self.wake(now_ms + CHECK_MS);

@@ -15,7 +15,7 @@ count() { grep -c -- "$1" "$dir/calls"; }
 table() { echo "taos> query"; echo ' id |'; for it; do echo "   $it |"; done; echo 'Query OK'; }
 timeout() { shift; "$@"; }
 sleep() { SECONDS=$((SECONDS + 1)); command sleep 0.01; }
-pause() { note pause; sleep; tick; [ "$(count pause)" -lt 40 ] || exit 99; }
+pause() { [ ${#1} != 2 ] || { note dns-wait; return; }; note pause; sleep; tick; [ "$(count pause)" -lt 40 ] || exit 99; }
 listens() { [[ " $peers " = *" ${1%%.*} "* ]]; }
 daemon() { note "$1 ${TAOS_FIRST_EP%%.*}"; echo $BASHPID > "$dir/$1"; exec sleep 20 > /dev/null 2>&1; }
 taosd() { daemon taosd; }
@@ -74,7 +74,7 @@ impl Container {
             std::fs::write(self.dir.join(file), "").unwrap();
         }
         let script = lifecycle::start_command()[2].replace("/var/lib/taos", dir);
-        let script = script.replace("/etc/", &format!("{dir}/"));
+        let script = script.replace("/etc/", &format!("{dir}/")).replace("/dev/shm", dir);
         let script = format!("{}{FAKES}{scenario}\nmain", script.strip_suffix("main\n").unwrap());
         let finished = Command::new("bash")
             .args(["-c", &script])
@@ -155,6 +155,23 @@ fn refused_login_stops_only_a_new_member() {
     assert_eq!(member.start(scenario).code, Some(1));
     let run = member.with_mnodes(&[0]).start(scenario);
     assert_eq!((run.code, run.count("taosadapter")), (Some(0), 1), "{}", run.calls);
+}
+
+#[test]
+fn a_new_pod_of_an_existing_cluster_waits_once_for_dns_caches() {
+    let pod = Container::new("dns-restarted", "td-3").with_mnodes(&[0, 1, 2]);
+    assert!(pod.start("").calls.starts_with("dns-wait"));
+    std::fs::write(pod.dir.join("tsinfra-started"), "1\n").unwrap();
+    assert_eq!(pod.start("").count("dns-wait"), 0);
+
+    let joined = Container::new("dns-joined", "td-3").start("TSINFRA_CLUSTER_ID=7 peers=td-0");
+    assert!(joined.calls.starts_with("dns-wait") && joined.count("CREATE DNODE") > 0);
+
+    let alone = Container::new("dns-alone", "td-0");
+    assert_eq!(alone.start("").count("dns-wait"), 0);
+    std::fs::write(alone.dir.join("dnode/dnode.json"), r#"{"dnodes":[{"fqdn":"td-0.test"}]}"#)
+        .unwrap();
+    assert_eq!(alone.start("").count("dns-wait"), 0);
 }
 
 #[test]

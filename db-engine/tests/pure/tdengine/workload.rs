@@ -147,12 +147,19 @@ proptest! {
     }
 }
 
-/// Users can override only three of the settings that tsinfra writes.
+/// Users can override only six of the settings that tsinfra writes.
 #[test]
 fn generated_settings_are_reserved() {
     let engine = driver(EngineKind::Tdengine);
     let reserved = |name: &str| engine.info().reserved_settings.iter().any(|&(it, _)| it == name);
-    let free = ["telemetryReporting", "crashReporting", "diskIDCheckEnabled"];
+    let free = [
+        "telemetryReporting",
+        "crashReporting",
+        "diskIDCheckEnabled",
+        "monitorFqdn",
+        "rpcQueueMemoryAllowed",
+        "syncLogBufferMemoryAllowed",
+    ];
     for role in [Role::Mixed, Role::Storage] {
         for (variable, _) in workload(&spec(), &pool(role, &[])).env {
             let name = setting_name(&variable).unwrap_or(variable);

@@ -67,7 +67,8 @@ fn restart_waits_for_all_mnode_names() {
     sim.member_down(&address("td-1"), at + 10_000);
     start_member(&mut sim, "td-1", "first", at + 12_000);
     assert!(!sim.passes_check(&address("td-1"), at + 3_600_000), "td-1 waits for td-2");
-    // The name resolves as soon as a pod exists, whatever the pod runs.
+    // The name resolves 30 seconds after a pod exists, whatever the pod runs.
     sim.dns_restored(&address("td-2"), at + 3_600_000);
-    assert!(sim.passes_check(&address("td-1"), at + 3_610_000));
+    assert!(!sim.passes_check(&address("td-1"), at + 3_610_000));
+    assert!(sim.passes_check(&address("td-1"), at + 3_635_000));
 }

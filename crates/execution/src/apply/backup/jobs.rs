@@ -38,6 +38,7 @@ async fn observe(
     let scope = ReadScope {
         gets: [jobs, others].concat(),
         pods_of: jobs.to_vec(),
+        version: true,
         events_in: Some(run.action.database.namespace.clone()),
         ..ReadScope::default()
     };
@@ -95,7 +96,14 @@ pub(super) async fn create_all(
                 else {
                     return Err(out_of_order());
                 };
-                let manifest = job::for_member(&key, setting, pod, &volume, &label.stdout);
+                let manifest = job::for_member(
+                    &key,
+                    setting,
+                    pod,
+                    &volume,
+                    &label.stdout,
+                    observed.kubernetes,
+                );
                 workers.push(create(run, key, manifest, Some(process)).await?);
             }
         }

@@ -41,12 +41,12 @@ pub(super) async fn store_changed(
     recheck_percent: Option<u8>,
     report: &mut StampReport,
 ) -> Result<ByWindow<Exported>, StepOutcome> {
-    let now = uploader.summary.time;
-    let mut settled = windows.clone();
-    settled.retain(|_, window| windows::parts(window.database, window.range, now).len() == 1);
     if uploader.run.engine()?.partition_files().is_none() || recheck_percent == Some(100) {
         return uploader.store_all(windows).await;
     }
+    let now = uploader.summary.time;
+    let mut settled = windows.clone();
+    settled.retain(|_, window| windows::parts(window.database, window.range, now).len() == 1);
     let baseline = read_baseline(uploader, catalog, &settled).await;
     let Some(Baseline { checkpoints, mut stamps, mut candidates }) =
         note_obstacle(baseline, report)?
@@ -65,6 +65,9 @@ pub(super) async fn store_changed(
     suspects.retain(|candidate| has_other_rows(&results[&candidate.position], &candidate.record));
 
     let confirm = async {
+        if stamps.is_empty() {
+            return Ok(ByWindow::new());
+        }
         if !suspects.is_empty() {
             // A client may have changed these rows after the backup began.
             uploader.await_flush(&uploader.read_checkpoints().await?).await?;

@@ -99,7 +99,8 @@ impl<'a> Member<'a> {
     /// True for a voter of a database that responds although its Ready voters are no majority. A
     /// member can vote before its pod is Ready, and before it is listed as running.
     pub fn may_hold_quorum(&self, ready_voters: usize) -> bool {
-        self.fellow_voters().is_some_and(|voters| ready_voters * 2 <= voters)
+        self.fellow_voters()
+            .is_some_and(|voters| !db_engine::topology::is_majority(ready_voters, voters))
     }
 
     /// Returns the number of all voters, if the member is one of them.

@@ -63,6 +63,7 @@ pub enum StepName<'a> {
     Drain(&'a str),
     ForceRemove(&'a ObjectKey),
     ForceRemoved(&'a ObjectKey),
+    ShutdownRequests(&'a ObjectKey),
     /// Labels a PVC to mark its member as failed.
     MarkFailed(&'a ObjectKey),
     /// Labels a PVC to record that the force-removal of its member has started.
@@ -149,6 +150,7 @@ impl From<StepName<'_>> for StepId {
             StepName::Drain(pod) => format!("drain/{pod}"),
             StepName::ForceRemove(pod) => object_id("give-up", pod),
             StepName::ForceRemoved(pod) => object_id("given-up", pod),
+            StepName::ShutdownRequests(pod) => object_id("shutdown-requests", pod),
             StepName::MarkFailed(claim) => object_id("mark", claim),
             StepName::MarkRemovalStarted(claim) => object_id("told", claim),
             StepName::UnmarkFailed(claim) => object_id("unmark", claim),

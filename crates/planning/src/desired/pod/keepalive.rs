@@ -6,6 +6,7 @@
 use db_engine::cluster::version_numbers;
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::k8s::version::{KubernetesFeature, KubernetesVersion};
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Stack;
@@ -13,10 +14,9 @@ use tsinfra_model::stack::Stack;
 use crate::desired::model::PoolInput;
 use crate::desired::{members, pending_restart};
 
-/// The first releases in which a pod may set these parameters. An older kubelet rejects the pod.
+/// The first Linux release in which a pod may set these parameters.
 /// See "Safe and Unsafe Sysctls" in
 /// <https://kubernetes.io/docs/tasks/administer-cluster/sysctl-cluster/>.
-const KUBELET_MIN: [u64; 2] = [1, 29];
 const KERNEL_MIN: [u64; 2] = [4, 5];
 
 /// Ends a dead connection after one minute.
@@ -69,14 +69,12 @@ pub fn is_allowed(observed: &Observed) -> bool {
     let info = |node: &LiveObject, field: &str| {
         node.value["status"]["nodeInfo"][field].as_str().unwrap_or_default().to_owned()
     };
-    let is_at_least = |version: String, least: &[u64]| {
-        version_numbers(version.trim_start_matches('v')).as_slice() >= least
-    };
     let nodes = observed.of_kind(Kind::Node).map(|(_, node)| node);
     let mut nodes = nodes.filter(|node| info(node, "operatingSystem") == "linux").peekable();
     nodes.peek().is_some()
         && nodes.all(|node| {
-            is_at_least(info(node, "kubeletVersion"), &KUBELET_MIN)
-                && is_at_least(info(node, "kernelVersion"), &KERNEL_MIN)
+            let kubelet = KubernetesVersion::parse(&info(node, "kubeletVersion"));
+            kubelet.is_some_and(|kubelet| kubelet.has(KubernetesFeature::KeepaliveSysctls))
+                && version_numbers(&info(node, "kernelVersion"))[..] >= KERNEL_MIN[..]
         })
 }

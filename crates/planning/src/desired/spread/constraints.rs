@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use db_engine::drivers::driver;
-use db_engine::workload::ZONE_VARIABLE;
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{
     ANNOTATION_SPREAD, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey, annotation,
 };
-use tsinfra_model::k8s::views::{PodView, StatefulSetView, containers_mut};
+use tsinfra_model::k8s::version::KubernetesFeature;
+use tsinfra_model::k8s::views::{PodView, StatefulSetView};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::Spread;
 
@@ -21,7 +20,7 @@ pub(super) const PREFERRED: &str = "ScheduleAnyway";
 /// Adds the spread rules to a StatefulSet's manifest, which already has the constraint on host
 /// names.
 pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
-    let PoolInput { observed, cluster, pool, set, .. } = input;
+    let PoolInput { observed, cluster, set, .. } = input;
     let selector = manifest["spec"]["selector"].clone();
     let term = |key: &str| json!({ "topologyKey": key, "labelSelector": selector });
     let live = live_template(observed, set);
@@ -56,16 +55,26 @@ pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
         let mut constraint = term(LABEL_ZONE);
         constraint["maxSkew"] = json!(1);
         constraint["whenUnsatisfiable"] = json!("DoNotSchedule");
-        constraint["nodeTaintsPolicy"] = json!("Honor");
+        honor_taints(&mut constraint, input);
         push(constraints, constraint);
-    }
-    let argument = driver(cluster.engine).info().zone_argument;
-    if let Some(argument) = argument.filter(|_| pool.role.stores_data()) {
-        pass_zone(template, argument);
     }
 }
 
-fn push(list: &mut Value, item: Value) {
+/// Excludes tainted nodes from a topology spread constraint. A pool that an older Kubernetes has
+/// stored stays without the field, so that an upgrade of Kubernetes restarts no member.
+pub(in crate::desired) fn honor_taints(constraint: &mut Value, input: PoolInput<'_>) {
+    let live = live_template(input.observed, input.set);
+    let mut stored = live.into_iter().flat_map(|live| live.spread_constraints());
+    let is_wanted = match stored.find(|stored| stored["topologyKey"] == LABEL_HOSTNAME) {
+        Some(stored) => !stored["nodeTaintsPolicy"].is_null(),
+        None => input.observed.supports(KubernetesFeature::NodeTaintsPolicy),
+    };
+    if is_wanted {
+        constraint["nodeTaintsPolicy"] = json!("Honor");
+    }
+}
+
+pub(super) fn push(list: &mut Value, item: Value) {
     match list.as_array_mut() {
         Some(items) => items.push(item),
         None => *list = json!([item]),
@@ -183,30 +192,5 @@ impl<'a> ZoneShares<'a> {
             && self.nodes.values().filter(|nodes| **nodes > share).count() >= larger;
         let are_alike = self.nodes.values().min() == self.nodes.values().max();
         !(has_own_nodes || are_alike && self.can_be_even())
-    }
-}
-
-/// Appends `argument` and the zone of the pod's node to the database's command.
-///
-/// The admission plugin `PodTopologyLabels` copies the zone from the node to the pod (on by default
-/// since Kubernetes 1.35). Without the plugin the variable is empty, and the shell omits the
-/// argument.
-fn pass_zone(template: &mut Value, argument: &str) {
-    let variable = match selected_zone(PodView(template)) {
-        Some(zone) => json!({ "name": ZONE_VARIABLE, "value": zone }),
-        None => {
-            let path = format!("metadata.labels['{LABEL_ZONE}']");
-            let source = json!({ "fieldRef": { "apiVersion": "v1", "fieldPath": path } });
-            json!({ "name": ZONE_VARIABLE, "valueFrom": source })
-        }
-    };
-    let Some(main) = PodView(template).main_container() else { return };
-    let script = format!("exec \"$@\" ${{{ZONE_VARIABLE}:+\"{argument}${ZONE_VARIABLE}\"}}");
-    let shell = ["/bin/sh", "-c", &script, "sh"].map(Value::from);
-    let command: Value = shell.into_iter().chain(main.command().cloned()).collect();
-    let name = main.0["name"].clone();
-    if let Some(container) = containers_mut(template).find(|container| container["name"] == name) {
-        container["command"] = command;
-        push(&mut container["env"], variable);
     }
 }

@@ -44,7 +44,7 @@ pub fn required_rules(template: PodView<'_>, selector: Option<&Value>) -> Vec<Sp
     };
     let constraints = template.spread_constraints().filter(|constraint| {
         constraint["whenUnsatisfiable"] == "DoNotSchedule"
-            && constraint["nodeTaintsPolicy"] == "Honor"
+            && constraint["nodeTaintsPolicy"] != "Ignore"
     });
     let constraints = constraints.filter_map(|constraint| {
         rule(constraint, Some(usize::try_from(constraint["maxSkew"].as_u64()?).ok()?))

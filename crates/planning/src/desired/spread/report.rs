@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 
 use db_engine::drivers::driver;
+use db_engine::engine::host;
+use db_engine::workload::ZONE_VARIABLE;
 use tsinfra_model::k8s::object::{LABEL_ZONE, ObjectKey};
-use tsinfra_model::k8s::views::StatefulSetView;
-use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Spread, Stack};
 use tsinfra_model::wording::{count, summarize_names};
 
@@ -109,7 +110,7 @@ pub fn warnings<'a>(
             let needs_zone = spread == Some(Spread::Zone)
                 && pool.role.stores_data()
                 && driver(cluster.database.engine).info().zone_argument.is_some();
-            let text = needs_zone.then(|| missing_zones(desired, observed, set)).flatten();
+            let text = needs_zone.then(|| missing_zones(observed, name, pool)).flatten();
             all.extend(text.map(|text| SpreadWarning { set, text, is_for_plans: true }));
         }
     }
@@ -166,22 +167,31 @@ fn describe(
     format!("{shared} {kind} {spare} has {has} of the pool. {fix}")
 }
 
-/// Describes the scheduled pods that got no zone label from Kubernetes, and so cannot pass a zone
-/// to the database.
-fn missing_zones(desired: &Desired, observed: &Observed, set: &ObjectKey) -> Option<String> {
-    let template = StatefulSetView(&desired.objects.get(set)?.manifest).template();
-    let lacks_zone =
-        |pod: &LiveObject| pod.as_pod().node_name().is_some() && pod.label(LABEL_ZONE).is_none();
-    let pods = observed.pods_of(set).filter(|(_, pod)| lacks_zone(pod));
-    let names: Vec<&str> = pods.map(|(key, _)| key.name.as_str()).collect();
-    let is_applied = super::constraints::is_applied(observed, set, Spread::Zone);
-    (is_applied && !names.is_empty() && selected_zone(template).is_none()).then(|| {
-        format!(
-            "The database does not know the zones of {}, so it can place several replicas of a \
-             range in one zone. Kubernetes did not copy the label {LABEL_ZONE} from the nodes to \
-             the pods. Use Kubernetes 1.35 or later, or enable the feature gate \
-             PodTopologyLabelsAdmission. Then run `tsinfra restart STACK`.",
-            summarize_names(&names)
-        )
-    })
+/// Describes the running members that have a zone argument, but no zone in the database.
+fn missing_zones(observed: &Observed, cluster: &str, pool: &DesiredPool) -> Option<String> {
+    let topology = observed.topology(cluster)?;
+    let mut names = Vec::new();
+    for (key, pod) in observed.pods_of(&pool.stateful_set) {
+        let Some(address) = pool.addresses.iter().find(|address| host(address) == key.name) else {
+            continue;
+        };
+        let source = pod.as_pod().main_container().and_then(|main| main.variable(ZONE_VARIABLE));
+        let needs_list = source.is_some()
+            && pod.label(LABEL_ZONE).is_none()
+            && selected_zone(pod.as_pod()).is_none();
+        let has_zone =
+            topology.localities.get(address).is_some_and(|locality| locality.starts_with("zone="));
+        if needs_list && pod.pod_state().serves() && !has_zone {
+            names.push(key.name.as_str());
+        }
+    }
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "The database reports no zone for {}, so it can place several replicas of a range in one \
+         zone. Run `tsinfra apply STACK`, which records the zones of new nodes, and then \
+         `tsinfra restart STACK`.",
+        summarize_names(&names)
+    ))
 }

@@ -24,3 +24,4 @@ pub mod durations;
 pub mod backup_changes;
 pub mod restore_rules;
 pub mod running_backups;
+pub mod setting_effects;

@@ -16,3 +16,4 @@ pub mod warnings;
 pub mod pod_options;
 pub mod job_images;
 pub mod partial_plans;
+pub mod server_version;

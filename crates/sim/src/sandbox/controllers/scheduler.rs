@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey};
+use tsinfra_model::k8s::version::KubernetesFeature;
 use tsinfra_model::stack::quantity::parse_milli;
 
 use crate::sandbox::api_server::selectors::{
@@ -96,7 +97,9 @@ pub(crate) fn run(cluster: &mut SimCluster) {
 fn bind_pod(cluster: &mut SimCluster, key: &ObjectKey, assignment: NodeAssignment) {
     let NodeAssignment { node, bindings } = assignment;
     volumes::bind_all(cluster, bindings, &node);
-    let zone = zone_of(cluster, &node);
+    let copies_zone =
+        cluster.kubernetes.is_none_or(|version| version.has(KubernetesFeature::PodZoneLabel));
+    let zone = if copies_zone { zone_of(cluster, &node) } else { None };
     cluster.modify("kube-scheduler", key, |pod| {
         // The admission plugin `PodTopologyLabels` copies the zone.
         zone.iter().for_each(|zone| put(pod, &["metadata", "labels", LABEL_ZONE], json!(zone)));

@@ -35,6 +35,13 @@ pub fn check_fixed_settings(
     };
     for (setting, reason) in cluster.engine.info().fixed_settings {
         let (old, new) = (before.get(*setting), now.get(*setting));
+        if old.is_none() && cluster.engine.is_newly_fixed(setting) {
+            continue;
+        }
+        let [old, new] = [old, new].map(|value| value.filter(|value| !value.is_empty()));
+        if new.is_none() && !cluster.engine.is_read_by(setting, pool.role) {
+            continue;
+        }
         if old == new || has_other_volumes && !is_set_in_stack(setting) {
             continue;
         }
@@ -69,9 +76,14 @@ fn fixed_settings(pool: &PoolModel<'_>) -> BTreeMap<String, String> {
             .iter()
             .any(|(setting, _)| *setting == name)
     };
-    container
-        .into_iter()
-        .flat_map(|container| container.literal_env())
+    // An empty value records that the setting is unset. Older states have no entry in either case.
+    let names = pool.engine().info().fixed_settings.iter().map(|(name, _)| *name);
+    let unset = names.filter(|name| {
+        pool.engine().is_newly_fixed(name) && pool.engine().is_read_by(name, pool.role)
+    });
+    unset
+        .map(|name| (name, ""))
+        .chain(container.into_iter().flat_map(|container| container.literal_env()))
         .filter(|(name, _)| is_fixed(name))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect()

@@ -18,7 +18,7 @@ use crate::model::pool::PoolModel;
 use crate::model::replication::{describe_unrepaired, lag, unrepaired};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::members::{has_stopped_members, pool_bytes};
-use crate::planner::findings::{Checked, Findings, RefusalDraft};
+use crate::planner::findings::{Changes, Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::replacements::{restore_pool, restore_pool_help};
 
@@ -46,6 +46,26 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
         for note in notes {
             found.note_for(cluster.sets(), note);
         }
+    }
+    found
+}
+
+/// Warns about a database that has no safe mode, in each plan that creates or changes its pools.
+pub fn warn_always_async(input: &PlanInput<'_>, changes: &Changes) -> Findings {
+    let mut found = Findings::default();
+    for cluster in &input.model.clusters {
+        let is_unaccepted = cluster.engine.info().durabilities == [Durability::Async]
+            && cluster.declared.durability.is_none();
+        if !is_unaccepted || !cluster.sets().any(|set| changes.contains_key(set)) {
+            continue;
+        }
+        let text = format!(
+            "Warning: possible data loss. {} acknowledges time-series rows before they are on disk, \
+             so a power failure can lose them. Give the members independent power supplies, and set \
+             `durability = \"async\"` to accept the risk.",
+            cluster.address
+        );
+        found.note_for(cluster.sets(), text);
     }
     found
 }

@@ -111,8 +111,7 @@ fn changed_settings<'a>(
         let (_, rest) = field.path.split_once(".env[name=")?;
         let (variable, _) = rest.split_once(']')?;
         // The stack no longer names a removed setting.
-        let known =
-            engine.info().known_settings.split_whitespace().filter(|_| field.after.is_none());
+        let known = engine.info().setting_names().filter(|_| field.after.is_none());
         let name = names
             .iter()
             .copied()

@@ -35,6 +35,14 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     {
         return found;
     }
+    // No consent helps an upgrade that has its own refusal.
+    let upgrade = cluster.engine.check_upgrade(from, to, cluster.topology);
+    if !is_downgrade
+        && cluster.topology.is_some_and(|topology| topology.version == from)
+        && matches!(upgrade, Err(UpgradeError::Impossible(_)))
+    {
+        return found;
+    }
     let title = cluster.pools.first().map_or("member", |pool| pool.title);
     // A member whose StatefulSet was deleted or scaled down does not join: it restarts with the
     // others.
@@ -68,13 +76,12 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
         );
     }
     let downtime = format!(
-        "{title}s of versions {from} and {to} are incompatible, so all members restart at once. \
-         The database is down until a majority of the members are running again"
+        "{title}s of versions {from} and {to} are not known to work together, so all members \
+         restart at once. The database is down until a majority of the members are running again"
     );
 
     let help = format!(
-        "confirm with --consent {address} during a maintenance window, or stay within the current \
-         release series"
+        "stop all writes, and confirm with --consent {address} during a maintenance window"
     );
     let refusal = RefusalDraft::new(format!("downtime: {downtime}"), help);
     if found.require_consent(input, &address.to_string(), address, rule, refusal) {

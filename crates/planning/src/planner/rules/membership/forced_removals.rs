@@ -10,7 +10,8 @@ use crate::planner::findings::{RefusalDraft, consent_flags};
 
 /// The fix for a member on a failed node whose volume is not tied to that node.
 pub const FIX_RESCHEDULE: &str = "delete the failed Node object or taint it with \
-                                  node.kubernetes.io/out-of-service, so that Kubernetes \
+                                  node.kubernetes.io/out-of-service (1.26 or later), so that \
+                                  Kubernetes \
                                   reschedules the pod on another node with its data intact. A zonal \
                                   volume needs a node in its zone";
 

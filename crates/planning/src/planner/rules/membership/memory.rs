@@ -26,6 +26,36 @@ pub fn warn(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
         let notes = [note(input, draft, pool), low_limit_warning(input, &draft.changes, pool)];
         notes.into_iter().flatten().for_each(|note| found.note_for([&pool.stateful_set], note));
     }
+    found.merge(
+        input.model.clusters.iter().map(|cluster| warn_large_buffers(input, cluster)).collect(),
+    );
+    found
+}
+
+/// The share of a member's memory that its request queues leave for buffers.
+const BUFFER_PERCENT_MAX: u64 = 80;
+
+/// Assumes that the replicas are spread evenly. Buffers fill only under writes, so a cluster with
+/// larger buffers can work, and the plan is not refused.
+fn warn_large_buffers(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let spec = members::spec(input.stack, cluster.declared);
+    let holders: u64 = cluster.storage_pools().map(|pool| u64::from(pool.replicas())).sum();
+    let needed = cluster.engine.buffer_bytes(&spec, cluster.topology) / holders.max(1);
+    for pool in cluster.storage_pools() {
+        let limit = members::pool_spec(input.stack, pool.cluster, pool.declared).memory_bytes;
+        if needed > limit / 100 * BUFFER_PERCENT_MAX {
+            let text = format!(
+                "Warning: the members of {} can be OOM-killed under writes. Each has about {} MiB \
+                 of buffers, and a memory limit of {} MiB. Increase `resources.memory`, or lower \
+                 the databases' `buffer`.",
+                pool.address,
+                needed >> 20,
+                limit >> 20
+            );
+            found.note_for([&pool.stateful_set], text);
+        }
+    }
     found
 }
 

@@ -331,7 +331,14 @@ pub fn refuse_fixed_settings(
             continue;
         }
         let needle = format!(".env[name={}]", driver(cluster.engine).setting_variable(setting));
-        if fields.iter().any(|field| field.path.contains(&needle) && field.drifted_by.is_none()) {
+        let mut edits = fields
+            .iter()
+            .filter(|field| field.path.contains(&needle) && field.drifted_by.is_none());
+        // A value that the pool has always ignored can be removed.
+        let is_read = || {
+            input.model.pool(key).is_none_or(|pool| pool.engine().is_read_by(setting, pool.role))
+        };
+        if edits.any(|field| field.after.is_some() || is_read()) {
             found.block(
                 input.stack.cluster_address(&cluster.name),
                 Rule::Immutable,

@@ -90,7 +90,13 @@ pub fn refuse_deferred_scale_in(
     {
         let Some((cluster, pool)) = input.model.cluster_and_pool(set) else { continue };
         if input.observed.shutdown(&input.stack.name, cluster.name).is_none() {
-            let fix = Subcommand::ApplyTarget(cluster.address.to_string());
+            // The same target would be refused again.
+            let is_whole = cluster.sets().all(|set| scope.selection.selects(set, &scope.owners));
+            let fix = if is_whole {
+                Subcommand::Apply
+            } else {
+                Subcommand::ApplyTarget(cluster.address.to_string())
+            };
             let reason = "cannot scale in until all members of the cluster are running";
             found.block_with_fixes(
                 &pool.address,

@@ -187,6 +187,19 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
                 && missing_seed::is_missing_seed_claim(input, claim)
     };
     let seed = cluster.seed_pool().and_then(|pool| pool.members.first()?.storage.first());
+    // A restored snapshot and a new, empty volume look the same until the member starts.
+    if bootstraps
+        && !old.is_empty()
+        && let Some(seed) = seed
+        && retained_data::has_reserved_volume(input, &seed.key)
+    {
+        let text = format!(
+            "Warning: tsinfra cannot read the volume that is reserved for {}. Check that it has the \
+             {title}'s old data, because an empty seed node bootstraps a new cluster.",
+            seed.key.name
+        );
+        found.note_for(cluster.sets(), text);
+    }
     if !bootstraps || old.is_empty() || seed.is_some_and(|seed| has_old_volume(&seed.key)) {
         check_missing_seed_claim(input, found, cluster);
     } else if let Some(pool) = undeclared_pool_with_data(input, cluster) {

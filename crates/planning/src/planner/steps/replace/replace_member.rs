@@ -28,6 +28,7 @@ use crate::planner::facts::membership::durations;
 use crate::planner::facts::membership::seed::{
     can_rejoin_via_peer, needs_cluster_id, uses_temporary_seed,
 };
+use crate::planner::facts::objects::nodes::{self, PodNodeState};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::input::PlanInput;
@@ -97,6 +98,7 @@ impl<'a> MemberReplacement<'a> {
         let mut before = prerequisite_steps(input, plan, failed, &self.new_volumes);
         before.extend(mark_claims(plan, work, "true", &BTreeSet::new()));
         let mut after = force_removal(input, plan, failed, work, before);
+        after = wait_for_shutdown_requests(input, plan, failed, work, after);
         if self.seeds_from_peer {
             after = seed_from_peer(input, plan, failed, after);
         }
@@ -203,6 +205,36 @@ fn prerequisite_steps(
             [plan.add_step(name, Step::waiting(title, because, before, joined, timeout))].into();
     }
     before
+}
+
+/// Keeps the member's name on the pod of the failed node, while the database may still send a
+/// shutdown request to that name.
+fn wait_for_shutdown_requests(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    failed: &DeadMember<'_>,
+    work: &ReplacementWork<'_>,
+    after: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let Some(seconds) = failed.cluster.engine.shutdown_retry_seconds() else { return after };
+    let is_node_down =
+        work.pod.is_some_and(|pod| nodes::node_state(input, pod) == PodNodeState::Down);
+    if !is_node_down || failed.pool.role == Role::Control {
+        return after;
+    }
+    let title = format!(
+        "wait {seconds} seconds for the database's shutdown requests to {} to end",
+        failed.pod.name
+    );
+    let because = "such a request would also stop the new member";
+    let step = Step::waiting(
+        title,
+        because,
+        after,
+        Until::Elapsed { seconds },
+        seconds + API_TIMEOUT_SECONDS,
+    );
+    [plan.add_step(StepName::ShutdownRequests(&failed.pod), step)].into()
 }
 
 /// Points the seed node at a running peer, for when it starts empty. Returns the steps that later

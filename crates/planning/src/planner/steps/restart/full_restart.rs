@@ -59,7 +59,14 @@ pub fn restart_all(
 
     let has_started = versions::images(input, cluster.name).any(|(has, wanted)| has == wanted);
     if cluster.topology.is_some_and(Topology::all_running) && !has_started {
-        after = waits::wait_idle(plan, cluster, ALL_POOLS, 0, after);
+        after = if cluster.engine.info().replication.is_some() {
+            // The new release may not accept the rows that the old one has yet to replicate.
+            let because = "every replica must have all rows before the members stop";
+            [plan.add_idle_wait(cluster.name, ALL_POOLS, waits::sync_step(cluster, because, after))]
+                .into()
+        } else {
+            waits::wait_idle(plan, cluster, ALL_POOLS, 0, after)
+        };
     }
     let because = if !is_whole_cluster {
         "the other members keep crashing, and get some of their settings from this pool"
@@ -69,7 +76,7 @@ pub fn restart_all(
     } else if is_down_after_expiry(input, cluster.name) {
         "members with new certificates reject members with expired ones"
     } else {
-        "members on the old and new versions cannot communicate"
+        "members on the old and new versions may be unable to communicate"
     };
     let release = ReleaseChange::new(input, cluster, pool);
     let mut restarted = BTreeSet::new();

@@ -1,0 +1,124 @@
+//! Changes of a release or a setting that the real databases accept, but do not survive or obey.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{folder, in_sandbox};
+
+struct Site {
+    folder: tempfile::TempDir,
+    stack: Value,
+}
+
+impl Site {
+    fn new(engine: &str, version: &str) -> Self {
+        let folder = folder();
+        in_sandbox(folder.path(), &format!("init --engine {engine} --disks csi --name plant"), 0);
+        let text = fs::read_to_string(folder.path().join("stack.toml")).expect("the stack");
+        let mut site = Self { folder, stack: toml::from_str(&text).expect("TOML") };
+        site.cluster()["version"] = json!(version);
+        site.cluster()["protect"] = json!(false);
+        site
+    }
+
+    fn cluster(&mut self) -> &mut Value {
+        &mut self.stack["cluster"]["db"]
+    }
+
+    #[track_caller]
+    fn run(&self, line: &str, code: i32, expected: &str) -> String {
+        let text = toml::to_string(&self.stack).expect("TOML");
+        fs::write(self.folder.path().join("stack.toml"), text).expect("written");
+        let output = in_sandbox(self.folder.path(), line, code);
+        let output = Vec::from_iter(output.split_whitespace()).join(" ");
+        assert!(output.contains(expected), "no `{expected}` in: {output}");
+        output
+    }
+
+    #[track_caller]
+    fn apply(&self) {
+        self.run("apply --auto-approve", 0, "Apply complete!");
+    }
+}
+
+#[test]
+fn a_scale_in_needs_the_nearest_release_that_removes_members() {
+    for (version, code, expected) in [
+        ("1.3.3", 4, "to 1.3.4 or later"),
+        ("1.3.4", 0, "REMOVE DATANODE"),
+        ("2.0.1", 4, "to 2.0.2 or later"),
+    ] {
+        let mut site = Site::new("iotdb", version);
+        site.cluster()["pool"]["data"]["nodes"] = json!(4);
+        site.apply();
+        site.cluster()["pool"]["data"]["nodes"] = json!(3);
+        site.run("apply --auto-approve", code, expected);
+    }
+}
+
+#[test]
+fn an_upgrade_without_evidence_needs_a_consent_and_stops_all_members() {
+    for (engine, from, to, expected) in [
+        ("iotdb", "1.3.6", "2.0.12", "restore it into a new cluster"),
+        ("iotdb", "2.0.12", "2.1.0", "not known to work together"),
+        ("kaiwudb", "3.2.1", "3.2.2", "not known to work together"),
+    ] {
+        let mut site = Site::new(engine, from);
+        site.apply();
+        site.cluster()["version"] = json!(to);
+        site.run("apply --auto-approve", 4, expected);
+        site.run("apply --auto-approve --consent cluster.db", 0, "together with all other members");
+        site.run("plan --detailed-exitcode", 0, "No changes");
+    }
+}
+
+#[test]
+fn the_schema_engine_cannot_change_even_after_a_destroy() {
+    let mut site = Site::new("iotdb", "2.0.12");
+    site.apply();
+    site.cluster()["iotdb"]["settings"] = json!({ "schema_engine_mode": "PBTree" });
+    site.run("plan", 4, "`schema_engine_mode` cannot change");
+    site.run("destroy --auto-approve", 0, "Destroy complete!");
+    site.run("plan", 4, "`schema_engine_mode` was unset");
+}
+
+#[test]
+fn ignored_and_misread_settings_are_reported() {
+    for (engine, setting, code, expected) in [
+        ("iotdb", json!({ "timestamp_precision": "us" }), 4, "ignore their own"),
+        ("iotdb", json!({ "schema_engine_mode": "pbtree" }), 1, "use \"Memory\" or"),
+        ("iotdb", json!({ "time_partition_interval": "7d" }), 1, "milliseconds"),
+        ("iotdb", json!({ "query_timeout_threshold_ms": 1 }), 0, "`query_timeout_threshold`"),
+        ("tdengine", json!({ "smlAutoCreateDB": true }), 4, "`adapterSmlAutoCreateDb`"),
+        ("tdengine", json!({ "adapterSmlAutoCreateDB": true }), 4, "`adapterSmlAutoCreateDb`"),
+        ("tdengine", json!({ "adapterSmlAutoCreateDb": true }), 0, "ADAPTER_SML_AUTO_CREATE_DB"),
+        ("tdengine", json!({ "timezone": "UTC+8" }), 0, "behind UTC"),
+        ("tdengine", json!({ "timezone": "Asia/Shanghai (CST, +0800)" }), 4, "as UTC"),
+        ("tdengine", json!({ "statusInterval": 60 }), 1, "from 1 to 30"),
+    ] {
+        let mut site = Site::new(engine, if engine == "iotdb" { "2.0.12" } else { "3.3.6.13" });
+        site.cluster()["pool"]["data"]["settings"] = setting;
+        site.run("plan --full", code, expected);
+    }
+}
+
+#[test]
+fn tdengine_queues_and_buffers_follow_the_memory_limit() {
+    let mut site = Site::new("tdengine", "3.3.6.13");
+    site.cluster()["pool"]["data"]["resources"]["memory"] = json!("10Gi");
+    site.cluster()["database"] = json!({ "pumps": { "replica": 3, "vgroups": 12 } });
+    assert!(!site.run("plan --full", 0, "\"1073741824\"").contains("OOM"));
+    site.cluster()["database"]["pumps"]["buffer"] = json!(1024);
+    site.run("plan", 0, "about 12300 MiB of buffers");
+}
+
+#[test]
+fn kwdb_warns_about_power_failures_until_the_stack_accepts_them() {
+    let mut site = Site::new("kaiwudb", "3.2.1");
+    site.run("plan", 0, "a power failure can lose them");
+    site.cluster()["durability"] = json!("sync");
+    site.run("plan", 1, "cannot be guaranteed");
+    site.cluster()["durability"] = json!("async");
+    assert!(!site.run("plan", 0, "Plan:").contains("power failure"));
+}
