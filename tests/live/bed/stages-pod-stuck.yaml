@@ -32,7 +32,7 @@ spec:
           {{ $crashes := eq $reason "CrashLoopBackOff" }}
           phase: {{ if $crashes }}Running{{ else }}{{ .status.phase }}{{ end }}
           startTime: {{ or .status.startTime $now | Quote }}
-          observedGeneration: {{ .metadata.generation }}
+          observedGeneration: {{ or .metadata.generation 0 }}
           conditions:
           {{ range list "PodReadyToStartContainers" "Initialized" }}
           - type: {{ . }}

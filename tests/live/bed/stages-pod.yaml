@@ -31,7 +31,7 @@ spec:
           {{ $uid := .metadata.uid }}
           phase: Running
           startTime: {{ or .status.startTime $now | Quote }}
-          observedGeneration: {{ .metadata.generation }}
+          observedGeneration: {{ or .metadata.generation 0 }}
           conditions:
           {{ range list "PodReadyToStartContainers" "Initialized" "ContainersReady" "Ready" }}
           - type: {{ . }}
