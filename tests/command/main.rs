@@ -36,6 +36,7 @@ mod output_size;
 mod partial_plans;
 mod kubernetes_versions;
 mod production;
+mod second_failures;
 mod releases_and_settings;
 mod registry_logins;
 mod rehearse;

@@ -209,7 +209,8 @@ impl Run<'_> {
             Scenario::Upgrade => {
                 self.deployment.reshape(|shape| shape.version = None)?;
                 // Some upgrades stop all members.
-                self.restart_with("apply --consent cluster.db").await?;
+                let name = &self.deployment.cluster().name;
+                self.restart_with(&format!("apply --consent cluster.{name}")).await?;
             }
             Scenario::Restart => self.restart_with("restart").await?,
             Scenario::ScaleOut | Scenario::ScaleIn => {

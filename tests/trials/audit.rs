@@ -3,6 +3,7 @@
 
 mod backups;
 mod choices;
+mod combinations;
 mod dice;
 mod edits;
 mod failures;
@@ -51,6 +52,12 @@ fn audit(histories: impl IntoIterator<Item = StoredHistory>) {
 fn fixed_histories_have_no_false_statement() {
     let stored = REGRESSIONS.lines().map(|line| serde_json::from_str(line).unwrap());
     audit(generated(0..60).chain(stored));
+}
+
+#[test]
+#[ignore = ".ci/explore fast"]
+fn combined_failures_and_edits_have_no_false_statement() {
+    audit(combinations::histories());
 }
 
 /// `TSINFRA_HISTORIES` is the number of histories. To repeat one, set it to 1, and `TSINFRA_SEED` to the history's number.

@@ -332,6 +332,11 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
         Connection::Sandbox => Fix::Command(Subcommand::SandboxRecover(fault.to_owned())),
         _ => Fix::Kubectl(call),
     };
+    if let Some(node) = member.failed_node() {
+        let why = format!("{why}. Recover {node}, and the member restarts automatically.");
+        let describe = KubectlCall::Describe(ObjectKey::cluster_scoped(Kind::Node, node));
+        return Advice::new(&survey.stack, invocation, why, inspect(describe, node));
+    }
     match member.pod {
         Some(pod)
             if pod.pod_state() == PodState::Unschedulable
@@ -339,11 +344,17 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
         {
             let volumes =
                 || member.storage.iter().filter_map(|storage| Some(&*storage.volume?.value));
-            let is_tied_to_node =
-                volumes().any(|volume| node_of_volume(&survey.observed, volume).is_some());
+            let tied_node = volumes().find_map(|volume| node_of_volume(&survey.observed, volume));
             let mut fixes = Vec::new();
-            let mut why = format!("{why}. Add a node that can run the pod, or uncordon one.");
-            if !is_tied_to_node && let Some(zone) = volumes().find_map(zone_of_volume) {
+            let mut why = match tied_node {
+                Some(node) => format!(
+                    "{why}. The pod's volume is on {node}, so recover or uncordon that node."
+                ),
+                None => format!("{why}. Add a node that can run the pod, or uncordon one."),
+            };
+            if tied_node.is_none()
+                && let Some(zone) = volumes().find_map(zone_of_volume)
+            {
                 let _ = write!(why, " The pod's volume requires a node in {zone}.");
                 fixes.push(Fix::AddNode(zone.to_owned()));
             }
@@ -356,18 +367,15 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
             format!("{why}. The member ran out of memory. {}", memory_fix(pool)),
             Subcommand::Apply,
         ),
-        Some(pod) if pod.pod_state().has_crashed() => {
-            let failed_node = member.failed_node();
-            Advice::new(
-                &survey.stack,
-                invocation,
-                format!(
-                    "{why}{}. Fix the cause that the log shows, and the member restarts automatically.",
-                    log_tail(pod)
-                ),
-                inspect(KubectlCall::PreviousLog(name.clone()), failed_node.unwrap_or(name)),
-            )
-        }
+        Some(pod) if pod.pod_state().has_crashed() => Advice::new(
+            &survey.stack,
+            invocation,
+            format!(
+                "{why}{}. Fix the cause that the log shows, and the member restarts automatically.",
+                log_tail(pod)
+            ),
+            inspect(KubectlCall::PreviousLog(name.clone()), name),
+        ),
         _ if target == Connection::Sandbox && (member.has_topology || !member.has_ready_pod()) => {
             Advice::new(&survey.stack, invocation, format!("{why}."), Subcommand::Apply)
         }

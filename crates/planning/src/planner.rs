@@ -235,6 +235,7 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) ->
         plan.upgrades = clusters.filter_map(|cluster| planned_upgrade(input, cluster)).collect();
     }
     plan.refusals.extend(restarts::refuse_rollout(input, &plan));
+    plan.refusals.extend(restarts::refuse_failed_node(input, &plan));
     plan.refusals.extend(restarts::refuse_skipped_member(input, &plan, scope));
     plan.refusals.extend(partial_plans::check(input, &plan, scope).refusals);
     plan.refusals.extend(partial_plans::refuse_deferred_scale_in(input, &plan, scope).refusals);

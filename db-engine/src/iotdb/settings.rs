@@ -52,7 +52,7 @@ impl EngineSettings for Iotdb {
 
     fn check_setting_value(&self, setting: &str, value: &str) -> Result<(), InvalidSetting> {
         check_rpc_address(setting, value)?;
-        check_fixed_value(setting, value)?;
+        check_startup_value(setting, value)?;
         check_persistent_dir(setting, value)
     }
 
@@ -99,13 +99,16 @@ const CONSENSUS_CLASSES: [&str; 3] = [
     "org.apache.iotdb.consensus.simple.SimpleConsensus",
 ];
 
-/// Rejects a value with which no member can start, because a fixed setting cannot be corrected.
+/// Rejects a value with which no member can start. A fixed setting could not even be corrected.
 /// Other editions have more consensus classes, so only a misspelling of a known one is rejected.
-fn check_fixed_value(setting: &str, value: &str) -> Result<(), InvalidSetting> {
+fn check_startup_value(setting: &str, value: &str) -> Result<(), InvalidSetting> {
     let value = value.trim();
     let rule = match setting {
         "timestamp_precision" if !["ms", "us", "ns"].contains(&value) => {
             Some("use \"ms\", \"us\" or \"ns\"")
+        }
+        "wal_mode" if !["SYNC", "ASYNC", "DISABLE"].contains(&value.to_uppercase().as_str()) => {
+            Some("use \"SYNC\", \"ASYNC\" or \"DISABLE\"")
         }
         "schema_engine_mode" if !["Memory", "PBTree"].contains(&value) => {
             Some("use \"Memory\" or \"PBTree\"")

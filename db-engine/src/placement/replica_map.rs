@@ -113,7 +113,9 @@ impl ReplicaMap {
             groups.entry(one.group).or_default().push(one);
         }
         layout.reserve(groups.len(), groups.values().map(Vec::len).sum());
-        for group_replicas in groups.values() {
+        for group_replicas in groups.values_mut() {
+            // Placement breaks ties by this order, so the order of the rows must not decide it.
+            group_replicas.sort_by_key(|replica| indexes.get(replica.member.as_str()));
             let index = |replica: &ReportedReplica| {
                 indexes.get(replica.member.as_str()).copied().unwrap_or(u32::MAX)
             };

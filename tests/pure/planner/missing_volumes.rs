@@ -443,7 +443,7 @@ fn spare_pool_enables_replacement() {
     let refused = plan_for(&world, &stack(&more), PlanPurpose::Apply, &consents);
     assert_eq!(rules(&refused), ["replace"], "{:#?}", refused.refusals);
     let help = &refused.refusals[0].help;
-    assert!(help.contains("a one-member pool with its own tier"), "{help}");
+    assert!(help.contains("a one-member `storage` pool with its own tier"), "{help}");
     let tiers = "\n[storage.spare]\nkind = \"local\"\nreclaim = \"retain\"\nvolumes = [\n  { node = \"worker-4\", \
                  path = \"/mnt/iotdb/spare\", capacity = \"200Gi\" },\n]\n[cluster.history.pool.spare]\n\
                  role = \"mixed\"\nnodes = 1\nstorage = { tier = \"spare\", size = \"50Gi\" }\n";

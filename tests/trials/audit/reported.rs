@@ -416,3 +416,14 @@ fn no_consent_lets_empty_config_nodes_start_beside_old_data() {
     }
     site.follow_advice();
 }
+
+#[test]
+fn hung_leader_is_restarted_although_the_stack_adds_a_pool() {
+    let mut site = Site::loaded(plain("tdengine", &["east"]));
+    site.sandbox.modify_cluster(|world| {
+        world.fail_database("mill/east", DatabaseFault::Unresponsive, WEEK)
+    });
+    site.pass(600);
+    site.document["cluster"]["east"]["pool"]["added"] = pool("storage", 2, "kept");
+    assert!(site.checkup().plan.unwrap().recovering.contains("east"));
+}

@@ -14,7 +14,7 @@ impl Observed {
     pub fn is_leader_hung<'a>(
         &self,
         database: &DatabaseScope,
-        mut sets: impl Iterator<Item = &'a ObjectKey>,
+        sets: impl Iterator<Item = &'a ObjectKey>,
     ) -> bool {
         let Some(DatabaseView::Unreachable { why }) = self.databases.get(&database.cluster) else {
             return false;
@@ -44,7 +44,15 @@ impl Observed {
             blocked < ready.len().max(1)
                 && wanted.is_some_and(|wanted| i64::try_from(ready.len() + blocked) == Ok(wanted))
         };
+        // No member of a new pool can join while the leader hangs.
+        let has_joined = |set: &&ObjectKey| {
+            self.claims_of(set).any(|(_, claim)| claim.annotation(ANNOTATION_MEMBER).is_some())
+        };
+        let mut sets = Vec::from_iter(sets);
+        if sets.iter().any(has_joined) {
+            sets.retain(has_joined);
+        }
         why.causes.iter().any(|cause| driver(database.engine).may_lack_leader(*cause))
-            && sets.all(is_fully_ready)
+            && sets.into_iter().all(is_fully_ready)
     }
 }

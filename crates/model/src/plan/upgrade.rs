@@ -102,9 +102,11 @@ pub fn restore_instructions(version: &str, backup: Option<&UpgradeBackup>) -> St
         Some(UpgradeBackup { name, id }) => ("the backup", name.as_str(), id.as_str()),
         None => ("a backup", "NAME", "ID"),
     };
+    let unknown = if backup.is_none() { ". No such backup is known" } else { "" };
     format!(
         "To return to {version}, restore {what} from before the upgrade, which lacks all later \
          rows: declare a cluster NEW with version = \"{version}\" and restore = {{ from = \
-         \"backup.{name}\", at = \"{id}\" }}, and run `tsinfra apply STACK --target cluster.NEW`"
+         \"backup.{name}\", at = \"{id}\" }}, and run `tsinfra apply STACK --target cluster.NEW`\
+         {unknown}"
     )
 }

@@ -70,8 +70,17 @@ fn cluster_problems(
     if !cluster.pools.iter().any(exists)
         && let Some(first) = found.first_mut()
     {
-        first.why =
-            format!("{address} is not deployed: it was destroyed, or has not been applied yet");
+        let state = observed.inventory.as_ref();
+        let mut items = cluster.sets().filter_map(|set| state?.items.get(set));
+        first.why = if items.any(|item| item.is_expected()) {
+            format!("{address} is down: its StatefulSets were deleted outside tsinfra")
+        } else {
+            format!("{address} is not deployed: it was destroyed, or has not been applied yet")
+        };
+    }
+    for problem in found.iter_mut().filter(|problem| problem.is_root_cause) {
+        problem.why +=
+            &describe_second_failure(cluster, problem.member.as_ref()).unwrap_or_default();
     }
     // A new cluster does not respond while its members start.
     let should_respond = known.is_some() || cluster.outage.is_some() && found.is_empty();
@@ -89,10 +98,46 @@ fn cluster_problems(
             found.push(HealthProblem::lasting(Some(pod), why));
         }
     }
+    found.extend(missing_voters(cluster));
     found.extend(degraded(cluster, now).map(|why| HealthProblem::without_fix(None, why)));
     // These have no immediate fix, so all other problems come first.
     found.extend(cluster.members().filter_map(|member| deletion_problem(member, survey)));
     found
+}
+
+/// Names a crashing member whose recovery may end an outage sooner than the repair of `first`.
+fn describe_second_failure(
+    cluster: &ClusterModel<'_>,
+    first: Option<&ObjectKey>,
+) -> Option<String> {
+    if cluster.topology.is_some_and(|topology| topology.leaderless.is_empty()) {
+        return None;
+    }
+    let second = cluster.members().find(|member| {
+        Some(&member.key) != first
+            && member.failed_node().is_none()
+            && !member.has_replaced_volumes()
+            && member.pod_state().is_some_and(|state| state.has_crashed())
+    })?;
+    let name = &second.key.name;
+    Some(format!(
+        ". {name} keeps crashing too, and two failures can cost the database a quorum. Check the \
+         log of {name} first"
+    ))
+}
+
+/// A replaced voter joins as an ordinary member, until an apply appoints it again.
+fn missing_voters(cluster: &ClusterModel<'_>) -> Option<HealthProblem> {
+    let info = cluster.engine.info();
+    info.voters_count()?;
+    let present = cluster.topology?.voters.len();
+    let declared = cluster.declared.voters as usize;
+    if present == 0 || present >= declared || !cluster.members().all(|member| member.is_healthy()) {
+        return None;
+    }
+    let why =
+        format!("{} has only {present} of its {declared} {}s", cluster.address, info.terms.voter);
+    Some(HealthProblem::lasting(None, why))
 }
 
 /// Reports a PVC or a volume that is deleted while a pod uses it. The data loss shows only

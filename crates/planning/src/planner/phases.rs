@@ -26,7 +26,7 @@ use crate::planner::facts::databases::versions::{
     ALL_POOLS, incompatible_versions, needs_full_restart,
 };
 use crate::planner::facts::membership::departures::ShrinkingPool;
-use crate::planner::facts::membership::stage::ClusterStage;
+use crate::planner::facts::membership::stage::{ClusterStage, lacks_members};
 use crate::planner::facts::membership::{members, retired_pools, seed};
 use crate::planner::facts::objects::nodes;
 use crate::planner::facts::objects::scope::PlanScope;
@@ -374,7 +374,11 @@ fn change_pools(
     for (index, turn) in turns.iter().enumerate() {
         let pool = turn.pool;
         let mut after = after_namespace(&pool.stateful_set);
-        after.extend([login_id(cluster.name), split_id(cluster.name)]);
+        after.insert(login_id(cluster.name));
+        // A split does not finish while members are missing.
+        if !lacks_members(pool) {
+            after.insert(split_id(cluster.name));
+        }
         if members::shrinks(input, pool) {
             after.extend(waits::last_statements(plan, cluster.name));
         }

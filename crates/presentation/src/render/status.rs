@@ -189,7 +189,7 @@ pub fn database_line(cluster: &DesiredCluster, observed: &Observed) -> String {
             };
             format!("the database does not respond: {why}{more}")
         }
-        Some(DatabaseView::Absent) | None => "no ready member to query".to_owned(),
+        Some(DatabaseView::Absent) | None => "no member that serves clients is ready".to_owned(),
     }
 }
 
@@ -225,7 +225,7 @@ fn topology_lines(topology: &Topology, terms: &EngineTerms) -> String {
         + topology.moving.len()
         + topology.out_of_sync.len()
         + topology.leaderless.len();
-    let more = if reasons > 1 { format!(" (and {} more)", reasons - 1) } else { String::new() };
+    let more = if reasons > 1 { format!(" (one of {reasons} problems)") } else { String::new() };
     let lines = roles
         .chain(
             LeaderCounts::from_topology(topology)

@@ -7,6 +7,7 @@ use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::wording::summarize_names;
 
 use crate::model::cluster::ClusterModel;
+use crate::model::retained::RetainedVolume;
 use crate::model::upgrade::backups;
 use crate::planner::input::PlanInput;
 
@@ -15,6 +16,13 @@ use crate::planner::input::PlanInput;
 pub fn describe(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, address: &str) -> String {
     if let Some(peers) = other_holders(input, cluster, address) {
         return format!("Each of its replicas has a running peer, on {}", summarize_names(&peers));
+    }
+    let mut retained = RetainedVolume::find(input.observed, cluster).into_iter();
+    if let Some(retained) = retained.find(|retained| retained.pod.name == host(address)) {
+        return format!(
+            "The released {} still holds its data, so bind that volume again instead",
+            retained.volume
+        );
     }
     match backups(input.stack, input.observed, cluster.name).pop() {
         Some(backup) => format!(

@@ -37,10 +37,14 @@ pub fn lacks_members(pool: &PoolModel<'_>) -> bool {
     if pool.topology.is_some() {
         return members::has_stopped_members(pool);
     }
+    members::was_scaled_externally(pool) && has_data_beyond_its_size(pool)
+}
+
+/// True if a declared member that the StatefulSet does not include has the PVC of a member.
+pub fn has_data_beyond_its_size(pool: &PoolModel<'_>) -> bool {
     let mut beyond =
         pool.members.iter().filter(|member| i64::from(member.ordinal) >= pool.live_replicas());
-    members::was_scaled_externally(pool)
-        && beyond.any(|member| member.claim_with_member_id().is_some())
+    beyond.any(|member| member.claim_with_member_id().is_some())
 }
 
 fn needs_restoring(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {

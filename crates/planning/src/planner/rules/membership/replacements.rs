@@ -179,8 +179,8 @@ fn capacity_fix(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> String {
     }
     let pool = &failed.pool.address;
     format!(
-        "revert `nodes` and this tier's volumes. Add a one-member pool with its own tier, and \
-         apply with --exclude {pool}. Then add a volume for the failed member and replace the \
+        "revert `nodes` and this tier's volumes. Add a one-member `storage` pool with its own tier, \
+         and apply with --exclude {pool}. Then add a volume for the failed member and replace the \
          member"
     )
 }

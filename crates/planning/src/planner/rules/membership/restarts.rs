@@ -128,6 +128,28 @@ pub fn refuse_rollout(input: &PlanInput<'_>, plan: &Plan) -> Option<Refusal> {
     })
 }
 
+/// Refuses a requested restart of a pod on a failed node, because its deletion cannot finish.
+pub fn refuse_failed_node(input: &PlanInput<'_>, plan: &Plan) -> Option<Refusal> {
+    if !input.operation.is_restart() || !plan.refusals.is_empty() {
+        return None;
+    }
+    let members = input.model.clusters.iter().flat_map(|cluster| cluster.members());
+    let mut restarted = members.filter(|member| plan.steps.contains_key(&delete_id(&member.key)));
+    restarted.find_map(|member| {
+        Some(Refusal {
+            address: member.key.to_string(),
+            rule: Rule::Quorum,
+            reason: format!(
+                "the member cannot restart, because its node {} is down",
+                member.failed_node()?
+            ),
+            help: "recover the node, or run `tsinfra status STACK` for the alternative".to_owned(),
+            consents: Vec::new(),
+            fixes: Vec::new(),
+        })
+    })
+}
+
 /// Refuses a requested restart that neither this plan nor the next one would carry out.
 pub fn refuse_skipped_member(
     input: &PlanInput<'_>,

@@ -143,7 +143,7 @@ fn refuse_new_volumes(
                 lost_claims::join_names(&claims)
             ),
             "to keep the old volume, rebind it before you add volumes. To give the member a new \
-             volume, keep this change and use `tsinfra replace` instead of `apply`",
+             volume, keep this change and replace the member with `tsinfra replace`",
         );
     }
 }

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use tsinfra_model::k8s::object::LABEL_STOPPED;
+use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_STOPPED};
 use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::wording::count;
 
 use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::effects;
 use crate::planner::facts::membership::live_pools::LivePool;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::teardown::remove::{expect_same, set_label};
@@ -37,7 +38,12 @@ pub fn scale(
         Action::Scale { object: pool.key.clone(), uid: pool.live.uid().to_owned(), from, to };
     let title =
         format!("{} {members} of `{}`", if to == 0 { "stop" } else { "start" }, pool.key.name);
-    let effect = if to == 0 { Effect::SHUTDOWN } else { Effect::HARMLESS };
+    let effect = if to == 0 {
+        Effect::SHUTDOWN
+    } else {
+        let cluster = pool.live.label(LABEL_CLUSTER).and_then(|name| input.model.cluster(name));
+        cluster.map_or(Effect::HARMLESS, effects::of_returning_members)
+    };
     let step = Step::immediate(action, effect, title, because, after, API_TIMEOUT_SECONDS);
     Step { expects: vec![expect_same(pool.key, pool.live)], ..step }
 }

@@ -126,7 +126,11 @@ impl<'a> MemberReplacement<'a> {
         }
         waits::add_join(plan, pool, join);
         let engine = failed.cluster.engine.info();
-        let outcome = if engine.rebalances_automatically {
+        let loses_data =
+            self.work.removal.as_ref().is_some_and(|(removal, ..)| removal.is_data_loss());
+        let outcome = if loses_data {
+            "The data that had no other replica is not rebuilt"
+        } else if engine.rebalances_automatically {
             "The other members rebuild the lost replicas, and the database then rebalances data \
              onto the empty member"
         } else {
