@@ -122,3 +122,16 @@ fn kwdb_warns_about_power_failures_until_the_stack_accepts_them() {
     site.cluster()["durability"] = json!("async");
     assert!(!site.run("plan", 0, "Plan:").contains("power failure"));
 }
+
+#[test]
+fn a_full_stop_with_a_scale_in_and_a_statement_is_refused() {
+    let mut site = Site::new("kaiwudb", "3.2.1");
+    let mut cold = site.cluster()["pool"]["data"].clone();
+    cold["role"] = json!("storage");
+    site.cluster()["pool"]["cold"] = cold;
+    site.apply();
+    site.cluster()["version"] = json!("3.2.2");
+    site.cluster()["pool"]["cold"]["nodes"] = json!(2);
+    site.cluster()["database"] = json!({ "pumps": {} });
+    site.run("plan", 4, "cannot add or remove members during the upgrade");
+}

@@ -81,3 +81,17 @@ fn a_deleted_stateful_set_is_not_a_destroyed_cluster() {
         "deleted outside tsinfra",
     );
 }
+
+#[test]
+fn a_rollout_that_cannot_continue_is_refused() {
+    let site = Site::after("tdengine", "local", &["fail db-data-2"]);
+    let file = site.0.path().join("stack.toml");
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("8Gi", "9Gi")).unwrap();
+    site.run("apply --auto-approve", 5, "");
+    site.run("sandbox recover db-data-2", 0, "");
+    site.run("sandbox cordon worker-2", 0, "");
+    site.run("apply --auto-approve", 4, "uncordon the node");
+    site.run("apply --auto-approve --target cluster.db", 4, "uncordon the node");
+    site.run("sandbox uncordon worker-2", 0, "");
+    site.run("apply --auto-approve", 0, "restart dnode db-data-1");
+}

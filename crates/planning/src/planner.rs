@@ -36,7 +36,7 @@ use crate::planner::rules::databases::{
 };
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{
-    capacity, down_members, failed_members, health, memory, region_memory, restarts, shape,
+    capacity, down_members, failed_members, health, memory, quorum, region_memory, restarts, shape,
 };
 use crate::planner::rules::objects::{
     admission, consent, job_images, omissions, partial_plans, renamed, warnings,
@@ -237,6 +237,7 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) ->
     plan.refusals.extend(restarts::refuse_rollout(input, &plan));
     plan.refusals.extend(restarts::refuse_failed_node(input, &plan));
     plan.refusals.extend(restarts::refuse_skipped_member(input, &plan, scope));
+    plan.refusals.extend(quorum::refuse_blocked_rollouts(input, &plan, scope).refusals);
     plan.refusals.extend(partial_plans::check(input, &plan, scope).refusals);
     plan.refusals.extend(partial_plans::refuse_deferred_scale_in(input, &plan, scope).refusals);
     let mut plan = seal(input, plan);

@@ -33,7 +33,7 @@ fn edits(engine: &str) -> Vec<Value> {
         json!({ "version": version }),
     ];
     if engine == "iotdb" {
-        let wal = json!({ "tier": "kept", "size": "10Gi" });
+        let wal = json!({ "tier": "temporary", "size": "10Gi" });
         all.push(json!({ "pool": { "data": { "storage": { "wal": wal } } } }));
     }
     all

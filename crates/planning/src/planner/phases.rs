@@ -217,7 +217,11 @@ fn change_cluster(
         let is_upgrade = incompatible_versions(input, cluster.name).is_some();
         let upgraded = staying.filter(|_| is_upgrade);
         let ready = upgraded.map(|pool| ready_id(&pool.stateful_set).if_planned());
-        change_database::steps(input, plan, cluster, joined.iter().cloned().chain(ready).collect());
+        // A scale-in would have to follow the statements and precede the upgrade. It is refused.
+        if !is_upgrade || !cluster.pools.iter().any(|pool| members::shrinks(input, pool)) {
+            let after = joined.iter().cloned().chain(ready).collect();
+            change_database::steps(input, plan, cluster, after);
+        }
     }
     plan.findings.merge(versions::check(input, cluster));
     let evacuation = redistribute::forecast_evacuation(input, plan, cluster);

@@ -4,6 +4,7 @@ use db_engine::cluster::{VolumeContent, version_numbers};
 use db_engine::drivers::driver;
 use db_engine::engine::{DowngradeSupport, UpgradeError};
 use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::upgrade::{UpgradeProgress, restore_instructions};
 use tsinfra_model::stack::Cluster;
@@ -65,7 +66,12 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     };
     if cluster.pools.iter().any(changes_members) || !retired_pools::pools(input, cluster).is_empty()
     {
-        found.block(
+        let resized = cluster.pools.iter().filter(|pool| changes_members(pool));
+        let reverts = resized.filter_map(|pool| {
+            let nodes = u32::try_from(pool.live_replicas()).ok().filter(|nodes| *nodes > 0)?;
+            Some(StackChange::SetNodes { pool: pool.address.clone(), nodes })
+        });
+        found.block_with_fixes(
             address,
             rule,
             format!("cannot add or remove members during the {change} from {from} to {to}"),
@@ -73,6 +79,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
                 "revert the pools and their `nodes` to match Kubernetes, and apply only the new \
                  version. Change the pools after the {change}"
             ),
+            reverts,
         );
     }
     let downtime = format!(

@@ -7,7 +7,9 @@ use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::FieldChange;
+use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::fix::{Fix, KubectlCall, StackChange};
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::count;
@@ -21,6 +23,7 @@ use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::stage::ClusterStage;
 use crate::planner::facts::membership::{members, orphans, quorum};
 use crate::planner::facts::objects::differences;
+use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::facts::storage::directories;
 use crate::planner::facts::storage::directories::find_node;
 use crate::planner::findings::{Findings, RefusalDraft};
@@ -130,6 +133,31 @@ pub fn refuse_unsafe_restart(
 pub fn restart_blocker(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<String> {
     let first = restart_refusals(input, pool).refusals.pop_first()?;
     Some(format!("{}: {} ({})", first.address, first.reason, first.help))
+}
+
+/// True if a rollout is unfinished although all members run, so that no wait reports it.
+pub fn has_outdated_healthy_members(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    let mut pods = pool.members.iter().filter_map(|member| member.pod);
+    pool.members.iter().all(|member| member.has_ready_pod())
+        && pods.any(|pod| members::has_old_template(input, pool, pod, false))
+}
+
+/// Refuses an apply whose only remaining work is a rollout that cannot continue.
+pub fn refuse_blocked_rollouts(
+    input: &PlanInput<'_>,
+    plan: &Plan,
+    scope: &PlanScope<'_>,
+) -> Findings {
+    let is_idle = plan.refusals.is_empty() && plan.steps.values().all(|step| step.is_passive());
+    if *input.operation != Operation::Apply || !is_idle {
+        return Findings::default();
+    }
+    let selected = input
+        .model
+        .pools()
+        .filter(|pool| scope.selection.selects(&pool.stateful_set, &scope.owners));
+    let unfinished = selected.filter(|pool| has_outdated_healthy_members(input, pool));
+    unfinished.map(|pool| restart_refusals(input, pool)).collect()
 }
 
 /// The refusals behind [`restart_blocker`], for a restart that the user has requested.

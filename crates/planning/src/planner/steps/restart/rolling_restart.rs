@@ -110,6 +110,7 @@ impl<'a> RollingRestart<'a> {
             if input.operation.is_restart() && is_restart_requested(input, pool) {
                 return plan.findings.merge(quorum::restart_refusals(input, pool));
             }
+            plan.findings.has_follow_up |= quorum::has_outdated_healthy_members(input, pool);
             let members = count(ready.len() + broken.len(), pool.title);
             plan.findings.note_for(
                 [&pool.stateful_set],
