@@ -17,7 +17,7 @@ mod movement;
 mod access;
 mod import;
 
-pub(crate) use self::releases::share_numbers;
+pub(crate) use self::releases::is_same_series;
 pub use access::{ClientAccess, ClientEndpoint};
 pub use bootstrap::Bootstrap;
 pub(crate) use import::check_fixed_port;

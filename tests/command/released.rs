@@ -320,9 +320,5 @@ fn state_with_a_started_upgrade_opens() {
     let folder = with_sandbox("upgrading.json");
     let history = run(folder.path(), &["history", &released("upgrading.toml")]);
     assert_eq!(out(&history).matches(" apply").count(), 2, "{}{}", out(&history), err(&history));
-    // KWDB finishes its upgrade with a full stop.
-    let arguments =
-        ["apply", &released("upgrading.toml"), "--auto-approve", "--consent", "cluster.db"];
-    assert_eq!(run(folder.path(), &arguments).status.code(), Some(0));
     assert_converges(&folder, "upgrading.toml");
 }

@@ -62,7 +62,7 @@ fn an_upgrade_without_evidence_needs_a_consent_and_stops_all_members() {
     for (engine, from, to, expected) in [
         ("iotdb", "1.3.6", "2.0.12", "restore it into a new cluster"),
         ("iotdb", "2.0.12", "2.1.0", "not known to work together"),
-        ("kaiwudb", "3.2.1", "3.2.2", "not known to work together"),
+        ("kaiwudb", "3.2.1", "3.3.0", "not known to work together"),
     ] {
         let mut site = Site::new(engine, from);
         site.apply();
@@ -130,8 +130,16 @@ fn a_full_stop_with_a_scale_in_and_a_statement_is_refused() {
     cold["role"] = json!("storage");
     site.cluster()["pool"]["cold"] = cold;
     site.apply();
-    site.cluster()["version"] = json!("3.2.2");
+    site.cluster()["version"] = json!("3.3.0");
     site.cluster()["pool"]["cold"]["nodes"] = json!(2);
     site.cluster()["database"] = json!({ "pumps": {} });
     site.run("plan", 4, "cannot add or remove members during the upgrade");
+}
+
+#[test]
+fn a_kwdb_patch_upgrade_rolls_with_a_warning() {
+    let mut site = Site::new("kaiwudb", "3.2.1");
+    site.apply();
+    site.cluster()["version"] = json!("3.2.2");
+    assert!(!site.run("plan", 0, "promise only offline upgrades").contains("together with"));
 }

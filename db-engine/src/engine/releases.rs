@@ -58,7 +58,12 @@ pub trait Releases {
     /// Whether members of these two versions are known to work in one cluster. If not, all members
     /// restart at once. Two release series need evidence, from a run or from the vendor.
     fn versions_interoperate(&self, one: &str, other: &str) -> bool {
-        share_numbers(one, other, 2)
+        is_same_series(one, other)
+    }
+
+    /// The doubt about a rolling upgrade within one release series, without its full stop.
+    fn rolling_upgrade_warning(&self) -> Option<&'static str> {
+        None
     }
 
     /// Returns the changes that must be complete before any member stops for an upgrade.
@@ -81,8 +86,8 @@ pub trait Releases {
     }
 }
 
-/// True if two versions agree in those of their first `count` numbers that both have.
-pub(crate) fn share_numbers(one: &str, other: &str, count: usize) -> bool {
+/// True if two versions agree in those of their first two numbers that both have.
+pub(crate) fn is_same_series(one: &str, other: &str) -> bool {
     let pairs = version_numbers(one).into_iter().zip(version_numbers(other));
-    pairs.take(count).all(|(one, other)| one == other)
+    pairs.take(2).all(|(one, other)| one == other)
 }

@@ -3,7 +3,7 @@
 //! A row applies from its release up to the next row.
 
 use crate::cluster::{KaiwudbVariant, version_numbers};
-use crate::engine::share_numbers;
+use crate::engine::is_same_series;
 use crate::engine::{Releases, Unsupported, UpgradeError};
 use crate::kaiwudb::Kaiwudb;
 use crate::topology::Topology;
@@ -181,10 +181,17 @@ fn check_series(from: &str, to: &str, needs_all_nodes: bool) -> Result<(), Upgra
 }
 
 impl Releases for Kaiwudb {
-    /// The notes of KWDB 3.1.0 to 3.2.2 promise only offline upgrades, even from 3.2.0 to 3.2.1
-    /// (`release-notes` in KWDB/docs). The other dialects keep CockroachDB's rolling upgrades.
+    /// The notes of KWDB 3.1.0 to 3.2.2 promise only offline upgrades (`release-notes` in
+    /// KWDB/docs). The other dialects keep CockroachDB's rolling upgrades.
     fn versions_interoperate(&self, one: &str, other: &str) -> bool {
-        self.dialect.variant != KaiwudbVariant::Kwdb || share_numbers(one, other, 3)
+        self.dialect.variant != KaiwudbVariant::Kwdb || is_same_series(one, other)
+    }
+
+    fn rolling_upgrade_warning(&self) -> Option<&'static str> {
+        (self.dialect.variant == KaiwudbVariant::Kwdb).then_some(
+            "KWDB's manual upgrades one node at a time, but its release notes promise only offline \
+             upgrades. Take a backup, and stop all writes first",
+        )
     }
 
     fn check_upgrade(

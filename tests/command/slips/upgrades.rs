@@ -123,12 +123,9 @@ fn half_upgraded_iotdb_needs_attention_and_consent_to_go_back() {
 
 #[test]
 fn new_members_make_an_upgrade_irreversible() {
-    // This dialect has rolling upgrades without a downgrade, and only one pool.
-    let text =
-        |version| text("kaiwudb", version) + "\n[cluster.db.kaiwudb]\ndialect = \"cockroach\"\n";
-    let project = Project::applied(&text("21.2.5"));
-    project.edit(&text("21.2.6")).assert_prints("plan", 0, "Irreversible: from step 2,");
-    let grown = text("21.2.6").replace("nodes = 3", "nodes = 4");
+    let project = Project::applied(&text("kaiwudb", "3.2.0"));
+    project.edit(&text("kaiwudb", "3.2.1")).assert_prints("plan", 0, "Irreversible: from step 2,");
+    let grown = text("kaiwudb", "3.2.1").replace("nodes = 3", "nodes = 4");
     project.edit(&grown).assert_prints("plan", 0, "Irreversible: from step 1,");
 }
 

@@ -47,7 +47,7 @@ pub(super) fn nodes(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
 
     transcript.remark("upgrade");
     stage.write("stack.toml", &three.replacen("3.2.0", "3.2.1", 1));
-    transcript.run(&["apply", "--auto-approve", "--consent", "cluster.power"]);
+    transcript.run(&["apply", "--auto-approve"]);
     transcript.run(&["plan", "--detailed-exitcode"]);
 
     transcript.remark("destroy, then re-create on the retained volumes");

@@ -179,8 +179,7 @@ fn interrupted_renewal_of_expired_certificates_resumes() {
     let (world, stack) = applied("kaiwudb", "");
     skip_days(&world, 1840);
     let upgrade = plan(&world, &super::stack(&text("kaiwudb", "").replace("3.2.1", "3.2.2")));
-    assert_eq!(upgrade.refusals.iter().map(|it| it.rule).collect::<Vec<_>>(), [Rule::Upgrade; 2]);
-    assert!(upgrade.refusals.iter().any(|refusal| refusal.consents.is_empty()));
+    assert_eq!(upgrade.refusals.iter().map(|it| it.rule).collect::<Vec<_>>(), [Rule::Upgrade]);
     let first = plan(&world, &stack);
     let updates = first.steps.iter().filter(|(id, _)| id.0.starts_with("update/StatefulSet"));
     let follows_secret =

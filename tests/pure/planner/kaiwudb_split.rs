@@ -82,7 +82,7 @@ fn new_pool_uses_its_own_scale_out_mode() {
             "{}\n[cluster.power.pool.more]\nrole = \"{role}\"\nnodes = 1\nscale_out = \"{choice}\"\n\
              storage = {{ tier = \"disk\", size = \"100Gi\" }}\n\
              resources = {{ cpu = \"1\", memory = \"4Gi\" }}\n[cluster.power.database.meters]\n",
-            text(3).replace("version =", "timezone = \"Asia/Shanghai\"\nversion =")
+            text(3).replace("3.2.1", "3.2.2")
         ));
         let world = loaded();
         assert_eq!(has_splits(&apply_all(&world, &more)), is_split, "{role}, {choice}");

@@ -22,7 +22,8 @@ fn failure_lists() -> Vec<Vec<Value>> {
 }
 
 fn edits(engine: &str) -> Vec<Value> {
-    let version = versions(engine)[1];
+    // KWDB stops all members for another release series.
+    let version = if engine == "kaiwudb" { "3.3.0" } else { versions(engine)[1] };
     let mut all = vec![
         json!({ "pool": { "data": { "nodes": 3 } } }),
         json!({ "pool": { "data": { "nodes": 3 } }, "version": version }),

@@ -311,7 +311,7 @@ fn failed_pull_does_not_hide_that_a_member_has_run_the_new_version() {
     let mut site = Site::loaded(original.clone());
     site.crash("east-data-2");
     site.document["cluster"]["east"]["version"] = json!("3.2.1");
-    assert!(!site.attempt(Command::Apply, &["cluster.east"]).is_success);
+    assert!(!site.attempt(Command::Apply, &[]).is_success);
     site.sandbox.modify_cluster(SimCluster::clear_faults);
     site.pass(600);
     site.document["cluster"]["east"]["image"] = json!({ "tag": "3.2.1-does-not-exist" });

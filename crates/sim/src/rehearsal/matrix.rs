@@ -80,12 +80,7 @@ pub async fn operations_in(name: &str, stack: &Stack, empty: SimCluster) -> Vec<
             "scale out with migration" if changed == larger => continue,
             _ => {}
         }
-        let is_full_stop = changed.clusters.values().any(|new| {
-            stack.clusters.get(&new.name).is_some_and(|old| {
-                !driver(old.engine).versions_interoperate(&old.version, &new.version)
-            })
-        });
-        let needs_consent = purpose == PlanPurpose::Destroy || is_full_stop;
+        let needs_consent = purpose == PlanPurpose::Destroy || label == "upgrade all at once";
         let consents = if needs_consent { consents.clone() } else { Vec::new() };
         let name = format!("{name}: {label}");
         let operation = TrialOperation::new(name, base.clone(), changed, purpose, consents).await;

@@ -144,6 +144,13 @@ pub fn check_version_changes(input: &PlanInput<'_>, model: &ClusterModel<'_>) ->
     warn_tag_mismatch(input, &mut found, cluster);
     found.merge(check_downgrade(input, model));
     found.merge(warn_unready_members(input, model));
+    if let Some(warning) = model.engine.rolling_upgrade_warning()
+        && model.topology.is_some()
+        && versions::planned_upgrade(input, model).is_some()
+        && !versions::needs_full_restart(input, model.name)
+    {
+        found.note_for(model.sets(), format!("Warning: {}: {warning}.", model.address));
+    }
     let reported = model.topology.map(|topology| topology.version.as_str());
     if let Some(from) = reported.or_else(|| deployed_version(input, model)) {
         found.merge(check_upgrade(input, cluster, from));
