@@ -91,7 +91,7 @@ impl Engineer<'_> {
         } else if text.contains("first add volumes") {
             self.add_node();
             return false;
-        } else if text.contains("or uncordon one") {
+        } else if text.contains("or uncordon ") {
             self.run("tsinfra sandbox uncordon worker-2");
         } else if text.contains("increase `nodes` by 1") {
             let mut stack = self.stack();

@@ -83,10 +83,10 @@ fn requests_scale_with_changes_not_stack_size() {
     let unchanged = run(0, &["plan", "--detailed-exitcode"]);
     let counts =
         ["limit=500", "/portforward", "GET ", ""].map(|fragment| unchanged.count(&[fragment]));
-    assert_eq!(counts, [9, CLUSTERS, 12 + CLUSTERS, 12 + CLUSTERS], "{unchanged:#?}");
+    assert_eq!(counts, [9, CLUSTERS, 13 + CLUSTERS, 13 + CLUSTERS], "{unchanged:#?}");
 
     let planned = run(5, &["plan"]);
-    assert_eq!((planned.count(&["dryRun"]), planned.0.len()), (10, 22 + CLUSTERS), "{planned:#?}");
+    assert_eq!((planned.count(&["dryRun"]), planned.0.len()), (10, 23 + CLUSTERS), "{planned:#?}");
 
     let applied = run(5, &["apply", "--auto-approve"]);
     let is_write = |it: &&String| {
