@@ -4,6 +4,7 @@
 
 use db_engine::drivers::driver;
 use db_engine::engine::{Topology, host};
+use db_engine::process::environment;
 use serde_json::{Value, json};
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -43,6 +44,19 @@ pub fn seed_address<'a>(set: &'a Value, variable: &str) -> Option<&'a str> {
 pub fn seed_of_pod<'a>(pod: PodView<'a>, variable: &str) -> Option<&'a str> {
     let endpoint = pod.main_container()?.variable(variable)?.value()?;
     Some(endpoint.rsplit_once(':').map_or(endpoint, |(address, _)| address))
+}
+
+/// Like [`seed_of_pod`], but for a pod whose previous owner has built the address from variables.
+pub fn expanded_seed(pod: PodView<'_>, namespace: &str, variable: &str) -> Option<String> {
+    let variables = pod.main_container()?.env().filter_map(|entry| {
+        let value = match entry.field_path() {
+            Some("metadata.namespace") => namespace,
+            _ => entry.value()?,
+        };
+        Some((entry.name()?.to_owned(), value.to_owned()))
+    });
+    let endpoint = environment(variables).remove(variable)?;
+    Some(endpoint.rsplit_once(':').map_or(&*endpoint, |(address, _)| address).to_owned())
 }
 
 /// Returns a copy of a StatefulSet whose members join the cluster through `address`. The port is

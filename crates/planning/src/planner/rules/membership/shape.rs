@@ -204,10 +204,11 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
     let of_sets = named.filter_map(|(_, live)| seed::seed_address(&live.value, variable));
     let orphaned = ownership::pods_of_cluster(input, cluster.name)
         .filter(|(_, pod)| orphans::is_orphaned(pod));
-    let of_pods = orphaned.filter_map(|(_, pod)| seed::seed_of_pod(pod.as_pod(), variable));
-    let mut seeds = of_sets.chain(of_pods);
+    let of_pods = orphaned
+        .filter_map(|(_, pod)| seed::expanded_seed(pod.as_pod(), &input.stack.namespace, variable));
+    let mut seeds = of_sets.map(str::to_owned).chain(of_pods);
     let Some(first) = seeds.find(|first| *first != wanted) else { return found };
-    let (was, would_be) = (host(first), host(&wanted));
+    let (was, would_be) = (host(&first), host(&wanted));
     found.block(
         &cluster.address,
         Rule::Founder,
