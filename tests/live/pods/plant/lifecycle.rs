@@ -9,6 +9,7 @@ use tsinfra::k8s::object::{Kind, ObjectKey};
 use super::PodFixture;
 use super::backups::SCHEMA;
 use super::backups::store::Store;
+use crate::bed::VERSION_VARIABLE;
 use crate::pods::client::Client;
 use crate::pods::login::RestLogin;
 use crate::pods::nodes::files_under;
@@ -82,8 +83,13 @@ impl PodFixture {
         store.create_secret(plant.name);
         plant.edit("\nengine", SECURED).add_backup_table().apply("created");
         let pods = plant.client.objects(Kind::Pod);
-        assert!(pods.iter().all(|(_, pod)| pod.text("/spec/securityContext/sysctls/0/name")
-            == Some("net.ipv4.tcp_keepalive_time")));
+        // An older kubelet would reject a pod with these sysctls.
+        let is_allowed =
+            std::env::var(VERSION_VARIABLE).ok().is_none_or(|version| &*version >= "1.29");
+        for (_, pod) in pods.iter() {
+            let sysctl = pod.text("/spec/securityContext/sysctls/0/name");
+            assert_eq!(sysctl, is_allowed.then_some("net.ipv4.tcp_keepalive_time"));
+        }
         plant.log_in();
         plant.start_writing();
         plant.add_database();
