@@ -322,3 +322,12 @@ fn state_with_a_started_upgrade_opens() {
     assert_eq!(out(&history).matches(" apply").count(), 2, "{}{}", out(&history), err(&history));
     assert_converges(&folder, "upgrading.toml");
 }
+
+/// State 1.17, with the zones of the nodes of Kubernetes 1.29.
+#[test]
+fn state_with_node_zones_opens() {
+    let folder = with_sandbox("zoned.json");
+    assert_converges(&folder, "zoned.toml");
+    let sandbox = fs::read_to_string(folder.path().join(".tsinfra/sandbox.json")).unwrap();
+    assert!(sandbox.contains("worker-1=zone-a"));
+}
