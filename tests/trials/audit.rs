@@ -21,6 +21,7 @@ use std::ops::Range;
 use tsinfra::rehearsal::soak::map_parallel;
 
 use self::choices::StoredHistory;
+use self::history::Mix;
 use crate::panics::catch_panic;
 use crate::seed::seed;
 
@@ -31,10 +32,10 @@ fn generated(seeds: Range<u64>) -> impl Iterator<Item = StoredHistory> {
     seeds.map(|seed| StoredHistory { seed, choices: Vec::new() })
 }
 
-fn audit(histories: impl IntoIterator<Item = StoredHistory>) {
+fn audit(histories: impl IntoIterator<Item = StoredHistory>, mix: Mix) {
     let histories = Vec::from_iter(histories);
     let run = |stored: &StoredHistory| {
-        let result = catch_panic(|| history::run(stored.clone())).flatten();
+        let result = catch_panic(|| history::run(stored.clone(), mix)).flatten();
         result.err().map(|report| format!("=== history {}: {report}", stored.seed))
     };
     let failures = Vec::from_iter(map_parallel(&histories, run).into_iter().flatten());
@@ -51,21 +52,31 @@ fn audit(histories: impl IntoIterator<Item = StoredHistory>) {
 #[ignore = ".ci/run fast"]
 fn fixed_histories_have_no_false_statement() {
     let stored = REGRESSIONS.lines().map(|line| serde_json::from_str(line).unwrap());
-    audit(generated(0..60).chain(stored));
+    audit(generated(0..60).chain(stored), Mix::BROAD);
 }
 
 #[test]
 #[ignore = ".ci/explore fast"]
 fn combined_failures_and_edits_have_no_false_statement() {
-    audit(combinations::histories());
+    audit(combinations::histories(), Mix::BROAD);
 }
 
 /// `TSINFRA_HISTORIES` is the number of histories. To repeat one, set it to 1, and `TSINFRA_SEED` to the history's number.
 /// `TSINFRA_KEEP` names a directory for its stack, its sandbox and its line for [`REGRESSIONS`].
+fn audit_new(mix: Mix) {
+    let count =
+        std::env::var("TSINFRA_HISTORIES").map_or(200, |text| text.parse().expect("a number"));
+    audit(generated(seed()..seed() + count), mix);
+}
+
 #[test]
 #[ignore = ".ci/explore fast"]
 fn new_histories_have_no_false_statement() {
-    let count =
-        std::env::var("TSINFRA_HISTORIES").map_or(200, |text| text.parse().expect("a number"));
-    audit(generated(seed()..seed() + count));
+    audit_new(Mix::BROAD);
+}
+
+#[test]
+#[ignore = ".ci/explore fast"]
+fn dense_histories_have_no_false_statement() {
+    audit_new(Mix::DENSE);
 }

@@ -244,7 +244,7 @@ fn edits_reach_the_key_table() {
     let mut reached = BTreeSet::new();
     let dice = &mut Dice::new(0);
     for _ in 0..60 {
-        let document = stacks::random(dice);
+        let document = super::Mix::BROAD.stack(dice);
         for place in places(&document) {
             if !reached.contains(&place.title) {
                 let mut edited = document.clone();

@@ -15,11 +15,30 @@ use super::{edits, failures};
 
 const ROUNDS: usize = 2;
 
+/// The numbers from which a history picks.
+#[derive(Clone, Copy)]
+pub(super) struct Mix {
+    clusters: &'static [usize],
+    failures_per_round: &'static [u32],
+}
+
+impl Mix {
+    pub(super) const BROAD: Self =
+        Self { clusters: &[1, 1, 2, 2, 2, 3], failures_per_round: &[0, 0, 1, 1, 2] };
+    /// All failures and edits meet in one cluster, where they can block each other's fixes.
+    pub(super) const DENSE: Self = Self { clusters: &[1], failures_per_round: &[1, 1, 2, 2] };
+
+    pub(super) fn stack(self, dice: &mut Dice) -> serde_json::Value {
+        let clusters = *dice.pick(self.clusters);
+        stacks::random(dice, clusters)
+    }
+}
+
 /// Returns the first false statement, with the history that led to it.
-pub(super) fn run(history: StoredHistory) -> Audit {
+pub(super) fn run(history: StoredHistory, mix: Mix) -> Audit {
     let choices = &mut Choices::new(history);
-    let mut site = Site::new(choices.next(stacks::random));
-    let result = rounds(choices, &mut site);
+    let mut site = Site::new(choices.next(|dice| mix.stack(dice)));
+    let result = rounds(choices, &mut site, mix);
     let stored = serde_json::to_string(&choices.history).unwrap();
     if let Some(folder) = std::env::var_os("TSINFRA_KEEP") {
         keep(&site, Path::new(&folder));
@@ -36,11 +55,11 @@ fn keep(site: &Site, folder: &Path) {
     std::fs::write(folder.join("stack.toml"), toml::to_string(&site.document).unwrap()).unwrap();
 }
 
-fn rounds(choices: &mut Choices, site: &mut Site) -> Audit {
+fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
     // The planner refuses some valid stacks, such as one with local volumes in too few zones.
     while !site.run(&Command::Apply, &[])?.is_success {
         choices.discard();
-        *site = Site::new(choices.next(stacks::random));
+        *site = Site::new(choices.next(|dice| mix.stack(dice)));
     }
     site.load(choices.next(|dice| dice.pick([2, 4, 6])), 1 << 30);
     let mut wiped = Vec::new();
@@ -49,7 +68,7 @@ fn rounds(choices: &mut Choices, site: &mut Site) -> Audit {
     for _ in 0..ROUNDS {
         let declared = site.document.clone();
         let before = site.sandbox.snapshot();
-        for _ in 0..choices.next(|dice| dice.pick([0, 0, 1, 1, 2])) {
+        for _ in 0..choices.next(|dice| *dice.pick(mix.failures_per_round)) {
             let failure = site.sandbox.modify_cluster(|world| {
                 choices.next(|dice| Failure::random(dice, world))?.inject(world)
             });

@@ -81,9 +81,9 @@ pub(super) fn random_pool(
     pool
 }
 
-pub(super) fn random(dice: &mut Dice) -> Value {
+pub(super) fn random(dice: &mut Dice, clusters: usize) -> Value {
     let mut document = plain("iotdb", &[]);
-    for name in &["east", "west", "north"][..dice.pick([1, 1, 2, 2, 2, 3])] {
+    for name in &["east", "west", "north"][..clusters] {
         let engine = dice.pick(["iotdb", "tdengine", "kaiwudb"]);
         let candidates =
             (0..200).map(|_| with_random_cluster(dice, document.clone(), name, engine));
@@ -120,7 +120,7 @@ fn with_random_cluster(dice: &mut Dice, mut document: Value, name: &str, engine:
 #[test]
 fn random_stacks_have_every_role_and_volume_kind() {
     let dice = &mut Dice::new(0);
-    let text: String = (0..60).map(|_| random(dice)["cluster"].to_string()).collect();
+    let text: String = (0..60).map(|_| random(dice, 2)["cluster"].to_string()).collect();
     for word in ["control", "mixed", "storage", "compute", "kept", "temporary", "class", "local"] {
         assert!(text.contains(&format!(":\"{word}")), "{word}");
     }
