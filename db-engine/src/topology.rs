@@ -203,6 +203,20 @@ impl Topology {
         self.busy_reason_ignoring_moves().or_else(|| self.moving.first().cloned())
     }
 
+    /// Like [`Self::busy_reason`], but only for the reasons that end without help. No wait gives a
+    /// leader to a group whose other members are down.
+    pub fn temporary_busy_reason(&self) -> Option<String> {
+        if self.members.values().all(|member| member.is_reachable()) {
+            return self.busy_reason();
+        }
+        self.busy.iter().chain(&self.out_of_sync).chain(&self.moving).next().cloned()
+    }
+
+    /// True if the database has a zone for the member at `address`.
+    pub fn has_zone(&self, address: &str) -> bool {
+        self.localities.get(address).is_some_and(|locality| locality.starts_with("zone="))
+    }
+
     /// Like [`Self::busy_reason`], but ignores replica moves. Use it for changes that can start
     /// while region groups move.
     pub fn busy_reason_ignoring_moves(&self) -> Option<String> {

@@ -75,7 +75,8 @@ fn the_advice_gives_a_member_on_an_unrecorded_node_its_zone() {
         world.advance(std::time::Duration::from_secs(600));
     });
     assert!(output(path, "apply --auto-approve", 0).contains("reports no zone for db-data-1"));
-    output(path, "restart --auto-approve", 0);
+    let restart = output(path, "restart --auto-approve", 0);
+    assert!(restart.contains("unknown amount"), "{restart}");
     assert!(!output(path, "plan", 0).contains("no zone"));
 }
 
@@ -102,4 +103,18 @@ fn the_versions_of_managed_services_are_read() {
     ] {
         assert_eq!(KubernetesVersion::from_response(&response).map(|version| version.minor), minor);
     }
+}
+
+#[test]
+fn an_older_server_with_the_feature_gate_gets_its_retention_policy_reverted() {
+    let folder = initialized("tdengine", 27);
+    let path = folder.path();
+    output(path, "apply --auto-approve", 0);
+    let set = ObjectKey::namespaced(Kind::StatefulSet, "plant", "db-data");
+    let policy =
+        json!({ "spec": { "persistentVolumeClaimRetentionPolicy": { "whenScaled": "Delete" } } });
+    sandbox(path).modify_cluster(|world| world.edit_as("kubectl", &set, &policy)).unwrap();
+    set_version(path, 26);
+    let plan = output(path, "plan --detailed-exitcode", 2);
+    assert!(plan.contains("whenScaled") && plan.contains("Retain"), "{plan}");
 }

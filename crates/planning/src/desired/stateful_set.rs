@@ -69,7 +69,12 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
     });
     let mut manifest = manifest_of(set, labels::for_pool(stack, cluster, pool), fields);
     manifest["spec"]["template"] = template;
-    if observed.supports(KubernetesFeature::ClaimRetentionPolicy) {
+    // An older server has the field too if its feature gate is on.
+    let has_policy = observed.objects.get(set).is_some_and(|live| {
+        let policy = &live.value["spec"]["persistentVolumeClaimRetentionPolicy"];
+        !policy.is_null()
+    });
+    if has_policy || observed.supports(KubernetesFeature::ClaimRetentionPolicy) {
         // Only tsinfra can verify that a member is drained, so Kubernetes must never delete a PVC.
         manifest["spec"]["persistentVolumeClaimRetentionPolicy"] =
             json!({ "whenDeleted": "Retain", "whenScaled": "Retain" });

@@ -33,19 +33,26 @@ pub struct SpreadRule {
     /// The `maxSkew` of a topology spread constraint, or `None` for an anti-affinity, which allows
     /// one pod per domain.
     pub skew: Option<usize>,
+    /// True if a domain counts for the skew although its nodes are tainted or cordoned. That is
+    /// Kubernetes' default.
+    pub counts_tainted_nodes: bool,
 }
 
 /// Returns the rules that a template requires among the pods that `selector` matches.
 pub fn required_rules(template: PodView<'_>, selector: Option<&Value>) -> Vec<SpreadRule> {
-    let rule = |term: &Value, skew| {
+    let rule = |term: &Value, skew: Option<usize>| {
         let level =
             Spread::ALL.into_iter().find(|level| term["topologyKey"] == topology_key(*level))?;
-        (term.get("labelSelector") == selector).then_some(SpreadRule { level, skew })
+        let counts_tainted_nodes = skew.is_some() && term["nodeTaintsPolicy"] != "Honor";
+        (term.get("labelSelector") == selector).then_some(SpreadRule {
+            level,
+            skew,
+            counts_tainted_nodes,
+        })
     };
-    let constraints = template.spread_constraints().filter(|constraint| {
-        constraint["whenUnsatisfiable"] == "DoNotSchedule"
-            && constraint["nodeTaintsPolicy"] != "Ignore"
-    });
+    let constraints = template
+        .spread_constraints()
+        .filter(|constraint| constraint["whenUnsatisfiable"] == "DoNotSchedule");
     let constraints = constraints.filter_map(|constraint| {
         rule(constraint, Some(usize::try_from(constraint["maxSkew"].as_u64()?).ok()?))
     });
@@ -91,8 +98,7 @@ pub struct PoolLayout<'a> {
     pub rules: Vec<SpreadRule>,
     /// The desired members, by ordinal.
     pub members: Vec<PlacedMember<'a>>,
-    /// The number of members in each domain. Like the scheduler, counts only members on nodes that
-    /// accept the pod.
+    /// The number of members in each domain. Omits the nodes that the scheduler does not count.
     counts: BTreeMap<(Spread, &'a str), usize>,
     /// The nodes that accept the pod. Computed on first use, because most queries concern only the
     /// members' own nodes.
@@ -144,11 +150,13 @@ impl<'a> PoolLayout<'a> {
     pub fn place(&mut self, index: usize, node: Option<&'a LiveObject>) -> Option<&'a LiveObject> {
         let before = std::mem::replace(&mut self.members.get_mut(index)?.node, node);
         for (node, change) in [(before, -1), (node, 1)] {
-            let Some(node) = node.filter(|node| self.mismatch(node).is_none()) else { continue };
-            for key in
-                Spread::ALL.into_iter().filter_map(|level| Some((level, domain(node, level)?)))
-            {
-                let count = self.counts.entry(key).or_default();
+            let Some(node) = node else { continue };
+            for level in Spread::ALL {
+                let Some(name) = domain(node, level) else { continue };
+                if !self.is_counted(node, level) {
+                    continue;
+                }
+                let count = self.counts.entry((level, name)).or_default();
                 *count = count.saturating_add_signed(change);
             }
         }
@@ -184,7 +192,7 @@ impl<'a> PoolLayout<'a> {
 
     /// Returns the required rule that keeps one more member off a node.
     pub fn broken_rule(&self, node: &LiveObject) -> Option<SpreadRule> {
-        self.rules.iter().copied().find(|SpreadRule { level, skew }| {
+        self.rules.iter().copied().find(|SpreadRule { level, skew, .. }| {
             let count = self.count(node, *level);
             match *skew {
                 None => count > 0,
@@ -194,15 +202,26 @@ impl<'a> PoolLayout<'a> {
         })
     }
 
+    /// True if the scheduler includes a node when it computes the skew of this level.
+    fn is_counted(&self, node: &LiveObject, level: Spread) -> bool {
+        match self.mismatch(node) {
+            None => true,
+            Some(NodeMismatch::Label { .. } | NodeMismatch::Affinity) => false,
+            Some(NodeMismatch::Taint { .. } | NodeMismatch::Cordoned | NodeMismatch::Unhealthy) => {
+                self.rules.iter().any(|rule| rule.level == level && rule.counts_tainted_nodes)
+            }
+        }
+    }
+
     fn fewest(&self, level: Spread) -> usize {
         *self.fewest[level as usize].get_or_init(|| {
             // The scheduler ignores a node that lacks the label of any required constraint.
-            let has_labels = |node: &&&LiveObject| {
+            let has_labels = |node: &&LiveObject| {
                 self.rules
                     .iter()
                     .all(|rule| rule.skew.is_none() || domain(node, rule.level).is_some())
             };
-            let nodes = self.open_nodes().iter().filter(has_labels);
+            let nodes = self.nodes().filter(|node| self.is_counted(node, level)).filter(has_labels);
             nodes.map(|node| self.count(node, level)).min().unwrap_or(0)
         })
     }

@@ -1,9 +1,8 @@
 //! Decides which crowded members the next plan restarts, and describes crowded members for `plan`
 //! and `status`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::drivers::driver;
 use db_engine::engine::host;
 use db_engine::workload::ZONE_VARIABLE;
 use tsinfra_model::k8s::object::{LABEL_ZONE, ObjectKey};
@@ -107,10 +106,7 @@ pub fn warnings<'a>(
                 text: describe(&crowding, desired, observed, spread),
                 is_for_plans: !crowding.moves.is_empty() || spread == Some(crowding.level),
             }));
-            let needs_zone = spread == Some(Spread::Zone)
-                && pool.role.stores_data()
-                && driver(cluster.database.engine).info().zone_argument.is_some();
-            let text = needs_zone.then(|| missing_zones(observed, name, pool)).flatten();
+            let text = missing_zones(observed, name, pool);
             all.extend(text.map(|text| SpreadWarning { set, text, is_for_plans: true }));
         }
     }
@@ -171,17 +167,15 @@ fn describe(
 fn missing_zones(observed: &Observed, cluster: &str, pool: &DesiredPool) -> Option<String> {
     let topology = observed.topology(cluster)?;
     let mut names = Vec::new();
+    let addresses =
+        BTreeMap::from_iter(pool.addresses.iter().map(|address| (host(address), address)));
     for (key, pod) in observed.pods_of(&pool.stateful_set) {
-        let Some(address) = pool.addresses.iter().find(|address| host(address) == key.name) else {
-            continue;
-        };
+        let Some(address) = addresses.get(key.name.as_str()) else { continue };
         let source = pod.as_pod().main_container().and_then(|main| main.variable(ZONE_VARIABLE));
         let needs_list = source.is_some()
             && pod.label(LABEL_ZONE).is_none()
             && selected_zone(pod.as_pod()).is_none();
-        let has_zone =
-            topology.localities.get(address).is_some_and(|locality| locality.starts_with("zone="));
-        if needs_list && pod.pod_state().serves() && !has_zone {
+        if needs_list && pod.pod_state().serves() && !topology.has_zone(address) {
             names.push(key.name.as_str());
         }
     }

@@ -100,13 +100,17 @@ pub fn moves_after_restart(
     cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
     pod: &LiveObject,
+    address: &str,
 ) -> MovedData {
     let knows_zone = |pod: PodView<'_>| {
         pod.main_container().and_then(|main| main.variable(ZONE_VARIABLE)).is_some()
     };
     let changes_role = cluster.engine.info().rebalances_automatically
         && pod.label(LABEL_DOMAIN).is_some_and(|domain| domain != quorum_domain(pool.role));
-    if knows_zone(pod.as_pod()) == knows_zone(pool.template()) && !changes_role {
+    // A pod can have the variable and still lack a zone, if its node was not recorded yet.
+    let has_zone = knows_zone(pod.as_pod())
+        && cluster.topology.is_some_and(|topology| topology.has_zone(address));
+    if has_zone == knows_zone(pool.template()) && !changes_role {
         MovedData::None
     } else {
         MovedData::UnknownAmount

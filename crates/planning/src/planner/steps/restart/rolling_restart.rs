@@ -209,7 +209,7 @@ impl<'a> RollingRestart<'a> {
             before = handover::steps(input, plan, &member, before);
             let effect = Effect {
                 reversibility: release.of_restart(key, pod),
-                moves: effects::moves_after_restart(cluster, pool, pod),
+                moves: effects::moves_after_restart(cluster, pool, pod, &address),
                 ..effects::of_restart(cluster, pool, &address)
             };
             let mut step = restart_step(&member, effect, why, before);
