@@ -45,6 +45,7 @@ pub(super) fn failure(source: &StackSource, error: PlanError) -> CommandError {
         PlanError::Read(_)
         | PlanError::Cycle(_)
         | PlanError::UnknownAddress(_)
+        | PlanError::NoDrillPath(_)
         | PlanError::NoTemporaryCopy(_) => CommandError::without_help(error),
         PlanError::PartialDestroy(_) | PlanError::UnknownNode(_) | PlanError::UnknownMember(_) => {
             CommandError::without_help(source.invocation.expand_commands(&error.to_string()))

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::drivers::driver;
 use db_engine::engine::{Login, Topology};
 use futures_util::{StreamExt, stream};
+use tsinfra_model::backup::scratch::NoDrillPath;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
 use tsinfra_model::plan::follow_up::FollowUp;
@@ -73,6 +74,8 @@ pub enum PlanError {
     UnknownMember(#[from] MemberNameError),
     #[error("cannot create a temporary copy of backup {0}. Run `tsinfra drill` to see the cause")]
     NoTemporaryCopy(String),
+    #[error("cannot create a temporary copy of the backup: {0}")]
+    NoDrillPath(#[from] NoDrillPath),
     #[error(transparent)]
     UnknownNode(#[from] requested::NodeNameError),
 }

@@ -280,15 +280,7 @@ fn removal_progress(cluster: &str, address: &str, id: i64, observed: &Observed) 
             member.status,
             replica_count(member.regions, terms_for_member(&member.kind))
         )),
-        // No wait gives a leader to a group whose other members are down.
-        _ if topology.members.values().any(|member| !member.is_reachable()) => topology
-            .busy
-            .iter()
-            .chain(&topology.out_of_sync)
-            .chain(&topology.moving)
-            .next()
-            .cloned(),
-        _ => topology.busy_reason(),
+        _ => topology.temporary_busy_reason(),
     })
 }
 

@@ -43,7 +43,11 @@ pub fn seed_address<'a>(set: &'a Value, variable: &str) -> Option<&'a str> {
 
 pub fn seed_of_pod<'a>(pod: PodView<'a>, variable: &str) -> Option<&'a str> {
     let endpoint = pod.main_container()?.variable(variable)?.value()?;
-    Some(endpoint.rsplit_once(':').map_or(endpoint, |(address, _)| address))
+    Some(without_port(endpoint))
+}
+
+fn without_port(endpoint: &str) -> &str {
+    endpoint.rsplit_once(':').map_or(endpoint, |(address, _)| address)
 }
 
 /// Like [`seed_of_pod`], but for a pod whose previous owner has built the address from variables.
@@ -56,7 +60,7 @@ pub fn expanded_seed(pod: PodView<'_>, namespace: &str, variable: &str) -> Optio
         Some((entry.name()?.to_owned(), value.to_owned()))
     });
     let endpoint = environment(variables).remove(variable)?;
-    Some(endpoint.rsplit_once(':').map_or(&*endpoint, |(address, _)| address).to_owned())
+    Some(without_port(&endpoint).to_owned())
 }
 
 /// Returns a copy of a StatefulSet whose members join the cluster through `address`. The port is

@@ -43,22 +43,26 @@ impl Reconciler<'_> {
         let original = request.planning.stack;
         let survey = survey::observe(self.world, original, |_| ()).await?;
         // The plan has checked that the stack can have such a copy.
-        let derive = || {
-            let backup = original.backups.get(&source.made_by.as_ref()?.1)?;
-            let copies =
-                DrillStacks::new(original, &survey, backup, BackupAt::Id(chosen.id.clone()))
-                    .ok()??;
-            let mut stack =
-                scratch::open_to(copies.current, original, original.clusters.get(cluster)?);
-            for copy in
-                stack.clusters.values_mut().filter(|copy| recorded.missing_pools(copy).is_empty())
-            {
-                // The copy need not grow, but the reader's client needs a server of its own release.
-                copy.pools = recorded.shape(copy).pools;
-            }
-            Some(TemporaryCopy { stack, lookup: lookup.clone() })
-        };
-        derive().map(Some).ok_or_else(|| PlanError::NoTemporaryCopy(chosen.id.clone()))
+        let no_copy = || PlanError::NoTemporaryCopy(chosen.id.clone());
+        let backup = source
+            .made_by
+            .as_ref()
+            .and_then(|(_, name)| original.backups.get(name))
+            .ok_or_else(no_copy)?;
+        let copies = DrillStacks::new(original, &survey, backup, BackupAt::Id(chosen.id.clone()))?
+            .ok_or_else(no_copy)?;
+        let mut stack = scratch::open_to(
+            copies.current,
+            original,
+            original.clusters.get(cluster).ok_or_else(no_copy)?,
+        );
+        for copy in
+            stack.clusters.values_mut().filter(|copy| recorded.missing_pools(copy).is_empty())
+        {
+            // The copy need not grow, but the reader's client needs a server of its own release.
+            copy.pools = recorded.shape(copy).pools;
+        }
+        Ok(Some(TemporaryCopy { stack, lookup: lookup.clone() }))
     }
 
     /// The approval of `plan`, which describes the copy, also covers the copy's plans.

@@ -58,8 +58,10 @@ fn effects(
     let mut effects: BTreeMap<String, SettingEffect> = BTreeMap::new();
     for pool in &cluster.pools {
         let set = &pool.stateful_set;
-        let change = draft.changes.get(set).filter(|_| input.observed.objects.contains_key(set));
-        let Some(change) = change else { continue };
+        let Some(change) = draft.changes.get(set) else { continue };
+        if !input.observed.objects.contains_key(set) {
+            continue;
+        }
         let mut changed = changed_settings(declared, pool, change);
         // A tsinfra upgrade can revise the variable of a setting, and then has its own note.
         changed.retain(|_, field| {

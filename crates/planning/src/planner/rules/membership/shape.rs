@@ -208,7 +208,8 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
         .filter_map(|(_, pod)| seed::expanded_seed(pod.as_pod(), &input.stack.namespace, variable));
     let mut seeds = of_sets.map(str::to_owned).chain(of_pods);
     let Some(first) = seeds.find(|first| *first != wanted) else { return found };
-    let (was, would_be) = (host(&first), host(&wanted));
+    let was = host(&first);
+    let would_be = host(&wanted);
     found.block(
         &cluster.address,
         Rule::Founder,
