@@ -476,3 +476,21 @@ fn prune_of_one_site_spares_the_upload_of_another() {
         assert_eq!(east.shell("sha256sum <staging/files/1/data").output().unwrap().stdout, sum);
     }
 }
+
+#[test]
+#[ignore = ".ci/run plane"]
+fn a_download_has_exactly_its_directories_with_their_empty_subdirectories() {
+    let worker = Worker::initialized();
+    let fill = "mkdir -p staging/files && cd staging/files && mkdir -p 2/wal 22/2 mnode && touch 2/a 22/2/b mnode/c";
+    assert!(worker.shell(fill).status().unwrap().success());
+    let upload = WorkerCommand::Upload {
+        host: "east".to_owned(),
+        limit: None,
+        tags: vec!["a=b".to_owned()],
+    };
+    let snapshot = restic::uploaded(&worker.succeed(&upload)).unwrap().snapshot;
+    let directories = vec!["2".to_owned(), "mnode".to_owned()];
+    worker.succeed(&WorkerCommand::DownloadDirectories { snapshot, directories });
+    let found = worker.shell("cd staging/files && find * | sort").output().unwrap().stdout;
+    assert_eq!(String::from_utf8(found).unwrap(), "2\n2/a\n2/wal\nmnode\nmnode/c\n");
+}

@@ -54,6 +54,11 @@ pub enum WorkerCommand {
         /// The patterns of the files to download, one per line. Empty for all files.
         only: String,
     },
+    /// Like [`Self::Download`], for several whole directories. Writes them to the disk as they arrive.
+    DownloadDirectories {
+        snapshot: String,
+        directories: Vec<String>,
+    },
     /// Stores a document, given in Base64, as a snapshot. Prints restic's summary.
     Write {
         tags: Vec<String>,
@@ -93,6 +98,9 @@ impl WorkerCommand {
             Self::Download { snapshot, directory, only } => {
                 let part = if only.is_empty() { "all" } else { "some" };
                 return (words(&["download", snapshot, directory, part]), only);
+            }
+            Self::DownloadDirectories { snapshot, directories } => {
+                [words(&["download-directories", snapshot]), directories.clone()].concat()
             }
             Self::Write { tags, document } => {
                 return (words(&["write", &tags.join(",")]), document);

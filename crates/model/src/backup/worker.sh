@@ -38,6 +38,21 @@ read_only() {
     option=$(cat "$tmp/read-option")
     $restic $option "$@"
 }
+# download SNAPSHOT DIRECTORY [OPTION]
+download() {
+    rm -rf "$STAGING/files"
+    stage
+    # No database needs extended attributes, and root cannot set `security.*` without CAP_SYS_ADMIN. restic 0.17 lacks the option.
+    case $(restic restore --help) in
+    *--exclude-xattr*) attributes='--exclude-xattr=*' ;;
+    *) attributes='' ;;
+    esac
+    read_only restore --json --verify $attributes ${3-} --target "$STAGING/files/$2" "$1:files/$2" >"$tmp/progress"
+    rm "$tmp/progress"
+    # As root, restic restores the owner that the files had in the source cluster.
+    mkdir -p "$STAGING/files/$2"
+    chown -R "$(id -u)" "$STAGING/files"
+}
 stored() {
     read_only list index --quiet
     read_only list snapshots --quiet
@@ -104,18 +119,16 @@ files)
 download)
     only=''
     [ "$3" = all ] || { cat >"$tmp/patterns" && only="--include-file=$tmp/patterns"; }
-    rm -rf "$STAGING/files"
-    stage
-    # No database needs extended attributes, and root cannot set `security.*` without CAP_SYS_ADMIN. restic 0.17 lacks the option.
-    case $(restic restore --help) in
-    *--exclude-xattr*) attributes='--exclude-xattr=*' ;;
-    *) attributes='' ;;
-    esac
-    read_only restore --json --verify $attributes $only --target "$STAGING/files/$2" "$1:files/$2" >"$tmp/progress"
-    rm "$tmp/progress"
-    # As root, restic restores the owner that the files had in the source cluster.
-    mkdir -p "$STAGING/files/$2"
-    chown -R "$(id -u)" "$STAGING/files"
+    download "$1" "$2" $only
+    ;;
+download-directories)
+    snapshot=$1
+    shift
+    printf '/%s\n' "$@" >"$tmp/patterns"
+    # Otherwise the disk would idle during the download, and the network during the following sync.
+    while sleep 1 && sync -f "$STAGING"; do :; done >/dev/null 2>&1 &
+    trap 'kill "$!" 2>/dev/null || true' EXIT
+    download "$snapshot" '' "--include-file=$tmp/patterns"
     ;;
 write)
     # If the input ends early, `--stdin-from-command` creates no snapshot.

@@ -27,6 +27,9 @@ use crate::apply::wait_loop::{self, Polled};
 /// The files need no replay of a log, but each replica opens its index of tables.
 const START_TIMEOUT: Duration = Duration::from_secs(900);
 
+/// Each start of restic derives a key and loads the index. An interrupted download repeats all of its parts.
+const PARTS_PER_DOWNLOAD: usize = 3;
+
 struct WaitingMember<'a> {
     member: &'a RecordedMember,
     worker: &'a Worker,
@@ -93,32 +96,30 @@ async fn download<'a>(
         run.confirm_lock().await?;
         file_task(run, worker, FileTask::Receive { backup: &manifest.backup.id }).await
     };
-    let mut received = receive().await?;
-    for directory in &member.units {
-        if received.contains(directory) {
-            continue;
-        }
+    let received = receive().await?;
+    let mut by_snapshot: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for directory in member.units.iter().filter(|directory| !received.contains(directory)) {
         let files = manifest
             .files()
             .find(|files| files.units.iter().any(|unit| unit.directory == *directory));
-        let snapshot =
-            &files.ok_or_else(|| failed(format!("the manifest lacks part {directory}")))?.snapshot;
-        let command = WorkerCommand::Download {
-            snapshot: snapshot.clone(),
-            directory: directory.clone(),
-            only: String::new(),
-        };
-        let output = jobs::try_command(run, worker, &command).await?;
-        if is_damage(&output) {
-            damaged.set(Some(snapshot));
-        }
-        jobs::stdout(run, worker, &command, output).await?;
-        received = receive().await?;
-        if !received.contains(directory) {
-            return Err(failed(format!(
-                "{} has lost the download of part {directory}",
-                worker.job
-            )));
+        let files = files.ok_or_else(|| failed(format!("the manifest lacks part {directory}")))?;
+        by_snapshot.entry(&files.snapshot).or_default().push(directory.clone());
+    }
+    for (snapshot, missing) in by_snapshot {
+        for directories in missing.chunks(PARTS_PER_DOWNLOAD) {
+            let command = WorkerCommand::DownloadDirectories {
+                snapshot: snapshot.to_owned(),
+                directories: directories.to_vec(),
+            };
+            let output = jobs::try_command(run, worker, &command).await?;
+            if is_damage(&output) {
+                damaged.set(Some(snapshot));
+            }
+            jobs::stdout(run, worker, &command, output).await?;
+            let received = receive().await?;
+            if let Some(lost) = directories.iter().find(|directory| !received.contains(directory)) {
+                return Err(failed(format!("{} has lost the download of part {lost}", worker.job)));
+            }
         }
     }
     Ok(())

@@ -72,7 +72,12 @@ pub(super) fn begin_transfer(
     pod: &ObjectKey,
     command: &WorkerCommand,
 ) -> Duration {
-    if !matches!(command, WorkerCommand::Upload { .. } | WorkerCommand::Download { .. }) {
+    if !matches!(
+        command,
+        WorkerCommand::Upload { .. }
+            | WorkerCommand::Download { .. }
+            | WorkerCommand::DownloadDirectories { .. }
+    ) {
         return Duration::ZERO;
     }
     let SimBackups { workers, repositories, staging, .. } = &mut *cluster.backups;
@@ -84,6 +89,11 @@ pub(super) fn begin_transfer(
             .get(snapshot)
             .and_then(|snapshot| snapshot.files.get(directory))
             .map(|rows| size(&select(rows, only))),
+        WorkerCommand::DownloadDirectories { snapshot, directories } => {
+            repository.snapshots.get(snapshot).map(|snapshot| {
+                directories.iter().filter_map(|name| snapshot.files.get(name)).map(size).sum()
+            })
+        }
         _ => worker
             .staging
             .as_ref()
@@ -190,6 +200,15 @@ fn execute(
                 return Err(SimResticError::Corrupt);
             }
             staging.files = [(directory.clone(), select(rows, only))].into();
+        }
+        WorkerCommand::DownloadDirectories { snapshot, directories } => {
+            let stored = open(backups, worker, false)?.snapshots.get(snapshot);
+            let mut files = stored.ok_or_else(|| missing(snapshot))?.files.clone();
+            files.retain(|name, _| directories.contains(name));
+            if is_corrupt && files.values().any(|rows| !rows.is_empty()) {
+                return Err(SimResticError::Corrupt);
+            }
+            staging.files = files;
         }
         WorkerCommand::Read { snapshot } => {
             let stored = open(backups, worker, false)?.snapshots.get(snapshot);
