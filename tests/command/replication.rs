@@ -75,3 +75,14 @@ fn restart_refuses_unapplied_changes_and_unknown_addresses() {
     text += &expect(&folder, 4, "restart --auto-approve");
     check("restart", &text);
 }
+
+/// A real DataNode that was still starting rejected the statement for all members.
+#[test]
+fn stall_is_cleared_only_on_its_senders_while_a_member_joins() {
+    let folder = crashed_cluster("sync", 600);
+    write(&folder, "sync", 4);
+    let text = expect(&folder, 0, "apply --auto-approve");
+    let sent = Vec::from_iter(text.lines().filter(|line| line.contains("wal_file_size")));
+    assert!(!sent.is_empty() && sent.iter().all(|line| line.contains(" on history-data-")), "{text}");
+    expect(&folder, 0, "status --detailed-exitcode");
+}

@@ -49,7 +49,12 @@ pub fn steps(
     if let Some(link) = stalled.first() {
         plan.findings.note_for([&pool.stateful_set], format!("Replication is stalled: {link}."));
     }
-    let members = recipients(topology, &stalled_senders, is_lowered);
+    // A member that registers between the two statements does not accept the second one yet.
+    let has_new_member = cluster.members().any(|member| member.entry.is_none());
+    let reaches_all = topology.all_running() && (is_lowered || !has_new_member);
+    // `None` means one statement for all members.
+    let members =
+        if reaches_all { vec![None] } else { recipients(topology, &stalled_senders, is_lowered) };
     let mut ids: Vec<StepId> = Vec::new();
     let phases = if stalled_senders.is_empty() {
         &[Phase::Restore][..]
@@ -84,17 +89,14 @@ pub fn steps(
     Some(ids)
 }
 
-/// The members whose WAL file size to change. `None` means one statement for all, which IoTDB
-/// rejects while a member is down. After an interrupted apply, the list includes every running data
+/// The members whose WAL file size to change one by one. IoTDB rejects a statement for all
+/// while a member is down. After an interrupted apply, the list includes every running data
 /// member, because its size may still be lowered.
 fn recipients<'a>(
     topology: &'a Topology,
     stalled: &'a BTreeSet<String>,
     is_lowered: bool,
 ) -> Vec<Option<&'a str>> {
-    if topology.all_running() {
-        return vec![None];
-    }
     let holders = topology.data_groups.values().flat_map(|group| &group.holders);
     let lowered = holders.filter(|address| is_lowered && topology.running(address).is_ok());
     let all: BTreeSet<&str> = stalled.iter().chain(lowered).map(String::as_str).collect();
