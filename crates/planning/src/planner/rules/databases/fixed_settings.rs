@@ -13,7 +13,11 @@ use crate::planner::facts::databases::versions;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
+/// The state records the DNS domain among the settings, because the data has the members' addresses.
+const DOMAIN: &str = "cluster_domain";
+
 pub fn check_fixed_settings(
+    input: &PlanInput<'_>,
     earlier: &Findings,
     cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
@@ -24,6 +28,21 @@ pub fn check_fixed_settings(
     else {
         return found;
     };
+    // `shape::check_names` refuses the change for a cluster that still has a StatefulSet.
+    let is_destroyed = cluster.pools.iter().all(|pool| pool.live.is_none());
+    if is_destroyed
+        && let Some(domain) = before.get(DOMAIN)
+        && *domain != input.stack.cluster_domain
+    {
+        found.block(
+            &cluster.address,
+            Rule::Immutable,
+            format!(
+                "the retained data has hostnames that end in `{domain}`, and they cannot change"
+            ),
+            format!("revert `{DOMAIN}` to `{domain}`, or restore a backup into a new cluster"),
+        );
+    }
     // Adding or removing a volume also changes derived settings, and already has its own refusal.
     let address = pool.address.to_string();
     let has_other_volumes = earlier
@@ -97,6 +116,9 @@ pub fn store_in_inventory(input: &PlanInput<'_>, name: &str, entry: &mut Cluster
     entry.engine = Some(cluster.declared.engine);
     entry.deleted_members.clear();
     for pool in &cluster.pools {
-        entry.immutable_settings.insert(pool.name.clone(), fixed_settings(pool));
+        let mut settings = fixed_settings(pool);
+        let domain = input.naming.domain.as_ref().unwrap_or(&input.stack.cluster_domain);
+        settings.insert(DOMAIN.to_owned(), domain.clone());
+        entry.immutable_settings.insert(pool.name.clone(), settings);
     }
 }
