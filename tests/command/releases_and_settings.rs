@@ -88,6 +88,7 @@ fn ignored_and_misread_settings_are_reported() {
     for (engine, setting, code, expected) in [
         ("iotdb", json!({ "timestamp_precision": "us" }), 4, "ignore their own"),
         ("iotdb", json!({ "schema_engine_mode": "pbtree" }), 1, "use \"Memory\" or"),
+        ("iotdb", json!({ "model_inference_execution_thread_count": 2 }), 0, "DataNode reads it"),
         ("iotdb", json!({ "time_partition_interval": "7d" }), 1, "milliseconds"),
         ("iotdb", json!({ "query_timeout_threshold_ms": 1 }), 0, "`query_timeout_threshold`"),
         ("tdengine", json!({ "smlAutoCreateDB": true }), 4, "`adapterSmlAutoCreateDb`"),
@@ -142,4 +143,23 @@ fn a_kwdb_patch_upgrade_rolls_with_a_warning() {
     site.apply();
     site.cluster()["version"] = json!("3.2.2");
     assert!(!site.run("plan", 0, "promise only offline upgrades").contains("together with"));
+}
+
+#[test]
+fn a_kwdb_setting_that_needs_a_restart_is_reported() {
+    let mut site = Site::new("kaiwudb", "3.2.1");
+    site.apply();
+    site.cluster()["kaiwudb"]["settings"] = json!({ "ts.raftlog_combine_wal.enabled": true });
+    site.run("plan", 0, "only when each member next restarts");
+}
+
+#[test]
+fn the_cluster_domain_cannot_change_even_after_a_destroy() {
+    for (engine, version) in [("iotdb", "2.0.12"), ("tdengine", "3.3.6.13"), ("kaiwudb", "3.2.1")] {
+        let mut site = Site::new(engine, version);
+        site.apply();
+        site.stack["stack"]["cluster_domain"] = json!("plant.local");
+        site.run("destroy --auto-approve", 0, "Destroy complete!");
+        site.run("plan", 4, "revert `cluster_domain` to `cluster.local`");
+    }
 }

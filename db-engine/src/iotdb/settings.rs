@@ -5,7 +5,9 @@ mod online;
 use std::collections::BTreeMap;
 
 use crate::cluster::Role;
-use crate::engine::{DiskReserve, EngineSettings, InvalidSetting, ReserveSize, Unsupported};
+use crate::engine::{
+    DiskReserve, EngineSettings, InvalidSetting, ReserveSize, SettingProblem, Unsupported,
+};
 use crate::iotdb::Iotdb;
 use crate::iotdb::workload::tls;
 use crate::statement::Statement;
@@ -15,18 +17,34 @@ use crate::statement::Statement;
 /// `iotdb-system.properties.template` of 2.0.12.
 ///
 /// The second word is the process whose value counts: `confignode`, `datanode`, `both` or
-/// `unknown`. It follows the configuration classes in the jars of 2.0.12. DataNodes replace some of
+/// `none`. It follows the configuration classes in the jars of 2.0.12, or in those of 2.0.1-beta for
+/// a name that 2.0.12 lacks. DataNodes replace some of
 /// their values with the ConfigNodes' (`loadGlobalConfig` in the descriptors).
 /// A change needs a restart, unless the setting is in [`FIXED`] or in [`online`].
 pub const KNOWN: &str = include_str!("settings.txt");
 
+fn reader(setting: &str) -> Option<&'static str> {
+    KNOWN.lines().find_map(|line| line.strip_prefix(setting)?.strip_prefix(' '))
+}
+
 impl EngineSettings for Iotdb {
+    fn check_setting_effect(&self, setting: &str, _value: &str) -> Option<SettingProblem> {
+        (reader(setting) == Some("none")).then(|| {
+            SettingProblem::Doubtful(Unsupported::new(
+                format!(
+                    "IoTDB's template lists `{setting}`, but no ConfigNode or DataNode reads it"
+                ),
+                "remove the setting",
+            ))
+        })
+    }
+
     fn check_setting_name(&self, setting: &str) -> Result<(), InvalidSetting> {
         check_setting_name(setting)
     }
 
     fn is_read_by(&self, setting: &str, role: Role) -> bool {
-        match KNOWN.lines().find_map(|line| line.strip_prefix(setting)?.strip_prefix(' ')) {
+        match reader(setting) {
             Some("confignode") => role == Role::Control,
             Some("datanode") => role != Role::Control,
             _ => true,

@@ -28,6 +28,12 @@ impl EngineSettings for Kaiwudb {
         Some(statement_start(setting))
     }
 
+    /// The manual names no other such setting (`en/db-operation/cluster-settings-config.md` in
+    /// KWDB/docs).
+    fn is_read_at_startup(&self, setting: &str) -> bool {
+        setting == "ts.raftlog_combine_wal.enabled"
+    }
+
     fn has_value(&self, current: &str, value: &str) -> bool {
         normalize(value, current).is_some_and(|normalized| normalized == current)
     }

@@ -85,6 +85,11 @@ pub(crate) fn side_effects() -> Vec<RecordedLine> {
     lines(include_str!("recorded/side-effects.jsonl"))
 }
 
+/// Responses of 1.3 and 2.0.12 during failures.
+pub(crate) fn incidents() -> Vec<RecordedLine> {
+    lines(include_str!("recorded/incidents.jsonl"))
+}
+
 fn lines(file: &str) -> Vec<RecordedLine> {
     file.lines().map(|line| RecordedLine { fields: serde_json::from_str(line).unwrap() }).collect()
 }

@@ -14,7 +14,8 @@ use crate::recorded;
 /// The responses to the topology queries at a recorded moment.
 fn answers_at(name: &str) -> Vec<Answer> {
     let engine = driver(EngineKind::Iotdb);
-    let lines = recorded::survey();
+    let mut lines = recorded::survey();
+    lines.extend(recorded::incidents());
     let lines: Vec<_> = lines.iter().filter(|line| line.text("moment") == name).collect();
     let answer = |statement: Statement| {
         lines.iter().find(|line| line.statement() == statement).map(|line| line.answer())
@@ -208,4 +209,33 @@ fn host_lookup_ignores_similar_names() {
     let found = ["data-1", "data-2", "data", "data-1.data"]
         .map(|host| topology.on_host(host).map(|(address, _)| address.as_str()));
     assert_eq!(found, [Some("data-1.data.svc"), Some("data-2"), None, None]);
+}
+
+#[test]
+fn a_lost_member_of_1_3_is_unknown_and_keeps_its_regions() {
+    let topology = topology("1.3-lost-node");
+    assert_eq!(topology.version, "1.3.6");
+    let mut members = summarize_members(&topology);
+    members.retain(|member| !member.contains("Running"));
+    assert_eq!(members, ["db-data-2.db-data.old.svc.cluster.local=3 DataNode Unknown Unknown 5"]);
+}
+
+#[test]
+fn responses_during_incidents_keep_their_meaning() {
+    let summary = |line: &recorded::RecordedLine| match line.answer() {
+        Answer::ResultTable(table) => format!("{} rows", table.rows.len()),
+        Answer::Accepted => "accepted".to_owned(),
+        Answer::Refused { code, .. } => code.to_string(),
+    };
+    for (moment, expected) in [
+        ("read-only-storage-member", "5 rows"),
+        ("recreated-series-1.3", "3 rows"),
+        ("remove-datanode-1.3", "4 rows, accepted"),
+        ("unreadable-table", "724, 724, 724, 724, 1 rows, 1 rows"),
+        ("upgrade-1.3-unreadable-device", "724, 724"),
+    ] {
+        let mut lines = recorded::incidents();
+        lines.retain(|line| line.text("moment") == moment);
+        assert_eq!(Vec::from_iter(lines.iter().map(summary)).join(", "), expected, "{moment}");
+    }
 }
