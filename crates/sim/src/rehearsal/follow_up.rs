@@ -8,7 +8,7 @@ use std::time::Duration;
 use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::follow_up::{ChangeEstimate, FollowUp};
-use tsinfra_model::plan::step::{Action, StepId, Until};
+use tsinfra_model::plan::step::{StepId, Until};
 use tsinfra_model::world::World;
 use tsinfra_reconcile::reconcile::{
     FollowUpEstimator, ReconcileEnd, ReconcileRequest, Reconciler, RunLimits,
@@ -66,6 +66,13 @@ async fn simulate(
     if first.databases.iter().any(|database| !stuck_followers(&observed, database).is_empty()) {
         return None;
     }
+    // The copy of a database that does not respond has no data, so it would need no moves.
+    let has_unknown_data = |cluster: &str| {
+        observed.stored_cluster_id(cluster).is_some() && observed.topology(cluster).is_none()
+    };
+    if first.steps.values().any(|step| step.database().is_some_and(has_unknown_data)) {
+        return None;
+    }
     let copy = forecast::simulated_copy(&observed, stack, first).await.ok()?;
     let plans = RefCell::new(Vec::new());
     let approve = |plan: &Plan| {
@@ -88,15 +95,8 @@ async fn simulate(
     };
     let (_, end) = Box::pin(reconciler.run(request)).await.ok()?;
     let later = Vec::from_iter(plans.take().into_iter().skip(1));
-    // The copy of a database that does not respond has no data, so its statements would look free.
-    let has_unknown_data = |cluster: &str| {
-        observed.stored_cluster_id(cluster).is_some() && observed.topology(cluster).is_none()
-    };
-    let mut statements = later
-        .iter()
-        .flat_map(|plan| plan.steps.values())
-        .filter(|step| matches!(step.action, Action::Execute { .. }));
-    if statements.any(|step| step.database().is_some_and(has_unknown_data)) {
+    let mut later_steps = later.iter().flat_map(|plan| plan.steps.values());
+    if later_steps.any(|step| step.database().is_some_and(has_unknown_data)) {
         return None;
     }
     // The copy cannot predict the nodes and the leaders after a restart, so its moves may differ.

@@ -246,3 +246,16 @@ pub fn with_new_replica_count<'a>(
         _ => None,
     })
 }
+
+/// True if the plan creates a database with its replicas in the cluster `name`, or raises a replica count.
+pub fn adds_replicas(plan: &PlanDraft, name: &str, topology: &Topology) -> bool {
+    plan.steps.about([name]).into_iter().any(|(_, step)| match &step.until {
+        Until::Database {
+            cluster,
+            fact: DatabaseCondition::DatabaseReady { database, replicas, .. },
+        } if cluster == name => {
+            topology.databases.get(database).is_none_or(|seen| seen.replicas < *replicas)
+        }
+        _ => false,
+    })
+}

@@ -15,6 +15,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, delete_id, update_id};
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
+use crate::planner::facts::databases::effects;
 use crate::planner::facts::databases::versions::ReleaseChange;
 use crate::planner::facts::databases::versions::{self, ALL_POOLS};
 use crate::planner::input::PlanInput;
@@ -86,7 +87,13 @@ pub fn restart_all(
         let others = if is_whole_cluster { "all other members" } else { "the rest of its pool" };
         let title = format!("restart {} {} together with {others}", pool.title, key.name);
         let (action, until) = recreate_pod(&pool.stateful_set, key, pod);
-        let effect = Effect::restart(WriteEffect::Stopped, release.of_restart(key, pod));
+        let mut effect = Effect::restart(WriteEffect::Stopped, release.of_restart(key, pod));
+        effect.moves = match input.model.member(key) {
+            Some((_, member)) if member.entry.is_some_and(|entry| entry.is_reachable()) => {
+                effects::moves_after_restart(cluster, pool, pod, member.address)
+            }
+            _ => effects::of_returning_members(cluster).moves,
+        };
         let step = Step::immediate(
             action,
             effect,

@@ -21,7 +21,7 @@ use crate::planner::facts::membership::{durations, removal};
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{forced_removals, removals};
-use crate::planner::steps::databases::change_database::with_new_replica_count;
+use crate::planner::steps::databases::change_database::{adds_replicas, with_new_replica_count};
 use crate::planner::steps::scale_in::empty_members;
 use crate::planner::steps::teardown::{purge_data, remove};
 use crate::planner::steps::waits;
@@ -242,6 +242,14 @@ pub fn drain(
         let held = sizes::reported(input, cluster_name, None).filter(|_| altered.is_none());
         let bytes = held.and_then(|held| held.get(address.as_str()).copied());
         Effect::data_move(database.engine, MovedData::from_size(bytes))
+    } else if shrinking.desired.role.stores_data()
+        && shrinking
+            .cluster
+            .topology
+            .is_some_and(|topology| adds_replicas(plan, cluster_name, topology))
+    {
+        // The statements run first, and can place their new replicas on this empty member.
+        Effect::data_move(database.engine, MovedData::UnknownAmount)
     } else {
         Effect::HARMLESS
     };
