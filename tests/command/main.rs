@@ -42,6 +42,7 @@ mod registry_logins;
 mod rehearse;
 mod released;
 mod replication;
+mod scale_advice;
 mod sandbox_file;
 mod secrets;
 mod unattended;

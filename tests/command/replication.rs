@@ -83,6 +83,9 @@ fn stall_is_cleared_only_on_its_senders_while_a_member_joins() {
     write(&folder, "sync", 4);
     let text = expect(&folder, 0, "apply --auto-approve");
     let sent = Vec::from_iter(text.lines().filter(|line| line.contains("wal_file_size")));
-    assert!(!sent.is_empty() && sent.iter().all(|line| line.contains(" on history-data-")), "{text}");
+    assert!(
+        !sent.is_empty() && sent.iter().all(|line| line.contains(" on history-data-")),
+        "{text}"
+    );
     expect(&folder, 0, "status --detailed-exitcode");
 }

@@ -418,6 +418,18 @@ impl Observed {
         all.filter(|(key, _)| key.kind == Kind::StatefulSet)
     }
 
+    /// Returns the PVCs of a StatefulSet that the state lists, and that were deleted outside tsinfra.
+    pub fn lost_claims_of(&self, set: &ObjectKey) -> Vec<&ObjectKey> {
+        let Some(state) = &self.inventory else { return Vec::new() };
+        let prefixes = self.names().claim_prefixes(set).into_iter();
+        let items = prefixes.flat_map(|prefix| object::with_prefix(&state.items, prefix));
+        items
+            .filter(|(key, item)| item.is_expected() && !self.objects.contains_key(key))
+            .map(|(key, _)| key)
+            .filter(|key| self.names().is_claim_of(key, set))
+            .collect()
+    }
+
     /// Returns the PVCs of a StatefulSet, matched by name.
     pub fn claims_of(&self, set: &ObjectKey) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
         let named = self

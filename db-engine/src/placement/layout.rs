@@ -433,6 +433,15 @@ impl Layout {
         counts
     }
 
+    pub fn largest_replica_per_member(&self) -> Vec<u64> {
+        let mut largest = vec![0_u64; self.members.len()];
+        for (holder, bytes) in self.holders.iter().zip(&self.bytes) {
+            let largest = &mut largest[*holder as usize];
+            *largest = (*largest).max(*bytes);
+        }
+        largest
+    }
+
     pub fn bytes_per_member(&self) -> Vec<u64> {
         let mut held = vec![0_u64; self.members.len()];
         for (holder, bytes) in self.holders.iter().zip(&self.bytes) {

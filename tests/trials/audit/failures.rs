@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use db_engine::census::GroupCensus;
 use db_engine::process::FollowerFault;
 use db_engine::simulated::Simulated;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,6 @@ use tsinfra::sandbox::{DatabaseFault, SimCluster};
 
 use self::FailureKind::*;
 use super::dice::Dice;
-use super::impact::is_ready;
 use super::stacks::NAMESPACE;
 
 /// Longer than any command.
@@ -185,13 +185,30 @@ pub(super) fn leaves_one_vnode(world: &SimCluster, wiped: &[String]) -> bool {
     })
 }
 
-/// True if two wiped KaiwuDB members held a majority of a range. The census has no single ranges.
-pub(super) fn loses_a_range(world: &SimCluster, wiped: &[String]) -> bool {
+/// The data of one KaiwuDB member. On an empty volume, the pod joins with a new ID.
+#[derive(PartialEq)]
+pub(super) struct Store {
+    pod: String,
+    id: i64,
+}
+
+fn range_groups(world: &SimCluster) -> impl Iterator<Item = GroupCensus> {
     let databases =
         world.databases.values().filter(|database| matches!(database, Simulated::Kaiwudb(_)));
-    databases.flat_map(|database| database.census().groups.into_values()).any(|group| {
-        let pods = group.replicas.values().map(|replica| &replica.pod);
-        let down = Vec::from_iter(pods.filter(|pod| !is_ready(world, pod)));
-        !group.accepts_writes && down.iter().filter(|pod| wiped.contains(pod)).count() >= 2
+    databases.flat_map(|database| database.census().groups.into_values())
+}
+
+fn stores(group: GroupCensus) -> impl Iterator<Item = Store> {
+    group.replicas.into_iter().map(|(id, replica)| Store { pod: replica.pod, id })
+}
+
+pub(super) fn stores_of(world: &SimCluster, pods: &[String]) -> Vec<Store> {
+    range_groups(world).flat_map(stores).filter(|store| pods.contains(&store.pod)).collect()
+}
+
+/// True if two wiped KaiwuDB stores held a majority of a range. The census has no single ranges.
+pub(super) fn loses_a_range(world: &SimCluster, wiped: &[Store]) -> bool {
+    range_groups(world).any(|group| {
+        !group.accepts_writes && stores(group).filter(|store| wiped.contains(store)).count() >= 2
     })
 }

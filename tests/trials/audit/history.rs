@@ -63,6 +63,7 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
     }
     site.load(choices.next(|dice| dice.pick([2, 4, 6])), 1 << 30);
     let mut wiped = Vec::new();
+    let mut wiped_stores = Vec::new();
     let mut has_lost_data = false;
     let mut versions = Vec::new();
     for _ in 0..ROUNDS {
@@ -75,7 +76,9 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
             site.log.extend(failure);
         }
         site.pass(choices.next(|dice| dice.pick([90, 400])));
-        wiped.extend(failures::wiped_members(&before, &site.sandbox.snapshot()));
+        let newly_wiped = failures::wiped_members(&before, &site.sandbox.snapshot());
+        wiped_stores.extend(failures::stores_of(&before, &newly_wiped));
+        wiped.extend(newly_wiped);
         site.deleted_claims.extend(failures::deleted_claims(&before, &site.sandbox.snapshot()));
         has_lost_data |= failures::destroys_data(&before, &wiped);
         site.audit_tolerance()?;
@@ -110,7 +113,7 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
     let world = site.sandbox.snapshot();
     if has_lost_data
         || failures::leaves_one_vnode(&world, &wiped)
-        || failures::loses_a_range(&world, &wiped)
+        || failures::loses_a_range(&world, &wiped_stores)
     {
         return Ok(());
     }

@@ -133,6 +133,13 @@ impl PoolVolumes<'_> {
             Some(_) => format!("To stay below {EXPANSION_PERCENT}% for a year"),
             None => "To gain space".to_owned(),
         };
+        let goal = match self.filling_member() {
+            Some(member) => format!(
+                "The database may still be moving data to {member}, so check again before you \
+                 add more members. {goal}"
+            ),
+            None => goal,
+        };
         match options.as_slice() {
             [] => "Enlarge the disk of its node, or free space on it.".to_owned(),
             [only] => format!("{goal}, set {only} in {address}."),
@@ -154,6 +161,26 @@ impl PoolVolumes<'_> {
             })
         };
         self.disks.iter().map(needed).collect()
+    }
+
+    /// Returns the part of [`Self::bytes_needed`] that the largest replica takes, if it is known.
+    fn largest_replica_needs(&self) -> Option<f64> {
+        let needed = self.bytes_needed()?.into_iter().zip(&self.disks);
+        let largest = needed.map(|(bytes, one)| bytes * one.disk.largest_replica_share);
+        largest.reduce(f64::max).filter(|bytes| *bytes > 0.0)
+    }
+
+    /// Returns a member to which the database has yet to move its share of the replicas.
+    fn filling_member(&self) -> Option<&str> {
+        if !self.pool.engine().info().rebalances_automatically {
+            return None;
+        }
+        let members = &self.pool.members;
+        let most = members.iter().filter_map(|member| Some(member.entry?.regions)).max()?;
+        let filling = members.iter().find(|member| {
+            member.entry.is_some_and(|entry| entry.is_active() && entry.regions < most / 3)
+        })?;
+        Some(&filling.key.name)
     }
 
     /// Describes the setting that enlarges the volumes. A local volume has none.
@@ -196,10 +223,18 @@ impl PoolVolumes<'_> {
         let mode = (!migrates).then(|| "`scale_out = \"migrate\"`".to_owned());
         let current = u64::from(pool.declared.nodes);
         let smallest = self.disks.iter().map(|one| self.limit(&one.disk)).min()?.max(1);
+        let mut usable = smallest as f64;
+        if let Some(replica) = self.largest_replica_needs() {
+            // A replica moves as a whole, so no number of members helps if it outgrows a volume.
+            if replica > usable {
+                return None;
+            }
+            usable -= usable % replica;
+        }
         // Members whose usage is unknown count with the average.
         let needed = self.bytes_needed().map(|needed| {
             let average = needed.iter().sum::<f64>() / needed.len() as f64;
-            (average * current as f64 / smallest as f64).ceil() as u64
+            (average * current as f64 / usable).ceil() as u64
         });
         // Each zone holds a full copy, so a zone without a new member stays as full as it is.
         let zones = BTreeSet::from_iter(pool.members.iter().filter_map(|member| member.zone()));

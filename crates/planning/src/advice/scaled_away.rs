@@ -1,7 +1,8 @@
 //! Advises on a database that cannot start fully because the stack omits members that it still
 //! expects.
 
-use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, LABEL_POOL, ObjectKey};
+use db_engine::engine::host;
+use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_POOL, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::fix::{StackChange, Subcommand};
@@ -19,7 +20,8 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
     let model = survey.model();
     for cluster in model.clusters.iter().filter(|cluster| !is_stopped(survey, cluster.name)) {
         let Some(problem) = symptom(survey, cluster) else { continue };
-        let Some(OmittedMember { pod, change }) = omitted_member(survey, cluster) else { continue };
+        let omitted = omitted_member(survey, cluster).or_else(|| deleted_voter(survey, cluster));
+        let Some(OmittedMember { pod, change }) = omitted else { continue };
         let why = format!(
             "{problem}. {pod} was stopped outside tsinfra, and the database may still need it. You \
              can remove members only while the database runs. {}",
@@ -51,6 +53,14 @@ fn omitted_member(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<Om
             _ => return None,
         };
         Some(OmittedMember { pod: names::pod(set, last).name, change })
+    })
+}
+
+/// Returns an omitted voter of which only the database has a record.
+fn deleted_voter(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<OmittedMember> {
+    cluster.topology?.voters.keys().rev().find_map(|address| {
+        let pod = ObjectKey::namespaced(Kind::Pod, &survey.stack.namespace, host(address));
+        Some(OmittedMember { change: declaration_of_deleted(survey, &pod)?, pod: pod.name })
     })
 }
 
@@ -113,7 +123,7 @@ fn symptom(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<String> {
     topology.voters.keys().any(is_omitted).then(|| format!("{} is not ready", waiting.key.name))
 }
 
-/// Returns the highest ordinal that has a member's data, if that member has no pod.
+/// Returns the highest ordinal that has or had a member's data, if that member has no pod.
 fn last_stopped_member(survey: &StackSurvey, set: &ObjectKey) -> Option<u32> {
     let observed = &survey.observed;
     let state = observed.inventory.as_ref()?;
@@ -121,7 +131,8 @@ fn last_stopped_member(survey: &StackSurvey, set: &ObjectKey) -> Option<u32> {
         claim.annotation(ANNOTATION_MEMBER).is_some()
             && state.items.get(*key).is_some_and(|item| item.is_expected())
     });
-    let last = with_data.filter_map(|(key, _)| names::ordinal(key)).max()?;
+    let claims = with_data.map(|(key, _)| key).chain(observed.lost_claims_of(set));
+    let last = claims.filter_map(names::ordinal).max()?;
     let has_pod = observed.objects.contains_key(&names::pod(set, last));
     (!has_pod).then_some(last)
 }

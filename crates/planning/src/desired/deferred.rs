@@ -116,6 +116,11 @@ fn size_from_claims(
             // A member that never got a volume stored nothing.
             && live.as_claim().volume_name().is_some()
     });
-    let ordinals = claims.filter_map(|(key, _)| names::ordinal(key));
+    let mut claims = Vec::from_iter(claims.map(|(key, _)| key));
+    // The members with data may be unable to start without one whose PVC was deleted.
+    if listed.is_none() && !claims.is_empty() {
+        claims.extend(observed.lost_claims_of(set));
+    }
+    let ordinals = claims.into_iter().filter_map(names::ordinal);
     ordinals.filter(|ordinal| is_member(*ordinal)).max().map_or(0, |highest| highest + 1)
 }

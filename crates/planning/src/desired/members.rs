@@ -108,23 +108,15 @@ fn split_targets(stack: &Stack, cluster: &Cluster) -> Vec<String> {
 /// Returns the connection details for querying a cluster's topology through any member that can
 /// report it.
 pub fn database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
-    let ports = cluster.pools.values().map(|pool| workload(stack, cluster, pool).topology_port);
-    let ports: Vec<Option<u16>> = ports.collect();
-    // Storage members that serve no clients can also respond, so the database stays reachable
-    // without the others.
-    let all_serve =
-        cluster.pools.values().all(|pool| pool.role == Role::Control || pool.role.serves_clients());
-    let labels = if ports.contains(&None) && all_serve {
-        labels::serving_selector(stack, cluster)
-    } else {
-        labels::cluster_selector(stack, cluster)
-    };
+    let port = cluster.pools.values().find_map(|pool| workload(stack, cluster, pool).topology_port);
+    // Storage members serve no clients, but can respond, even after the stack has dropped their pool.
+    let labels = labels::cluster_selector(stack, cluster);
     DatabaseScope {
         cluster: cluster.name.clone(),
         engine: cluster.engine,
         namespace: stack.namespace.clone(),
         labels,
-        port: ports.into_iter().flatten().next().unwrap_or_default(),
+        port: port.unwrap_or_default(),
         credentials: cluster.credentials.clone(),
         generates_password: cluster.generates_password,
         certificates: certificates::mount::mounted_key(stack, cluster).map(|secret| secret.name),

@@ -39,6 +39,8 @@ pub struct Disk {
     pub capacity_bytes: u64,
     /// True if `df` could not run, so that the usage is only the size of the member's regions.
     pub is_from_regions: bool,
+    /// The part of the data that the largest replica has, or 0 if it is unknown.
+    pub largest_replica_share: f64,
     pub growth: Option<DiskGrowth>,
     pub reserve: Option<DiskReserve>,
 }
@@ -130,6 +132,7 @@ pub struct ClusterDisks<'a> {
 }
 
 struct MemberRegions {
+    largest_bytes: u64,
     bytes: u64,
     growth: Option<DiskGrowth>,
 }
@@ -201,6 +204,8 @@ impl<'a> ClusterDisks<'a> {
             usage,
             capacity_bytes,
             is_from_regions: measured.is_none(),
+            largest_replica_share: regions
+                .map_or(0.0, |regions| regions.largest_bytes as f64 / regions.bytes.max(1) as f64),
             growth,
             reserve,
         })
@@ -225,17 +230,18 @@ fn member_regions(map: &ReplicaMap) -> BTreeMap<&str, MemberRegions> {
     let next = slots::predict(&map.layout, tables.iter().map(|table| (table, table.group_count())));
     let partitions = map.partitions.filter(|partitions| partitions.written >= PARTITIONS_MIN);
     let sizes = map.layout.bytes_per_member().into_iter().zip(next);
-    let regions = sizes.map(|(bytes, next)| {
-        let growth = partitions.map(|partitions| DiskGrowth {
-            bytes_per_day: next.bytes * DAY / partitions.interval as f64,
-            // A partition is deleted only when all of it has expired.
-            remaining_bytes: partitions
-                .retained
-                .map(|count| (next.bytes * (f64::from(count) + 1.0) - bytes as f64).max(0.0)),
-            basis: GrowthBasis::Partitions,
+    let regions =
+        sizes.zip(map.layout.largest_replica_per_member()).map(|((bytes, next), largest_bytes)| {
+            let growth = partitions.map(|partitions| DiskGrowth {
+                bytes_per_day: next.bytes * DAY / partitions.interval as f64,
+                // A partition is deleted only when all of it has expired.
+                remaining_bytes: partitions
+                    .retained
+                    .map(|count| (next.bytes * (f64::from(count) + 1.0) - bytes as f64).max(0.0)),
+                basis: GrowthBasis::Partitions,
+            });
+            MemberRegions { largest_bytes, bytes, growth }
         });
-        MemberRegions { bytes, growth }
-    });
     map.members.iter().map(String::as_str).zip(regions).collect()
 }
 

@@ -8,9 +8,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::after_reconcile;
 use crate::planner::facts::membership::members;
-use crate::planner::facts::membership::stage::{
-    ClusterStage, has_data_beyond_its_size, lacks_members,
-};
+use crate::planner::facts::membership::stage::{ClusterStage, returns_members};
 use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
@@ -59,11 +57,7 @@ fn work_of(input: &PlanInput<'_>, changes: &Changes, pool: &PoolModel<'_>) -> Po
     let set = &pool.stateful_set;
     match changes.get(set) {
         _ if members::shrinks(input, pool) => PoolWork::Shrink,
-        _ if lacks_members(pool) => PoolWork::Restore,
-        // A database that does not respond may need these members for its quorum.
-        _ if pool.topology.is_none() && pool.live.is_some() && has_data_beyond_its_size(pool) => {
-            PoolWork::Restore
-        }
+        _ if returns_members(pool) => PoolWork::Restore,
         _ if members::is_restart_requested(input, pool) => PoolWork::Update,
         None if members::is_rolled_out(input, pool) => PoolWork::Nothing,
         None => PoolWork::Resume,

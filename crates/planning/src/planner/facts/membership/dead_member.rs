@@ -323,9 +323,10 @@ pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: 
     let fields = both.map(|(object, live)| object.changed_fields(live)).unwrap_or_default();
     let only_grows = pool.live_replicas() <= i64::from(pool.replicas())
         && fields.iter().all(|path| path == ".spec.replicas" || is_size_field(path));
-    let has_own_change =
-        pool.role.stores_data() && (!fields.is_empty() || orphans::has_any(input, pool));
-    only_grows && (has_own_change || cluster.pools.iter().any(has_stopped_members))
+    let has_own_change = pool.role.stores_data() && !fields.is_empty();
+    let is_restored =
+        |pool: &PoolModel<'_>| has_stopped_members(pool) || orphans::has_any(input, pool);
+    only_grows && (has_own_change || cluster.pools.iter().any(is_restored))
 }
 
 /// The addresses of a pool's members whose nodes are down, or that wait for their replacement on

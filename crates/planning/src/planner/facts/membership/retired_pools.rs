@@ -118,10 +118,12 @@ pub fn awaited_pods(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<St
     }
 }
 
-/// True if draining an undeclared pool must wait until the plan has restarted stopped members of
-/// other pools.
+/// True if draining an undeclared pool must wait until the plan has restarted or adopted the members
+/// of other pools.
 pub fn awaits_members(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
-    cluster.pools.iter().any(|pool| has_stopped_members(pool)) && !pools(input, cluster).is_empty()
+    let is_restored =
+        |pool: &PoolModel<'_>| has_stopped_members(pool) || orphans::has_any(input, pool);
+    cluster.pools.iter().any(is_restored) && !pools(input, cluster).is_empty()
 }
 
 /// True if the removal of a cluster's undeclared pools is left to the next plan, because members of

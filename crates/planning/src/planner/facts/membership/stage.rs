@@ -40,8 +40,19 @@ pub fn lacks_members(pool: &PoolModel<'_>) -> bool {
     members::was_scaled_externally(pool) && has_data_beyond_its_size(pool)
 }
 
+/// True if a pool starts members that its database lists, or may need for its quorum while it does
+/// not respond. Such a member can have a volume and no PVC.
+pub fn returns_members(pool: &PoolModel<'_>) -> bool {
+    if pool.topology.is_some() || pool.live.is_none() {
+        return lacks_members(pool);
+    }
+    let was_scaled_down =
+        members::was_scaled_externally(pool) && pool.live_replicas() < i64::from(pool.replicas());
+    was_scaled_down || has_data_beyond_its_size(pool)
+}
+
 /// True if a declared member that the StatefulSet does not include has the PVC of a member.
-pub fn has_data_beyond_its_size(pool: &PoolModel<'_>) -> bool {
+fn has_data_beyond_its_size(pool: &PoolModel<'_>) -> bool {
     let mut beyond =
         pool.members.iter().filter(|member| i64::from(member.ordinal) >= pool.live_replicas());
     beyond.any(|member| member.claim_with_member_id().is_some())

@@ -279,8 +279,9 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
                  used the old volume"
             );
             let help = format!(
-                "run `tsinfra replace STACK {name}`. The pod then joins as a new member, and the \
-                 lost replicas are re-created on the other members and stay there"
+                "run `tsinfra replace STACK {name}`. That command first checks for data without another \
+                 replica. The pod then joins as a new member, and the other members rebuild the \
+                 replicas that have a copy"
             );
             // Members are replaced one at a time.
             let is_next = member_being_replaced(input, lost.name).is_some();

@@ -12,6 +12,7 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::copies;
 use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementError};
 use crate::planner::facts::membership::seed;
+use crate::planner::facts::objects::nodes::has_node_local_volumes;
 use crate::planner::facts::storage::free_volumes::node_capacity;
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
@@ -60,7 +61,14 @@ pub fn refusal(
         ReplacementError::SetTerminating => about_set("is being deleted"),
         ReplacementError::SetTooSmall => about_set("has too few replicas to include this member"),
         ReplacementError::SetMissing => about_set("does not exist"),
-        ReplacementError::Engine(unsupported) if unsupported.needs_member => {
+        ReplacementError::Engine(mut unsupported) if unsupported.needs_member => {
+            if lost.claims(input).is_empty() && has_node_local_volumes(input, lost.pool) {
+                unsupported.help += &format!(
+                    ". If this tier has no free volume, the failed member would take a new one \
+                     first. In that case, add {}",
+                    separate_pool(lost)
+                );
+            }
             let larger = StackChange::SetNodes {
                 pool: lost.pool.address.clone(),
                 nodes: lost.pool.replicas() + 1,
@@ -177,10 +185,13 @@ fn capacity_fix(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> String {
     if !failed.claims(input).is_empty() {
         return "add the new member's volumes on a different node".to_owned();
     }
-    let pool = &failed.pool.address;
+    format!("revert `nodes` and this tier's volumes. Add {}", separate_pool(failed))
+}
+
+fn separate_pool(failed: &DeadMember<'_>) -> String {
     format!(
-        "revert `nodes` and this tier's volumes. Add a one-member `storage` pool with its own tier, \
-         and apply with --exclude {pool}. Then add a volume for the failed member and replace the \
-         member"
+        "a one-member `storage` pool with its own tier, and apply with --exclude {}. Then add a \
+         volume for the failed member and replace the member",
+        failed.pool.address
     )
 }

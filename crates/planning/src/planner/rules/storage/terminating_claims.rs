@@ -32,11 +32,11 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
             key,
             Rule::LeavingClaim,
             "data loss: the PVC is being deleted. Restarting the PVC's member would complete the \
-             deletion and delete the data",
+             deletion, and the member would start without its data",
             format!(
-                "Kubernetes cannot cancel the deletion. Back up the member's data, revert this \
-                 change, and run `{kubectl}`. Then follow the advice from \
-                 `tsinfra status STACK`, and make the change again",
+                "Kubernetes cannot cancel the deletion. Back up the member's data, revert any \
+                 stack edit, and run `{kubectl}`. Then follow the advice from \
+                 `tsinfra status STACK`, and try again",
                 kubectl = input.kubectl(KubectlCall::delete_pod(&input.stack.namespace, &pod))
             ),
         );
@@ -79,7 +79,8 @@ pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
                 "Warning: possible data loss. {key} is being deleted, and Kubernetes cannot \
                  cancel the deletion. {pod} can use the PVC until the pod stops, and then \
                  restarts empty. Do not restart {pod} unless another member has a replica of its \
-                 data. To keep the data, move it to a new pool."
+                 data. Take a backup now. If the volume's reclaim policy is Retain, the data survives \
+                 the restart, and `tsinfra status STACK` then shows how to rebind the volume."
             ));
         }
         if let Some((volume, _)) =

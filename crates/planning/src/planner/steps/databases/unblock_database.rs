@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use db_engine::topology::is_majority;
+use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
@@ -62,6 +63,12 @@ impl Blockage {
         {
             let because = "an upgrade restarts the members in a fixed order";
             return Some(Self { problem: "needs all members for its upgrade", because });
+        }
+        if !stuck_followers(input.observed, &cluster.database).is_empty()
+            && cluster.engine.info().can_move_groups
+        {
+            let because = "a stuck replica can be rebuilt only while its other replicas run";
+            return Some(Self { problem: "has a stuck replica", because });
         }
         // The same plan could be refused until after the repair.
         let needs_repair = *input.operation == Operation::Apply

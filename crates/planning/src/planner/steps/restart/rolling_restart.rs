@@ -162,9 +162,11 @@ impl<'a> RollingRestart<'a> {
             let once = "all StatefulSets have their members";
             return plan.findings.merge(rollout::defer_restarts(pool, ready.len(), once));
         }
-        // The repair of a stuck replica may need the new member.
-        let grows =
-            cluster.storage_pools().any(|pool| pool.live_replicas() < i64::from(pool.replicas()));
+        // The repair of a stuck replica may need the new member. `restart` adds no member.
+        let grows = !input.operation.is_restart()
+            && cluster
+                .storage_pools()
+                .any(|pool| pool.live_replicas() < i64::from(pool.replicas()));
         if grows
             && !ready.is_empty()
             && !stuck_followers(input.observed, &cluster.database).is_empty()
@@ -187,6 +189,13 @@ impl<'a> RollingRestart<'a> {
             plan.findings.merge(quorum::check_stopped_members(input, cluster, pool, topology));
         }
         if !ready.is_empty() {
+            if topology.all_running()
+                && let Some(why) = topology.busy_reason()
+            {
+                let note =
+                    format!("The estimated duration omits a wait before the restarts: {why}.");
+                plan.findings.note_for([&pool.stateful_set], note);
+            }
             before = waits::wait_idle(plan, cluster, &pool.name, 0, before);
         }
         plan.findings.merge(rollout::warn_downtime(topology, pool, ready.len()));
