@@ -236,6 +236,11 @@ impl Reconciler<'_> {
             };
             if remaining.is_empty() {
                 (self.on_event)(ReconcileEvent::Converged(&remaining));
+                // The deferred work cannot even be planned while a member is down.
+                let is_held_up = plan.follow_up.is_some() && !remaining.missing.is_empty();
+                if is_held_up && operation == Operation::Apply {
+                    return Ok((plan, ReconcileEnd::Unfinished));
+                }
                 break;
             }
             let is_stopped = self.stop.load(Ordering::Relaxed);

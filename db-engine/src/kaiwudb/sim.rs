@@ -201,11 +201,22 @@ impl KaiwudbSim {
         }
     }
 
-    /// Whether ranges have a quorum: at most one node with replicas is down.
+    /// Whether all ranges have a quorum. Any two nodes share a range, unless they share a zone.
     fn has_quorum(&self) -> bool {
-        let down = self.nodes.values().filter(|node| !node.is_up && node.replicas > 0).count();
-        let up = self.nodes.values().filter(|node| node.is_up && node.replicas > 0).count();
-        up > 0 && down < 2 && (down == 0 || up > 1)
+        let holders = || self.nodes.values().filter(|node| node.replicas > 0);
+        let up = holders().filter(|node| node.is_up).count();
+        let down = Vec::from_iter(holders().filter(|node| !node.is_up));
+        match down.as_slice() {
+            [] => up > 0,
+            [_] => up > 1,
+            [first, others @ ..] => {
+                let has_majority = |ids: &Vec<i64>| {
+                    ids.iter().filter(|id| self.nodes[id].is_up).count() * 2 > ids.len()
+                };
+                others.iter().all(|node| self.zone_of(node) == self.zone_of(first))
+                    && self.placement().iter().all(has_majority)
+            }
+        }
     }
 
     fn running_node(&self, address: &str) -> Option<&SimulatedNode> {

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::effect::StepEffect;
 use tsinfra_model::plan::follow_up::{ChangeEstimate, FollowUp};
 use tsinfra_model::plan::step::{StepId, Until};
+use tsinfra_model::stack::unattended::Repair;
 use tsinfra_model::world::World;
 use tsinfra_reconcile::reconcile::{
     FollowUpEstimator, ReconcileEnd, ReconcileRequest, Reconciler, RunLimits,
@@ -107,6 +109,13 @@ async fn simulate(
         .flat_map(|plan| plan.steps.values())
         .any(|step| step.moved_group().is_some())
     {
+        return None;
+    }
+    // A member that changes its node can need moves that its copy does not.
+    let mut steps = later.iter().flat_map(|plan| plan.steps.values());
+    if steps.any(|step| {
+        step.repair == Some(Repair::SeparateReplicas) && step.has_effect(StepEffect::RestartsMember)
+    }) {
         return None;
     }
     let has_last_plan =

@@ -4,6 +4,7 @@ use db_engine::cluster::Role;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::count;
 
@@ -104,7 +105,7 @@ pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findi
     let old =
         remaining.filter(|(_, pod)| members::has_old_template(input, pool, pod, false)).count();
     let restarts_none = |set: &LiveObject| !set.has_rolling_update();
-    if old > 0 && input.observed.objects.get(&pool.stateful_set).is_some_and(restarts_none) {
+    if old > 0 && input.observed.objects.get(&pool.stateful_set).is_none_or(restarts_none) {
         let members = count(old, pool.title);
         found.defer_for(
             [&pool.stateful_set],
@@ -114,6 +115,28 @@ pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findi
             ),
         );
     }
+    found
+}
+
+/// Like [`defer_restarts`], while a pool lacks its StatefulSet or some of its members. `restart`
+/// restores no pool, so it is refused.
+pub fn await_restored_pools(
+    input: &PlanInput<'_>,
+    pool: &PoolModel<'_>,
+    members: usize,
+) -> Findings {
+    if !input.operation.is_restart() || !members::is_restart_requested(input, pool) {
+        return defer_restarts(pool, members, "all StatefulSets have their members");
+    }
+    let mut found = Findings::default();
+    found.block_with_fixes(
+        &pool.address,
+        Rule::Quorum,
+        "no running member can restart while a StatefulSet of the cluster is missing or \
+         scaled down",
+        "run `tsinfra apply STACK` first",
+        [Subcommand::Apply],
+    );
     found
 }
 

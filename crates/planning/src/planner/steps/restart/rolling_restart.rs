@@ -159,8 +159,7 @@ impl<'a> RollingRestart<'a> {
             before = wait_for_rejoin(input, plan, pool, down, before);
         }
         if stage == ClusterStage::Restore && !ready.is_empty() {
-            let once = "all StatefulSets have their members";
-            return plan.findings.merge(rollout::defer_restarts(pool, ready.len(), once));
+            return plan.findings.merge(rollout::await_restored_pools(input, pool, ready.len()));
         }
         // The repair of a stuck replica may need the new member. `restart` adds no member.
         let grows = !input.operation.is_restart()
