@@ -51,6 +51,12 @@ fn lifecycle(engine: &str) {
     stack["cluster"]["db"]["protect"] = json!(false);
     // Simulated pods cannot run restic. The lifecycle in real pods has a backup and a restore.
     stack["backup"]["nightly"]["before_risky_steps"] = json!(false);
+    if engine == "kaiwudb" {
+        // These servers reset the field, because its feature gate is off. That must not be drift.
+        let container = json!({ "name": "kwbase", "securityContext": { "procMount": "Unmasked" } });
+        stack["cluster"]["db"]["pool"]["data"]["pod"]["patch"] =
+            json!({ "spec": { "containers": [container] } });
+    }
     let run = |arguments: &[&str]| {
         let run = stage.tsinfra(arguments);
         assert_eq!(run.code, Some(0), "{engine}: {arguments:?}: {}", run.text);
