@@ -109,7 +109,7 @@ pub(super) fn check_followers(
     observed: &Observed,
     tracker: &mut CatchUp,
 ) -> Option<String> {
-    let replicas = step.catch_up_before()?;
+    let replicas = step.follower_check()?;
     let database = context.plan.database(replicas.cluster)?;
     let topology = observed.topology(&database.cluster)?;
     let stopping = match replicas.selector {

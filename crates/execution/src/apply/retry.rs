@@ -129,7 +129,7 @@ async fn act(
     let mut action = Cow::Borrowed(&step.action);
     if !step.expects.is_empty() {
         let mut scope = expect::scope(step, context.plan);
-        scope.followers = step.catch_up_before().is_some();
+        scope.followers = step.follower_check().is_some();
         let observed = context.world.observe(&scope).await?;
         if let Some(cluster_ids) = context.cluster_ids
             && cluster_ids.compare(&observed)?

@@ -12,6 +12,7 @@ use db_engine::topology::FollowerProgress;
 
 use super::{Action, Expect, Step, StepId, StepName, Until};
 use crate::backup::task::BackupTask;
+use crate::plan::effect::WriteEffect;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupSelection<'a> {
@@ -78,6 +79,18 @@ impl Step {
             }
             _ => None,
         })
+    }
+
+    /// Returns the groups whose followers are read before a step acts. A follower can get stuck
+    /// after the plan was made, and a lower replica count may keep only that follower.
+    pub fn follower_check(&self) -> Option<GroupSelection<'_>> {
+        if let Until::Database { cluster, fact: DatabaseCondition::DatabaseReady { .. } } =
+            &self.until
+            && self.effect.writes == WriteEffect::Interrupted
+        {
+            return Some(GroupSelection { cluster, selector: GroupSelector::All });
+        }
+        self.catch_up_before()
     }
 
     /// True if the step takes another replica of the follower's group away, so that the group's
