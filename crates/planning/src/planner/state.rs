@@ -126,21 +126,27 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     inventory
 }
 
-/// Marks the new PVCs of compute members that start together with a retained cluster. A destroy may
+/// Marks the new PVCs of compute members that start again in a retained cluster. A destroy may
 /// have deleted their old volumes, while the database still expects those.
 fn note_empty_compute_members(input: &PlanInput<'_>, plan: &Plan, inventory: &mut Inventory) {
-    for pool in
-        input.model.pools().filter(|pool| pool.role == Role::Compute && pool.topology.is_none())
-    {
+    for pool in input.model.pools().filter(|pool| pool.role == Role::Compute) {
         let is_retained = inventory
             .clusters
             .get(&pool.cluster.name)
             .is_some_and(|state| !state.cluster_id.is_empty());
-        if !is_retained || !plan.steps.contains_key(&StepName::Create(&pool.stateful_set).into()) {
+        let set = &pool.stateful_set;
+        let is_created = plan.steps.contains_key(&StepName::Create(set).into());
+        if !is_retained || !plan.changes.contains_key(set) {
             continue;
         }
-        for storage in pool.members.iter().flat_map(|member| &member.storage) {
-            if storage.claim.is_none() {
+        let expected = pool.members.iter().filter(|member| match pool.topology {
+            Some(_) => member.entry.is_some(),
+            None => is_created,
+        });
+        for storage in expected.flat_map(|member| &member.storage) {
+            // The state still lists a PVC that was deleted outside tsinfra.
+            let is_tracked = pool.topology.is_some() && inventory.items.contains_key(&storage.key);
+            if storage.claim.is_none() && !is_tracked {
                 inventory.items.entry(storage.key.clone()).or_default().recreated = true;
             }
         }
