@@ -51,7 +51,7 @@ fn exit_code(dir: &Path) -> Option<i32> {
 fn each_recommendation_lasts_a_year() {
     for (old, new) in [
         ("size = \"10Gi\"", "size = \"23Gi\""),
-        ("nodes = 3", "nodes = 7, scale_out = \"migrate\""),
+        ("nodes = 3", "nodes = 8, scale_out = \"migrate\""),
     ] {
         let folder = folder();
         let dir = folder.path();
