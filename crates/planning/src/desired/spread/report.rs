@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::drivers::driver;
 use db_engine::engine::host;
 use db_engine::workload::ZONE_VARIABLE;
 use tsinfra_model::k8s::object::{LABEL_ZONE, ObjectKey};
@@ -106,6 +107,10 @@ pub fn warnings<'a>(
                 text: describe(&crowding, desired, observed, spread),
                 is_for_plans: !crowding.moves.is_empty() || spread == Some(crowding.level),
             }));
+            // For another engine, a variable of the same name comes from the user's patch.
+            if driver(cluster.database.engine).info().zone_argument.is_none() {
+                continue;
+            }
             let text = missing_zones(observed, name, pool);
             all.extend(text.map(|text| SpreadWarning { set, text, is_for_plans: true }));
         }

@@ -103,7 +103,8 @@ pub fn moves_after_restart(
     address: &str,
 ) -> MovedData {
     let knows_zone = |pod: PodView<'_>| {
-        pod.main_container().and_then(|main| main.variable(ZONE_VARIABLE)).is_some()
+        cluster.engine.info().zone_argument.is_some()
+            && pod.main_container().and_then(|main| main.variable(ZONE_VARIABLE)).is_some()
     };
     let changes_role = cluster.engine.info().rebalances_automatically
         && pod.label(LABEL_DOMAIN).is_some_and(|domain| domain != quorum_domain(pool.role));

@@ -118,8 +118,8 @@ pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findi
     found
 }
 
-/// Like [`defer_restarts`], while a pool lacks its StatefulSet or some of its members. `restart`
-/// restores no pool, so it is refused.
+/// Like [`defer_restarts`], while a pool lacks its StatefulSet or some of its members. Refuses
+/// `restart`, because that command restores no pool.
 pub fn await_restored_pools(
     input: &PlanInput<'_>,
     pool: &PoolModel<'_>,
