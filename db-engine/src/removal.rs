@@ -8,6 +8,9 @@ const ADD_MEMBER_FIX: &str = "increase `nodes` by 1, provide volumes for both th
                               If each member needs its own Kubernetes node, the replacement \
                               requires two spare nodes";
 
+/// The advice for two lost members of one group, if the database can remove neither.
+pub const RESTORE_FIX: &str = "restore a backup into a new cluster";
+
 /// The member that the database lists at `address`. `noun` is the engine's term for a member.
 ///
 /// # Errors
@@ -50,6 +53,30 @@ pub fn require_others_running(
         Some((other, one)) => Err(member_unavailable(other, one, why)),
         None => Ok(()),
     }
+}
+
+/// Checks that the other replicas of a lost member's data are on running members.
+///
+/// # Errors
+/// [`Unsupported`] with the advice `if_lost_too`, for [`Topology::unavailable_peer`].
+pub fn require_peers_running(
+    topology: &Topology,
+    lost: &str,
+    if_lost_too: &str,
+) -> Result<(), Unsupported> {
+    let Some(address) = topology.unavailable_peer(lost) else { return Ok(()) };
+    let peer = &topology.members[address];
+    if peer.state == MemberState::Leaving {
+        return Err(member_unavailable(address, peer, "members are removed one at a time"));
+    }
+    Err(Unsupported::new(
+        format!(
+            "{} is {} and may hold the only other replica of the failed member's data",
+            host(address),
+            peer.status
+        ),
+        format!("recover the other member first, then plan again. If both are lost, {if_lost_too}"),
+    ))
 }
 
 pub fn still_reachable(member: &TopologyMember) -> Unsupported {

@@ -298,6 +298,29 @@ impl Topology {
         })
     }
 
+    /// Returns the address of another member that prevents the forced removal of the member at
+    /// `lost`. That member is being removed, or it is down and may share a region group with `lost`.
+    pub fn unavailable_peer(&self, lost: &str) -> Option<&String> {
+        let member = self.members.get(lost)?;
+        let may_share_group = |other: &str| {
+            let Some(map) = &self.replicas else { return true };
+            let groups = map.groups_on(lost);
+            let is_complete = groups.len() as u64 >= member.regions;
+            !is_complete || !groups.is_disjoint(&map.groups_on(other))
+        };
+        let is_obstacle = |address: &str, other: &TopologyMember| match other.state {
+            MemberState::Running => false,
+            MemberState::Leaving => true,
+            MemberState::ReadOnly | MemberState::Unknown => {
+                other.regions > 0 && may_share_group(address)
+            }
+        };
+        let peer = self.members.iter().find(|(address, other)| {
+            *address != lost && other.kind == member.kind && is_obstacle(address, other)
+        });
+        peer.map(|(address, _)| address)
+    }
+
     /// Whether a member is listed under this short host name.
     pub fn lists_host(&self, name: &str) -> bool {
         self.on_host(name).is_some()

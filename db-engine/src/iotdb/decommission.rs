@@ -164,6 +164,7 @@ pub(super) fn check_enough_remain(
 ) -> Result<(), Unsupported> {
     let stores = |(address, member): &(&String, &TopologyMember)| {
         member.kind == "DataNode"
+            && member.is_active()
             && *address != departing
             && !topology.compute_members.contains(*address)
     };

@@ -18,8 +18,10 @@ use super::decommission::{
     check_release_supports_removal,
 };
 use crate::cluster::ClusterSpec;
-use crate::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
-use crate::removal::{require_listed, still_reachable, with_add_member_fix};
+use crate::engine::{MemberState, Topology, TopologyMember, Unsupported};
+use crate::removal::{
+    RESTORE_FIX, require_listed, require_peers_running, still_reachable, with_add_member_fix,
+};
 use crate::statement::Statement;
 
 /// Returns the statement that force-removes the member at `address`.
@@ -27,8 +29,8 @@ use crate::statement::Statement;
 /// # Errors
 /// [`Unsupported`] if IoTDB would refuse, or if the last replica of a region could be lost:
 /// - A DataNode must pass the checks of IoTDB's `RemoveDataNodeHandler`. Both replication factors
-///   must be at least 2 and all other DataNodes must be running, so that each region keeps a live
-///   replica.
+///   must be at least 2 and the other DataNodes of its regions must be running
+///   (`ProcedureManager.checkRemoveDataNodes`).
 /// - For a ConfigNode, a majority must be running, and at least two: a lone ConfigNode cannot
 ///   remove another.
 pub fn force_remove_statement(
@@ -45,33 +47,9 @@ pub fn force_remove_statement(
     }
     check_replicated(cluster)?;
     check_data_nodes_removable(cluster, topology)?;
-    if let Some(down) = other_data_node_down(cluster, topology, address) {
-        return Err(Unsupported::new(
-            format!("{down} and may hold the only other replica of the failed member's data"),
-            "recover the other member first, then plan again",
-        ));
-    }
+    require_peers_running(topology, address, RESTORE_FIX)?;
     check_enough_remain(cluster, topology, address).map_err(with_add_member_fix)?;
     Ok(Statement::change(format!("REMOVE DATANODE {}", member.id)))
-}
-
-/// Describes another DataNode that is not running, if there is one.
-///
-/// A ConfigNode may be down, for example one on the same Kubernetes node. ConfigNodes hold no
-/// regions, and the database's response proves that they have a quorum.
-fn other_data_node_down(cluster: &ClusterSpec, topology: &Topology, lost: &str) -> Option<String> {
-    let is_empty_compute = |address: &str| {
-        cluster.compute_members.iter().any(|compute| compute == address)
-            && topology.members.get(address).is_some_and(|member| member.regions == 0)
-    };
-    let mut others = topology.members.iter().filter(|(address, other)| {
-        // Two compute members can fail together without any risk to data.
-        if is_empty_compute(lost) && is_empty_compute(address) {
-            return false;
-        }
-        *address != lost && other.kind == "DataNode" && other.state != MemberState::Running
-    });
-    others.next().map(|(address, other)| format!("{} is {}", host(address), other.status))
 }
 
 fn check_unreachable(member: &TopologyMember) -> Result<(), Unsupported> {

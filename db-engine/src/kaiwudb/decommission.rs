@@ -10,7 +10,8 @@ use crate::engine::{DiagnosisStep, MemberState, Topology, TopologyMember, Unsupp
 use crate::kaiwudb::dialect::StatusQueries;
 use crate::kaiwudb::queries::count;
 use crate::removal::{
-    require_listed, require_others_running, still_reachable, with_add_member_fix,
+    require_listed, require_others_running, require_peers_running, still_reachable,
+    with_add_member_fix,
 };
 use crate::statement::{Answer, Statement};
 
@@ -50,8 +51,8 @@ pub fn drain_statement(
 /// ranges.
 ///
 /// # Errors
-/// [`Unsupported`] if the node is live, if another node is down (it may hold the only other
-/// replica), or if too few nodes would remain.
+/// [`Unsupported`] if the node is live, if another node is down and still has replicas,
+/// or if too few nodes would remain.
 pub fn force_remove_statement(
     cluster: &ClusterSpec,
     topology: &Topology,
@@ -61,10 +62,11 @@ pub fn force_remove_statement(
     if member.state != MemberState::Unknown {
         return Err(still_reachable(member));
     }
-    require_others_running(
+    require_peers_running(
         topology,
         address,
-        "it may hold the only other replica of the failed member's data",
+        "add storage members, and wait until the database has rebuilt the replicas. If a range \
+         has no majority, restore a backup into a new cluster",
     )?;
     check_enough_remain(cluster, topology, address).map_err(with_add_member_fix)?;
     Ok(decommission(member))
@@ -106,7 +108,8 @@ fn check_enough_remain(
         return Ok(());
     }
     let stores = |other: &&String| *other != address && !cluster.compute_members.contains(*other);
-    let remaining = topology.members.keys().filter(stores).count();
+    let live = topology.members.iter().filter(|(_, member)| member.is_active());
+    let remaining = live.map(|(other, _)| other).filter(stores).count();
     let database_replicas = cluster.databases.values().map(|database| database.replicas).max();
     let declared = cluster.data_replication.max(database_replicas.unwrap_or(0));
     let replicas = declared.max(topology.zone_replicas).max(MIN_SYSTEM_REPLICAS);

@@ -162,6 +162,13 @@ impl ReplicaMap {
         self.groups.iter().copied().zip(self.layout.groups().map(holders)).collect()
     }
 
+    /// Returns the layout indexes of the groups that have a replica on the member at `address`.
+    pub fn groups_on(&self, address: &str) -> BTreeSet<u32> {
+        let is_member = |index: &u32| self.members[*index as usize] == address;
+        let groups = self.layout.groups();
+        groups.filter(|group| self.layout.holders(*group).iter().any(is_member)).collect()
+    }
+
     /// A copy without the replicas at these layout indexes. Groups with no remaining replica are
     /// dropped.
     ///

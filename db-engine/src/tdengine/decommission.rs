@@ -119,7 +119,7 @@ pub(super) fn check_enough_remain(
     member: &TopologyMember,
 ) -> Result<(), Unsupported> {
     let stores = |(address, dnode): &(&String, &TopologyMember)| {
-        *address != departing && dnode.regions_max.is_some_and(|max| max > 0)
+        *address != departing && dnode.is_active() && dnode.regions_max.is_some_and(|max| max > 0)
     };
     let remaining = topology.members.iter().filter(stores).count();
     let replicas = topology.max_replicas().max(1);

@@ -3,18 +3,21 @@
 //! Observed for a killed dnode whose vgroups had three replicas: its row disappeared after 10 s,
 //! and other dnodes had new replicas. If a vgroup has no other replica, TDengine refuses `FORCE`
 //! (code 1333) but accepts `UNSAFE`, which re-creates the vgroup empty. With neither keyword, it
-//! accepts the statement and waits for the dnode forever.
+//! accepts the statement and waits for the dnode forever. On 3.3.6.6, a second offline dnode that
+//! shared no vgroup did not affect the removal, and received no vnode.
 
 use super::decommission::{check_enough_remain, check_not_busy};
-use crate::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
-use crate::removal::{require_listed, still_reachable, with_add_member_fix};
+use crate::engine::{MemberState, Topology, TopologyMember, Unsupported};
+use crate::removal::{
+    RESTORE_FIX, require_listed, require_peers_running, still_reachable, with_add_member_fix,
+};
 use crate::statement::Statement;
 
 /// Returns the statement that force-removes the member at `address`.
 ///
 /// # Errors
 /// [`Unsupported`] if TDengine would refuse, or if more data than expected could be lost. The
-/// member must be offline, and every other dnode that holds vnodes must be ready.
+/// member must be offline, and the other dnodes of its vgroups must be ready.
 pub fn force_remove_statement(
     topology: &Topology,
     address: &str,
@@ -22,19 +25,7 @@ pub fn force_remove_statement(
     let member = require_listed(topology, address, "dnode")?;
     check_not_busy(topology)?;
     check_unreachable(member)?;
-    let mut others = topology.members.iter().filter(|(other, _)| *other != address);
-    let may_hold =
-        |dnode: &TopologyMember| dnode.state != MemberState::Running && dnode.regions > 0;
-    if let Some((other, down)) = others.find(|(_, dnode)| may_hold(dnode)) {
-        let (name, status) = (host(other), &down.status);
-        return Err(Unsupported::new(
-            format!(
-                "{name} is {status} and may hold the only other replica of the failed member's \
-                 data"
-            ),
-            "recover the other member first, then plan again",
-        ));
-    }
+    require_peers_running(topology, address, RESTORE_FIX)?;
     let is_data_loss = topology.sole_replicas.contains_key(address);
     if let Err(mut refusal) = check_enough_remain(topology, address, member) {
         // The user may prefer to recover the volume, so report the loss before any nodes are added.

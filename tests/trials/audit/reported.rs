@@ -427,3 +427,46 @@ fn hung_leader_is_restarted_although_the_stack_adds_a_pool() {
     site.document["cluster"]["east"]["pool"]["added"] = pool("storage", 2, "kept");
     assert!(site.checkup().plan.unwrap().recovering.contains("east"));
 }
+
+/// Returns a stack with two storage members in each zone, on local volumes.
+fn with_six_members(engine: &str) -> Value {
+    let mut document = plain(engine, &["db"]);
+    let volume = |node| json!({ "node": format!("worker-{node}"), "path": "/mnt/local/0", "capacity": "100Gi" });
+    document["storage"]["local"] =
+        json!({ "kind": "local", "volumes": Vec::from_iter((1..=12).map(volume)) });
+    document["cluster"]["db"]["spread"] = json!("zone");
+    document["cluster"]["db"]["pool"]["data"] = pool("mixed", 6, "local");
+    document["cluster"]["db"]["pool"]["data"]["scale_out"] = json!("migrate");
+    document
+}
+
+#[test]
+fn two_lost_members_of_one_zone_are_replaced_one_at_a_time() {
+    for engine in ["tdengine", "kaiwudb", "iotdb"] {
+        let mut site = Site::loaded(with_six_members(engine));
+        site.follow_advice();
+        let lost = site.sandbox.modify_cluster(|world| {
+            let mut lost = Vec::new();
+            for pod in world.keys_of(Kind::Pod) {
+                let node =
+                    world.get(&pod).unwrap()["spec"]["nodeName"].as_str().unwrap().to_owned();
+                let is_in_zone =
+                    ["worker-2", "worker-5", "worker-8", "worker-11"].contains(&&*node);
+                if pod.name.starts_with("db-data") && is_in_zone {
+                    world.fail_node(&node, WEEK);
+                    lost.push(pod.name);
+                }
+            }
+            lost
+        });
+        assert_eq!(lost.len(), 2, "{engine}");
+        site.pass(3600);
+        for member in lost {
+            let mut run = site.attempt(Command::Replace(member.clone()), &[]);
+            if !run.consents().is_empty() {
+                run = site.attempt(Command::Replace(member), &["cluster.db.same-zone"]);
+            }
+            assert!(run.is_success, "{}", site.report(engine));
+        }
+    }
+}

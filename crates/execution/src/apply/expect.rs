@@ -368,17 +368,14 @@ fn database_violation(
 
 /// Describes why a member cannot be removed as failed: it runs again, is no longer listed, or
 /// another replica holder is down.
-fn why_not_lost(topology: &Topology, name: &str, address: &String, id: i64) -> Option<String> {
+fn why_not_lost(topology: &Topology, name: &str, address: &str, id: i64) -> Option<String> {
     let Some(member) = topology.members.get(address).filter(|member| member.id == id) else {
         return Some(format!("the database no longer lists {name} with id {id}"));
     };
     if member.is_active() {
         return Some(format!("{name} is now {}", member.status));
     }
-    let mut others = topology.members.iter().filter(|(other, one)| {
-        let is_down = one.kind == member.kind && !one.is_active();
-        *other != address && is_down && one.regions > 0
-    });
-    let (other, down) = others.next()?;
+    let other = topology.unavailable_peer(address)?;
+    let down = &topology.members[other];
     Some(format!("{} is {} and may hold the last remaining replica", host(other), down.status))
 }

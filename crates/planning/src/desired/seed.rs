@@ -31,10 +31,6 @@ pub fn add_cluster_id(template: &mut Value, stack: &Stack, cluster: &Cluster) {
     }
 }
 
-pub fn has_variable(set: &Value, variable: &str) -> bool {
-    let container = StatefulSetView(set).template().main_container();
-    container.is_some_and(|container| container.variable(variable).is_some())
-}
 
 /// Returns the seed address, without the port, from `variable` in a StatefulSet's pod template.
 pub fn seed_address<'a>(set: &'a Value, variable: &str) -> Option<&'a str> {

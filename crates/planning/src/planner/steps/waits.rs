@@ -106,7 +106,7 @@ pub fn wait_joined(
     pool: &PoolModel<'_>,
     because: &str,
 ) {
-    let step = joined_step(input, plan, pool, because);
+    let step = joined_step(input, plan, pool, pool.addresses.clone(), because);
     add_join(plan, pool, step);
 }
 
@@ -121,15 +121,15 @@ pub fn add_join(plan: &mut PlanDraft, pool: &PoolModel<'_>, step: Step) {
     }
 }
 
-/// Builds the step that waits for all members of a pool to join. The timeout is longer if one must
+/// Builds the step that waits for members of a pool to join. The timeout is longer if one must
 /// finish decommissioning.
 pub fn joined_step(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     pool: &PoolModel<'_>,
+    mut addresses: BTreeSet<String>,
     because: &str,
 ) -> Step {
-    let mut addresses = pool.addresses.clone();
     let mut timeout = JOIN_TIMEOUT_SECONDS;
     if let Some(topology) = pool.topology {
         addresses.retain(|address| !topology.blocked_removals.contains(address));

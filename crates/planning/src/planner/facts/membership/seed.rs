@@ -3,6 +3,7 @@
 use db_engine::drivers::driver;
 use db_engine::statement::Statement;
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, ANNOTATION_REBOUND};
+use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::stack::Cluster;
 
 use crate::desired::{members, seed};
@@ -36,10 +37,18 @@ pub fn can_rejoin_via_peer(input: &PlanInput<'_>, cluster: &Cluster, address: &s
 /// template, which templates from an older tsinfra lack.
 pub fn empty_members_wait(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     let variable = driver(pool.cluster.engine).info().cluster_id_variable;
-    variable
-        .zip(pool.live)
-        .is_some_and(|(variable, live)| seed::has_variable(&live.value, variable))
-        && input.observed.stored_cluster_id(&pool.cluster.name).is_some()
+    let Some(variable) = variable else { return false };
+    let has_variable = |pod: PodView<'_>| {
+        pod.main_container().is_some_and(|container| container.variable(variable).is_some())
+    };
+    let is_current = match pool.live {
+        Some(live) => has_variable(live.as_set().template()),
+        // The pods are orphaned, or the plan creates them from the current template.
+        None => {
+            input.observed.pods_of(&pool.stateful_set).all(|(_, pod)| has_variable(pod.as_pod()))
+        }
+    };
+    is_current && input.observed.stored_cluster_id(&pool.cluster.name).is_some()
 }
 
 /// True if the member at `address` is the seed node, and needs the cluster ID variable to avoid

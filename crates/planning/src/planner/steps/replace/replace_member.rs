@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
+use db_engine::engine::TopologyMember;
 use db_engine::engine::host;
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
@@ -18,6 +19,7 @@ use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, Step
 use tsinfra_model::{names, wording};
 
 use crate::desired::seed;
+use crate::model::member::MemberModel;
 use crate::planner::draft::{
     PlanDraft, after_reconcile, create_id, delete_id, join_id, ready_id, update_id,
 };
@@ -114,11 +116,20 @@ impl<'a> MemberReplacement<'a> {
     ) {
         let (failed, pool) = (&self.failed, self.failed.pool);
         let because = "an empty member joins in place of the failed member";
-        let mut join = waits::joined_step(input, plan, pool, because);
+        // Another failed member of the pool needs its own replacement.
+        let is_awaited = |member: &&MemberModel<'_>| {
+            member.key == failed.pod
+                || i64::from(member.ordinal) >= pool.live_replicas()
+                || member.entry.is_none_or(TopologyMember::is_reachable)
+        };
+        let awaited = pool.members.iter().filter(is_awaited);
+        let addresses = BTreeSet::from_iter(awaited.map(|member| member.address.clone()));
+        let skips_members = addresses.len() < pool.addresses.len();
+        let mut join = waits::joined_step(input, plan, pool, addresses, because);
         join.after.extend(after.iter().cloned());
-        if self.seeds_from_peer {
-            // The other members keep the template with the original seed address, so the rollout
-            // cannot complete.
+        // With a temporary seed address, the other members keep the original template. The rollout
+        // cannot complete in either case.
+        if self.seeds_from_peer || skips_members {
             join.timeout_seconds += pool.ready_within_seconds;
         } else {
             let because = "an empty member replaces the failed member";
