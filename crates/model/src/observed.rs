@@ -418,7 +418,7 @@ impl Observed {
         all.filter(|(key, _)| key.kind == Kind::StatefulSet)
     }
 
-    /// Returns the PVCs of a StatefulSet that the state lists, and that were deleted outside tsinfra.
+    /// Returns the PVCs of a StatefulSet that held data, and that were deleted outside tsinfra.
     pub fn lost_claims_of(&self, set: &ObjectKey) -> Vec<&ObjectKey> {
         let Some(state) = &self.inventory else { return Vec::new() };
         let prefixes = self.names().claim_prefixes(set).into_iter();
@@ -426,7 +426,7 @@ impl Observed {
         items
             .filter(|(key, item)| item.is_expected() && !self.objects.contains_key(key))
             .map(|(key, _)| key)
-            .filter(|key| self.names().is_claim_of(key, set))
+            .filter(|key| self.names().is_claim_of(key, set) && !self.names().is_log_claim(key))
             .collect()
     }
 

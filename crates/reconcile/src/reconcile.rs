@@ -237,7 +237,8 @@ impl Reconciler<'_> {
             if remaining.is_empty() {
                 (self.on_event)(ReconcileEvent::Converged(&remaining));
                 // The deferred work cannot even be planned while a member is down.
-                let is_held_up = plan.follow_up.is_some() && !remaining.missing.is_empty();
+                let is_held_up = plan.follow_up.is_some()
+                    && remaining.missing.iter().any(|pod| plan.changes_cluster_of(pod));
                 if is_held_up && operation == Operation::Apply {
                     return Ok((plan, ReconcileEnd::Unfinished));
                 }

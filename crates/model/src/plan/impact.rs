@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Plan;
 use super::effect::StepEffect;
 use super::step::{Action, Step, StepId, Until};
-use crate::k8s::object::ObjectKey;
+use crate::k8s::object::{Kind, ObjectKey};
 
 /// The typical time of a member's start or restart, in seconds. Real IoTDB pods took 31 to 162 s.
 const RESTART_SECONDS: u64 = 60;
@@ -145,6 +145,13 @@ impl Plan {
         impact.estimated_seconds =
             ends.into_values().max().unwrap_or(0).saturating_add(copying.max().unwrap_or(0));
         impact
+    }
+
+    /// True if the plan acts on an object of the cluster that has the pod `name`.
+    pub fn changes_cluster_of(&self, name: &str) -> bool {
+        let cluster = self.cluster_of(&ObjectKey::namespaced(Kind::Pod, &self.namespace, name));
+        let objects = self.steps.values().filter_map(|step| step.action.object());
+        objects.chain(self.changes.keys()).any(|object| self.cluster_of(object) == cluster)
     }
 
     /// Returns the name of the cluster that a pod or a StatefulSet belongs to.

@@ -31,7 +31,6 @@ pub fn add_cluster_id(template: &mut Value, stack: &Stack, cluster: &Cluster) {
     }
 }
 
-
 /// Returns the seed address, without the port, from `variable` in a StatefulSet's pod template.
 pub fn seed_address<'a>(set: &'a Value, variable: &str) -> Option<&'a str> {
     seed_of_pod(StatefulSetView(set).template(), variable)

@@ -117,7 +117,9 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             }
         }
     }
-    note_empty_compute_members(input, plan, &mut inventory);
+    if plan.purpose == PlanPurpose::Apply {
+        note_empty_compute_members(input, plan, &mut inventory);
+    }
     note_online_settings(input, plan, &mut inventory);
     store_database_ids(input, &mut inventory);
     for (key, item) in inventory.items.iter_mut().filter(|(key, _)| key.kind == Kind::Secret) {

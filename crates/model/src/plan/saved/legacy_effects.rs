@@ -58,6 +58,11 @@ impl LegacyEffects {
             if !step.effect.deletes_data() {
                 step.effect.reversibility = self.reversibility(plan, &step);
             }
+            if let Action::Execute { database, .. } = &step.action
+                && lowers_replica_count(plan, &step.until)
+            {
+                step.effect.writes = Effect::data_move(database.engine, MovedData::None).writes;
+            }
             if let Until::MemberRemoved { cluster, .. } | Until::Database { cluster, .. } =
                 &step.until
                 && stored.risk == Risk::Moves
@@ -161,4 +166,13 @@ fn starts_automatic_moves(plan: &Plan, until: &Until) -> bool {
         }
         _ => false,
     }
+}
+
+/// True if a statement deletes replicas, so that its step must wait for the remaining ones.
+fn lowers_replica_count(plan: &Plan, until: &Until) -> bool {
+    let Until::Database { cluster, fact } = until else { return false };
+    let DatabaseCondition::DatabaseReady { database, replicas, .. } = fact else { return false };
+    let before =
+        plan.basis.databases.get(cluster).and_then(|before| before.databases.get(database));
+    before.is_some_and(|(earlier, _)| earlier > replicas)
 }

@@ -28,8 +28,13 @@ pub(super) fn steps(
     }
     let verified = restore::steps(input, plan, cluster, request, started);
     for pool in &cluster.pools {
-        let mut joined =
-            waits::joined_step(input, plan, pool, pool.addresses.clone(), "the PVCs get the IDs of their members");
+        let mut joined = waits::joined_step(
+            input,
+            plan,
+            pool,
+            pool.addresses.clone(),
+            "the PVCs get the IDs of their members",
+        );
         joined.after.insert(verified.clone());
         plan.add_step(join_id(cluster.name, &pool.name), joined);
     }

@@ -24,15 +24,22 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
     let terminating = claims::mounted(input, pool)
         .filter(|(key, claim)| claim.is_terminating() && !pool.names.is_log_claim(key));
 
-    for (key, _) in terminating {
+    for (key, claim) in terminating {
+        let policy = claims::volume_of(input, claim)
+            .and_then(|(_, volume)| volume.as_volume().reclaim_policy());
+        let consequence = if policy == Some("Delete") {
+            "Kubernetes would delete the volume with its data"
+        } else {
+            "the member would start without its data"
+        };
         let pod = names::ordinal(key)
             .map(|ordinal| names::pod(&pool.stateful_set, ordinal).name)
             .unwrap_or_default();
         found.block(
             key,
             Rule::LeavingClaim,
-            "data loss: the PVC is being deleted. Restarting the PVC's member would complete the \
-             deletion, and the member would start without its data",
+            format!("data loss: the PVC is being deleted. Restarting the PVC's member would complete the \
+                 deletion, and {consequence}"),
             format!(
                 "Kubernetes cannot cancel the deletion. Back up the member's data, revert any \
                  stack edit, and run `{kubectl}`. Then follow the advice from \
