@@ -284,6 +284,15 @@ impl<'a> Member<'a> {
             && self.has_replaced_volumes()
     }
 
+    /// True if the state records an earlier PVC under the name of one of the member's PVCs.
+    pub fn had_other_claim(&self) -> bool {
+        let Some(state) = &self.observed.inventory else { return false };
+        self.claims.iter().any(|(key, claim)| {
+            let Some(item) = state.items.get(*key) else { return false };
+            item.recreated || !item.uid.is_empty() && item.uid != claim.uid()
+        })
+    }
+
     /// True if the member's PVCs have new volumes and no member ID, and the state has a different
     /// UID for at least one of them.
     pub fn has_replaced_volumes(&self) -> bool {

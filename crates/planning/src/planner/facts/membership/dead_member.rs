@@ -12,8 +12,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
-use crate::planner::facts::membership::members::{has_stopped_members, with_future_members};
-use crate::planner::facts::membership::orphans;
+use crate::planner::facts::membership::members::{regains_members, with_future_members};
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::nodes::{
     PodNodeState, has_node_local_volumes, is_lost_with_node, is_volume_on_down_node, node_state,
@@ -324,9 +323,7 @@ pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: 
     let only_grows = pool.live_replicas() <= i64::from(pool.replicas())
         && fields.iter().all(|path| path == ".spec.replicas" || is_size_field(path));
     let has_own_change = pool.role.stores_data() && !fields.is_empty();
-    let is_restored =
-        |pool: &PoolModel<'_>| has_stopped_members(pool) || orphans::has_any(input, pool);
-    only_grows && (has_own_change || cluster.pools.iter().any(is_restored))
+    only_grows && (has_own_change || regains_members(input, cluster))
 }
 
 /// The addresses of a pool's members whose nodes are down, or that wait for their replacement on

@@ -255,3 +255,8 @@ pub fn has_stopped_members(pool: &PoolModel<'_>) -> bool {
         member.entry.is_some() && !member.pod.is_some_and(|pod| pod.pod_state().passes_probe())
     })
 }
+
+/// True if a plan adopts orphaned pods of a cluster, or starts members that were scaled away.
+pub fn regains_members(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+    cluster.pools.iter().any(|pool| has_stopped_members(pool) || orphans::has_any(input, pool))
+}

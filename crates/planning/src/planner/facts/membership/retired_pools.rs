@@ -13,7 +13,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::membership::durations::stop_seconds;
-use crate::planner::facts::membership::members::{has_stopped_members, is_control};
+use crate::planner::facts::membership::members::{is_control, regains_members};
 use crate::planner::facts::membership::orphans;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
@@ -121,9 +121,7 @@ pub fn awaited_pods(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<St
 /// True if draining an undeclared pool must wait until the plan has restarted or adopted the members
 /// of other pools.
 pub fn awaits_members(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
-    let is_restored =
-        |pool: &PoolModel<'_>| has_stopped_members(pool) || orphans::has_any(input, pool);
-    cluster.pools.iter().any(is_restored) && !pools(input, cluster).is_empty()
+    regains_members(input, cluster) && !pools(input, cluster).is_empty()
 }
 
 /// True if the removal of a cluster's undeclared pools is left to the next plan, because members of

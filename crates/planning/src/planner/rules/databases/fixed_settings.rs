@@ -16,8 +16,12 @@ use crate::planner::input::PlanInput;
 /// The state records the DNS domain among the settings, because the data has the members' addresses.
 const DOMAIN: &str = "cluster_domain";
 
+/// Returns the DNS domain in the addresses that a cluster's data has, according to the state.
+pub fn recorded_domain<'a>(cluster: &ClusterModel<'a>) -> Option<&'a String> {
+    cluster.state?.immutable_settings.values().find_map(|settings| settings.get(DOMAIN))
+}
+
 pub fn check_fixed_settings(
-    input: &PlanInput<'_>,
     earlier: &Findings,
     cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
@@ -28,21 +32,6 @@ pub fn check_fixed_settings(
     else {
         return found;
     };
-    // `shape::check_names` refuses the change for a cluster that still has a StatefulSet.
-    let is_destroyed = cluster.pools.iter().all(|pool| pool.live.is_none());
-    if is_destroyed
-        && let Some(domain) = before.get(DOMAIN)
-        && *domain != input.stack.cluster_domain
-    {
-        found.block(
-            &cluster.address,
-            Rule::Immutable,
-            format!(
-                "the retained data has hostnames that end in `{domain}`, and they cannot change"
-            ),
-            format!("revert `{DOMAIN}` to `{domain}`, or restore a backup into a new cluster"),
-        );
-    }
     // Adding or removing a volume also changes derived settings, and already has its own refusal.
     let address = pool.address.to_string();
     let has_other_volumes = earlier

@@ -313,14 +313,8 @@ pub fn refuse_running_member(input: &PlanInput<'_>, plan: Plan) -> Plan {
     // A replacement restarts no running member, so a restart belongs to another change.
     let has_restarts = plan.steps.values().any(|step| step.has_effect(StepEffect::RestartsMember));
     // The new member of an interrupted scale-out has no older PVC in the state.
-    let had_other_claim = |(key, live): &(&ObjectKey, &LiveObject)| {
-        let item = input.observed.inventory.as_ref().and_then(|state| state.items.get(*key));
-        item.is_some_and(|item| item.recreated || ![live.uid(), ""].contains(&item.uid.as_str()))
-    };
-    let has_predecessor = input
-        .model
-        .member(pod)
-        .is_some_and(|(_, member)| member.claims.iter().any(had_other_claim));
+    let has_predecessor =
+        input.model.member(pod).is_some_and(|(_, member)| member.had_other_claim());
     let is_finishing = has_predecessor && plan.steps.values().any(is_new) && !has_restarts;
     let is_replaced = plan.replaces.is_some() || is_finishing;
     if !is_ready || is_replaced || !plan.refusals.is_empty() {

@@ -22,6 +22,7 @@ use crate::planner::facts::membership::{orphans, retired_pools};
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::fixed_settings::recorded_domain;
 use crate::planner::rules::membership::removals;
 use crate::planner::rules::objects::immutable;
 
@@ -87,9 +88,13 @@ pub fn check_names(input: &PlanInput<'_>) -> Findings {
     for clash in &input.naming.conflicts {
         found.block(&clash.address, Rule::Moved, &clash.reason, &clash.help);
     }
-    let Some(domain) = &input.naming.domain else { return found };
-    let exists = |cluster: &&ClusterModel<'_>| cluster.pools.iter().any(|pool| pool.live.is_some());
-    for cluster in input.model.clusters.iter().filter(exists) {
+    for cluster in &input.model.clusters {
+        let original = if cluster.pools.iter().any(|pool| pool.live.is_some()) {
+            input.naming.domain.as_ref()
+        } else {
+            recorded_domain(cluster).filter(|domain| **domain != input.stack.cluster_domain)
+        };
+        let Some(domain) = original else { continue };
         let reason = format!(
             "the members' hostnames end in `{domain}` and cannot change after their first start"
         );

@@ -52,7 +52,7 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
         found.merge(versions::refuse_older(input, cluster, &entry.version, why));
         found.merge(versions::check_upgrade(input, cluster, &entry.version));
         for pool in &kept {
-            found.merge(check_fixed_settings(input, earlier, model, pool.pool));
+            found.merge(check_fixed_settings(earlier, model, pool.pool));
         }
     }
     found
