@@ -113,6 +113,9 @@ pub struct Topology {
     /// TDengine: vnodes that are catching up, or have not reported since their dnode restarted).
     #[serde(rename = "unsettled", default, skip_serializing_if = "Vec::is_empty")]
     pub out_of_sync: Vec<String>,
+    /// The entries of `out_of_sync` that last until an offline member recovers (TDengine).
+    #[serde(skip)]
+    pub offline_replicas: BTreeSet<String>,
     /// Messages about replica moves that do not block other changes (IoTDB: migration statements;
     /// KaiwuDB: automatic moves).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -209,7 +212,9 @@ impl Topology {
         if self.members.values().all(|member| member.is_reachable()) {
             return self.busy_reason();
         }
-        self.busy.iter().chain(&self.out_of_sync).chain(&self.moving).next().cloned()
+        let syncing =
+            self.out_of_sync.iter().filter(|entry| !self.offline_replicas.contains(*entry));
+        self.busy.iter().chain(syncing).chain(&self.moving).next().cloned()
     }
 
     /// True if the database has a zone for the member at `address`.

@@ -63,7 +63,7 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
         vgroups::parse_replica_map(&vgroups, &members, &BTreeMap::new()).ok()
     };
     let cluster_id = id.to_string();
-    let VnodeProblems { mut out_of_sync, vnodes, mut leaderless } =
+    let VnodeProblems { mut out_of_sync, offline: mut offline_replicas, vnodes, mut leaderless } =
         out_of_sync(&Rows::new(VNODES, responses.get(7))?, &members)?;
     let followers =
         vgroups::followers(&vgroups, &members, |group, dnode| vnodes.contains(&(group, dnode)));
@@ -71,10 +71,16 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
     let leaderless =
         leaderless.into_iter().map(|id| format!("vgroup {id} has no leader")).collect();
     let unreachable = voters.iter().filter(|(_, voter)| voter.state == MemberState::Unknown);
-    out_of_sync.extend(unreachable.map(|(address, voter)| match members[address].state {
-        MemberState::Unknown => format!("{} has an mnode and is offline", host(address)),
-        _ => format!("the mnode on {} is not in sync: {}", host(address), voter.status),
-    }));
+    for (address, voter) in unreachable {
+        let message = match members[address].state {
+            MemberState::Unknown => format!("{} has an mnode and is offline", host(address)),
+            _ => format!("the mnode on {} is not in sync: {}", host(address), voter.status),
+        };
+        if !members[address].is_reachable() {
+            offline_replicas.insert(message.clone());
+        }
+        out_of_sync.push(message);
+    }
     let compute_members = Rows::new(QNODES, responses.get(8))?.strings("endpoint")?;
     let compute_members =
         compute_members.into_iter().map(|endpoint| strip_port(endpoint).to_owned()).collect();
@@ -94,6 +100,7 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
         busy,
         has_endless_transaction,
         out_of_sync,
+        offline_replicas,
         leaderless,
 
         blocked_removals: offline_dropping,
@@ -220,6 +227,8 @@ fn busy(rows: &Rows<'_>) -> Result<Vec<String>, ResponseError> {
 
 struct VnodeProblems {
     out_of_sync: Vec<String>,
+    /// The entries of `out_of_sync` for the vnodes of offline dnodes.
+    offline: BTreeSet<String>,
     /// The vgroup and dnode ID of each vnode in `out_of_sync`.
     vnodes: BTreeSet<(i64, i64)>,
     leaderless: BTreeSet<i64>,
@@ -242,6 +251,9 @@ fn out_of_sync(
     let (statuses, starts) = (rows.strings("status")?, rows.strings("start_time")?);
     let restored = rows.column("restored", Value::as_bool)?;
     let mut has_leader: BTreeMap<i64, bool> = BTreeMap::new();
+    let unreachable = members.values().filter(|member| !member.is_reachable());
+    let unreachable = BTreeSet::from_iter(unreachable.map(|member| member.id));
+    let mut offline = BTreeSet::new();
     let (mut out_of_sync, mut vnodes) = (Vec::new(), BTreeSet::new());
     for (at, vgroup) in vgroups.iter().enumerate() {
         let (name, since) = by_dnode.get(&dnodes[at]).copied().unwrap_or(("a removed dnode", ""));
@@ -256,14 +268,18 @@ fn out_of_sync(
             }
             _ => "is not running",
         };
-        out_of_sync.push(format!("vgroup {vgroup} on {name} {problem}"));
+        let message = format!("vgroup {vgroup} on {name} {problem}");
+        if unreachable.contains(&dnodes[at]) {
+            offline.insert(message.clone());
+        }
+        out_of_sync.push(message);
         vnodes.insert((*vgroup, dnodes[at]));
     }
     let leaderless = has_leader
         .into_iter()
         .filter(|(_, is_leader_present)| !is_leader_present)
         .map(|(vgroup, _)| vgroup);
-    Ok(VnodeProblems { out_of_sync, vnodes, leaderless: leaderless.collect() })
+    Ok(VnodeProblems { out_of_sync, offline, vnodes, leaderless: leaderless.collect() })
 }
 
 /// Maps a dnode status to a [`MemberState`]. `dropping*` means that the dnode is being dropped and

@@ -433,7 +433,7 @@ fn with_six_members(engine: &str) -> Value {
     let mut document = plain(engine, &["db"]);
     let volume = |node| json!({ "node": format!("worker-{node}"), "path": "/mnt/local/0", "capacity": "100Gi" });
     document["storage"]["local"] =
-        json!({ "kind": "local", "volumes": Vec::from_iter((1..=12).map(volume)) });
+        json!({ "kind": "local", "volumes": Vec::from_iter((1..=18).map(volume)) });
     document["cluster"]["db"]["spread"] = json!("zone");
     document["cluster"]["db"]["pool"]["data"] = pool("mixed", 6, "local");
     document["cluster"]["db"]["pool"]["data"]["scale_out"] = json!("migrate");
@@ -443,15 +443,16 @@ fn with_six_members(engine: &str) -> Value {
 #[test]
 fn two_lost_members_of_one_zone_are_replaced_one_at_a_time() {
     for engine in ["tdengine", "kaiwudb", "iotdb"] {
-        let mut site = Site::loaded(with_six_members(engine));
+        let mut site = Site::new(with_six_members(engine));
+        site.succeed(Command::Apply);
+        site.load(4, 1 << 20);
         site.follow_advice();
         let lost = site.sandbox.modify_cluster(|world| {
             let mut lost = Vec::new();
             for pod in world.keys_of(Kind::Pod) {
                 let node =
                     world.get(&pod).unwrap()["spec"]["nodeName"].as_str().unwrap().to_owned();
-                let is_in_zone =
-                    ["worker-2", "worker-5", "worker-8", "worker-11"].contains(&&*node);
+                let is_in_zone = world.zones()["zone-b"].contains(&node);
                 if pod.name.starts_with("db-data") && is_in_zone {
                     world.fail_node(&node, WEEK);
                     lost.push(pod.name);
@@ -460,6 +461,13 @@ fn two_lost_members_of_one_zone_are_replaced_one_at_a_time() {
             lost
         });
         assert_eq!(lost.len(), 2, "{engine}");
+        if engine == "kaiwudb" {
+            // The refusal advises more members, on which the database rebuilds the replicas.
+            site.pass(400);
+            assert!(!site.attempt(Command::Replace(lost[0].clone()), &[]).refusals.is_empty());
+            site.document["cluster"]["db"]["pool"]["data"]["nodes"] = json!(9);
+            site.succeed(Command::Apply);
+        }
         site.pass(3600);
         for member in lost {
             let mut run = site.attempt(Command::Replace(member.clone()), &[]);
@@ -469,4 +477,16 @@ fn two_lost_members_of_one_zone_are_replaced_one_at_a_time() {
             assert!(run.is_success, "{}", site.report(engine));
         }
     }
+}
+
+#[test]
+fn replacement_of_the_seed_starts_no_upgrade() {
+    let mut document = plain("iotdb", &["db"]);
+    document["cluster"]["db"]["pool"]["config"] = pool("control", 3, "temporary");
+    let mut site = Site::loaded(document);
+    site.lose_claim("db-config-0");
+    site.document["cluster"]["db"]["version"] = json!("2.0.12");
+    let run = site.attempt(Command::Replace("db-config-0".to_owned()), &[]);
+    let rules = Vec::from_iter(run.refusals.iter().map(|refusal| refusal.rule));
+    assert_eq!(rules, [Rule::Replace], "{}", site.report("the plan is not refused"));
 }

@@ -175,8 +175,8 @@ pub fn refuse_concurrent_changes(
 ) -> Findings {
     let mut found = Findings::default();
     let is_disruptive = |pool: &&PoolModel<'_>| {
-        // A new pool has no member to restart.
-        if pool.live.is_none() && pool.members.iter().all(|member| member.entry.is_none()) {
+        // The plan that creates a StatefulSet restarts none of its running members.
+        if pool.live.is_none() {
             return false;
         }
         changes.get(&pool.stateful_set).is_some_and(|change| {
@@ -189,18 +189,11 @@ pub fn refuse_concurrent_changes(
     };
     if let Some(pool) = lost.cluster.pools.iter().find(is_disruptive) {
         let set = &pool.stateful_set;
-        let help = if pool.live.is_some() {
-            "revert the change in the stack, replace the member, then apply the change again"
-                .to_owned()
-        } else {
-            format!("{}, then replace the member", replacements::restore_pool_help(pool))
-        };
-        found.block_with_fixes(
+        found.block(
             &lost.pool.address,
             Rule::Replace,
             format!("cannot change {set} while {} is down", lost.pod.name),
-            help,
-            pool.live.is_none().then(|| replacements::restore_pool(pool)),
+            "revert the change in the stack, replace the member, then apply the change again",
         );
     }
     // Running control members cannot be removed either while a member is down.

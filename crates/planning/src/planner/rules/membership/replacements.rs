@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use db_engine::cluster::Role;
 use db_engine::engine::host;
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
+use tsinfra_model::k8s::views::StatefulSetView;
+use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::fix::{StackChange, Subcommand};
 use tsinfra_model::plan::rule::Rule;
 
@@ -142,6 +144,21 @@ pub fn check_seed(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> Findings {
     );
     let help = format!("recover or replace {seed} first");
     Findings::blocked(&failed.pool.address, Rule::Replace, reason, help)
+}
+
+/// A new seed node starts from the declared template. It must not start an upgrade that the plan
+/// has deferred.
+pub fn refuse_new_seed_image(failed: &DeadMember<'_>, live: &LiveObject) -> Findings {
+    let image = |set| StatefulSetView(set).template().main_container()?.image();
+    if image(failed.pool.manifest) == image(&live.value) {
+        return Findings::default();
+    }
+    Findings::blocked(
+        &failed.pool.address,
+        Rule::Replace,
+        format!("{}: its replacement would run a different image than its peers", failed.pod.name),
+        "revert `version` and `image`, replace the member, then apply the change again",
+    )
 }
 
 /// Returns the address of a running member through which an empty seed node can join.

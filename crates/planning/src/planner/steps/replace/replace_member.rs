@@ -14,7 +14,7 @@ use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::ChangeOperation;
-use tsinfra_model::plan::effect::Effect;
+use tsinfra_model::plan::effect::{Effect, MovedData};
 use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
 use tsinfra_model::{names, wording};
 
@@ -32,6 +32,7 @@ use crate::planner::facts::membership::seed::{
 };
 use crate::planner::facts::objects::nodes::{self, PodNodeState};
 use crate::planner::facts::objects::ownership;
+use crate::planner::facts::objects::recreation;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{failed_members, replacements};
@@ -135,8 +136,12 @@ impl<'a> MemberReplacement<'a> {
             let because = "an empty member replaces the failed member";
             waits::wait_rolled_out(plan, pool, pool.replicas(), because, after);
         }
-        waits::add_join(plan, pool, join);
         let engine = failed.cluster.engine.info();
+        if engine.rebalances_automatically && pool.role.stores_data() {
+            // The new member receives replicas, even if the old one had none left.
+            join.effect = Effect::data_move(pool.cluster.engine, MovedData::UnknownAmount);
+        }
+        waits::add_join(plan, pool, join);
         let loses_data =
             self.work.removal.as_ref().is_some_and(|(removal, ..)| removal.is_data_loss());
         let outcome = if loses_data {
@@ -270,7 +275,12 @@ fn seed_from_peer(
     let Some(peer) = plan.findings.merge_checked(replacements::running_peer(failed)) else {
         return BTreeSet::new();
     };
-    let manifest = seed::with_seed_address(pool.manifest, variable, peer);
+    let mut manifest = seed::with_seed_address(pool.manifest, variable, peer);
+    if !plan.changes.contains_key(&pool.stateful_set) {
+        // The plan may have deferred a change that no update can make.
+        manifest = recreation::with_immutable_fields_from(&live.value, &manifest);
+        plan.findings.merge(replacements::refuse_new_seed_image(failed, live));
+    }
     let (object, uid) = (pool.stateful_set.clone(), live.uid().to_owned());
     let digest = fields::digest(&manifest, &live.value);
     let expect =
