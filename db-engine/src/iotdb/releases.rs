@@ -85,8 +85,8 @@ pub(super) const V1_3_0: IotdbRelease = IotdbRelease {
 /// IoTDB 1.3.1 adds `SHOW CLUSTERID` (pull request 11702).
 const V1_3_1: IotdbRelease = IotdbRelease { since: "1.3.1", has_cluster_id: true, ..V1_3_0 };
 
-/// IoTDB 1.3.3 merges the configuration files (pull request 12570), and is the first to document
-/// `MIGRATE REGION` and TTL rules for devices.
+/// IoTDB 1.3.3 merges the configuration files (pull request 12570), adds TTL rules for devices
+/// (12122), and has the fixes for consistent region migrations (12438 and 12448).
 const V1_3_3: IotdbRelease = IotdbRelease {
     since: "1.3.3",
     has_single_config_file: true,

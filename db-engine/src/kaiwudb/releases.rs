@@ -49,7 +49,7 @@ const fn release(since: &'static str) -> KaiwudbRelease {
 
 /// KWDB's releases and image tags, from the 3.2.1 manual (`db-operation/db-upgrade.md` of KWDB/docs
 /// at d0f4f362). The notes of 3.2.2 (`release-notes/3.2.2.md` at 3099f02b) add no upgrade step.
-/// 3.3.0 is assumed to behave like 3.2.
+/// Neither do the "KWDB 3.3.0 Release Notes" of 2026-10-19.
 const KWDB: KaiwudbReleaseTable = KaiwudbReleaseTable {
     newest: "3.3.0",
     tested: Some("3.2.1"),
@@ -181,7 +181,7 @@ fn check_series(from: &str, to: &str, needs_all_nodes: bool) -> Result<(), Upgra
 }
 
 impl Releases for Kaiwudb {
-    /// The notes of KWDB 3.1.0 to 3.2.2 promise only offline upgrades (`release-notes` in
+    /// The notes of KWDB 3.1.0 to 3.3.0 promise only offline upgrades (`release-notes` in
     /// KWDB/docs). The other dialects keep CockroachDB's rolling upgrades.
     fn versions_interoperate(&self, one: &str, other: &str) -> bool {
         self.dialect.variant != KaiwudbVariant::Kwdb || is_same_series(one, other)
