@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::json;
-use tsinfra::k8s::object::{Kind, ObjectKey};
+use tsinfra::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra::k8s::version::KubernetesVersion;
 use tsinfra::sandbox::Sandbox;
 
@@ -117,4 +117,26 @@ fn an_older_server_with_the_feature_gate_gets_its_retention_policy_reverted() {
     set_version(path, 26);
     let plan = output(path, "plan --detailed-exitcode", 2);
     assert!(plan.contains("whenScaled") && plan.contains("Retain"), "{plan}");
+}
+
+#[test]
+fn a_tainted_zone_prevents_a_restart_only_on_an_older_server() {
+    for (minor, code) in [(24, 4), (36, 0)] {
+        let folder = initialized("kaiwudb", minor);
+        let path = folder.path();
+        let file = path.join("stack.toml");
+        let mut stack: toml::Table = fs::read_to_string(&file).unwrap().parse().unwrap();
+        stack["cluster"]["db"]["pool"]["data"]["nodes"] = 4.into();
+        fs::write(&file, stack.to_string()).unwrap();
+        output(path, "apply --auto-approve", 0);
+        sandbox(path).modify_cluster(|world| {
+            world.add_node("gpu", &[(LABEL_ZONE.to_owned(), "zone-d".to_owned())].into());
+            let taint = json!({ "spec": { "taints": [{ "key": "gpu", "effect": "NoSchedule" }] } });
+            world
+                .edit_as("kubectl", &ObjectKey::cluster_scoped(Kind::Node, "gpu"), &taint)
+                .unwrap();
+        });
+        let restart = output(path, "restart --auto-approve", code);
+        assert_eq!(restart.contains("could not start again"), code == 4, "{restart}");
+    }
 }
