@@ -1,6 +1,8 @@
 //! Advises on a database that cannot start fully because the stack omits members that it still
 //! expects.
 
+use std::collections::BTreeSet;
+
 use db_engine::engine::host;
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_POOL, ObjectKey};
 use tsinfra_model::names;
@@ -20,7 +22,9 @@ pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advi
     let model = survey.model();
     for cluster in model.clusters.iter().filter(|cluster| !is_stopped(survey, cluster.name)) {
         let Some(problem) = symptom(survey, cluster) else { continue };
-        let omitted = omitted_member(survey, cluster).or_else(|| deleted_voter(survey, cluster));
+        let omitted = omitted_member(survey, cluster)
+            .or_else(|| omitted_pool(survey, cluster))
+            .or_else(|| deleted_voter(survey, cluster));
         let Some(OmittedMember { pod, change }) = omitted else { continue };
         let why = format!(
             "{problem}. {pod} was stopped outside tsinfra, and the database may still need it. You \
@@ -53,6 +57,25 @@ fn omitted_member(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<Om
             _ => return None,
         };
         Some(OmittedMember { pod: names::pod(set, last).name, change })
+    })
+}
+
+/// Returns a member of an undeclared pool that has only its PVCs left. A scale-in would have deleted
+/// them.
+fn omitted_pool(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<OmittedMember> {
+    let objects = survey.observed.objects.of_cluster(cluster.name);
+    let claims = objects.filter(|(key, _)| key.kind == Kind::PersistentVolumeClaim);
+    let mut pools = BTreeSet::from_iter(claims.filter_map(|(_, claim)| claim.label(LABEL_POOL)));
+    pools.retain(|name| cluster.pools.iter().all(|pool| pool.name != *name));
+    pools.into_iter().find_map(|pool| {
+        let set = survey.stack.stateful_set(cluster.name, pool);
+        if survey.observed.objects.contains_key(&set) {
+            return None;
+        }
+        Some(OmittedMember {
+            pod: names::pod(&set, last_stopped_member(survey, &set)?).name,
+            change: StackChange::RestorePool(survey.stack.pool_address(cluster.name, pool)),
+        })
     })
 }
 

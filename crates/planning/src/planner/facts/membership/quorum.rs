@@ -92,3 +92,23 @@ pub fn is_indispensable(
     pool.role.serves_clients() && serving == 1
         || topology.voters.contains_key(address) && topology.voters.len() <= 2
 }
+
+/// Returns the failed members that a scale-in of another pool in the same quorum has yet to remove.
+pub fn failed_surplus_peers(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    pool: &DesiredPool,
+) -> Vec<String> {
+    let Some(topology) = cluster.topology else { return Vec::new() };
+    let mut failed = Vec::new();
+    for peer in cluster.quorum_peers(pool).filter(|peer| peer.stateful_set != pool.stateful_set) {
+        let Some(peer) = input.model.pool(&peer.stateful_set) else { continue };
+        for ordinal in peer.replicas()..u32::try_from(peer.live_replicas()).unwrap_or(0) {
+            let pod = names::pod(&peer.stateful_set, ordinal).name;
+            if topology.on_host(&pod).is_some_and(|(_, member)| !member.is_reachable()) {
+                failed.push(pod);
+            }
+        }
+    }
+    failed
+}
