@@ -18,6 +18,7 @@ use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::databases::effects;
 use crate::planner::facts::databases::versions::ReleaseChange;
 use crate::planner::facts::databases::versions::{self, ALL_POOLS};
+use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::teardown::remove::expect_same;
 use crate::planner::steps::waits;
@@ -53,7 +54,9 @@ pub fn restart_all(
 ) {
     let is_whole_cluster = versions::needs_full_restart(input, cluster.name);
     if is_whole_cluster {
-        after.extend(cluster.sets().map(|set| update_id(set).if_planned()));
+        // A scale-in updates its StatefulSet last. It is refused together with a full restart.
+        let staying = cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
+        after.extend(staying.map(|pool| update_id(&pool.stateful_set).if_planned()));
     }
     // A mixed-version cluster never becomes idle. Skip the wait if members are down or the upgrade
     // has begun.
