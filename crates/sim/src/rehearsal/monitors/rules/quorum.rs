@@ -90,7 +90,12 @@ impl SafetyMonitor {
             });
             let mut pods =
                 cluster.of_kind(Kind::Pod).filter(|(_, pod)| label(pod, LABEL_CLUSTER) == name);
-            all_ready && !pods.any(|(key, pod)| self.has_incompatible_version(cluster, key, pod))
+            // Nothing re-creates the stopped pods of a deleted StatefulSet.
+            let mut groups = self.full_size.keys().filter(|group| group.cluster == *name);
+            let is_whole = groups.all(|group| desired.contains_key(group));
+            all_ready
+                && is_whole
+                && !pods.any(|(key, pod)| self.has_incompatible_version(cluster, key, pod))
         };
         self.full_restarts =
             self.full_restarts.iter().filter(|name| !is_upgraded(name)).cloned().collect();
