@@ -10,9 +10,9 @@ use crate::planner::input::PlanInput;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterStage {
-    /// A StatefulSet was deleted or scaled down. The plan writes all StatefulSets and restarts the
-    /// members that are down, so an edit that fixes them still arrives. The running members restart
-    /// in the next plan.
+    /// A StatefulSet was deleted or scaled down, or a lost member has yet to be removed. The plan
+    /// writes all StatefulSets and restarts the members that are down, so an edit that fixes them
+    /// still arrives. The running members restart in the next plan.
     Restore,
     /// Running members restart one at a time.
     Change,
@@ -24,7 +24,9 @@ impl ClusterStage {
     pub fn of(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Self {
         if needs_full_restart(input, cluster.name) {
             Self::FullRestart
-        } else if cluster.pools.iter().any(|pool| needs_restoring(input, pool)) {
+        } else if cluster.pools.iter().any(|pool| needs_restoring(input, pool))
+            || removes_lost_member(input, cluster)
+        {
             Self::Restore
         } else {
             Self::Change
@@ -66,4 +68,16 @@ fn needs_restoring(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     let is_needed =
         pool.role == Role::Control || input.observed.claims_of(&pool.stateful_set).next().is_some();
     pool.topology.is_none() && pool.live.is_none() && is_needed
+}
+
+/// True if the database still lists a member that the stack omits and the user has declared lost.
+fn removes_lost_member(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+    if input.operation.is_restart() {
+        return false;
+    }
+    let Some(topology) = cluster.topology else { return false };
+    input.declared_lost().iter().any(|pod| {
+        let listed = topology.on_host(&pod.name);
+        listed.is_some_and(|(address, member)| !member.is_reachable() && !cluster.declares(address))
+    })
 }

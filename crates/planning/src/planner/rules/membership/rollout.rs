@@ -126,7 +126,7 @@ pub fn await_restored_pools(
     members: usize,
 ) -> Findings {
     if !input.operation.is_restart() || !members::is_restart_requested(input, pool) {
-        return defer_restarts(pool, members, "all StatefulSets have their members");
+        return defer_restarts(pool, members, "the missing members are restored or removed");
     }
     let mut found = Findings::default();
     found.block_with_fixes(
