@@ -90,6 +90,17 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     let is_targeted = |name: &str| {
         plan.selection.is_none() || targeted.contains(input.stack.cluster_address(name).name())
     };
+    // The destroy of one cluster must not hide that a member of another cluster has lost its data.
+    let stored = input.observed.inventory.iter().flat_map(|stored| &stored.items);
+    for (key, item) in stored.filter(|(key, _)| !input.observed.objects.contains_key(key)) {
+        let set = input.stack.names.set_of_claim(key);
+        if let Some((cluster, ..)) = set.and_then(|set| input.desired.pool_of(&set))
+            && !is_targeted(cluster)
+            && retained_data::is_lost_claim(input, key, item)
+        {
+            inventory.items.insert(key.clone(), item.clone());
+        }
+    }
     for (cluster, members) in deleted_members::deleted_by_plan(input, plan) {
         inventory.clusters.entry(cluster.to_owned()).or_default().deleted_members.extend(members);
     }
