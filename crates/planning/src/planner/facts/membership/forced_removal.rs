@@ -7,6 +7,8 @@ use db_engine::statement::Statement;
 use tsinfra_model::stack::{Cluster, Stack};
 
 use crate::desired::members;
+use crate::model::cluster::ClusterModel;
+use crate::planner::facts::membership::members::with_future_members;
 use crate::planner::input::PlanInput;
 
 pub struct ForcedRemoval {
@@ -66,4 +68,12 @@ pub fn is_data_loss_consent(input: &PlanInput<'_>, consent: &str) -> bool {
             topology.sole_replicas.values().flat_map(|by_database| by_database.keys());
         databases.any(|database| database_consent(input.stack, cluster, database) == consent)
     })
+}
+
+/// True if the database can force-remove the member at `address`, once the plan's new members run.
+pub fn is_removable(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, address: &str) -> bool {
+    let Some(topology) = cluster.topology else { return false };
+    let pools = cluster.pools.iter().map(|pool| pool.desired);
+    let expected = with_future_members(input, pools, topology);
+    forced_removal(input, cluster.declared, &expected, address).is_ok()
 }

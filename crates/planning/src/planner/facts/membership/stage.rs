@@ -2,6 +2,7 @@
 
 use db_engine::cluster::Role;
 
+use super::forced_removal::is_removable;
 use super::{members, orphans};
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
@@ -78,6 +79,10 @@ fn removes_lost_member(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> boo
     let Some(topology) = cluster.topology else { return false };
     input.declared_lost().iter().any(|pod| {
         let listed = topology.on_host(&pod.name);
-        listed.is_some_and(|(address, member)| !member.is_reachable() && !cluster.declares(address))
+        listed.is_some_and(|(address, member)| {
+            !member.is_reachable()
+                && !cluster.declares(address)
+                && is_removable(input, cluster, address)
+        })
     })
 }

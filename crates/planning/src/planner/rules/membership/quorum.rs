@@ -20,6 +20,7 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::databases::versions::is_restart_forced;
 use crate::planner::facts::membership::dead_member::DeadMember;
+use crate::planner::facts::membership::forced_removal::is_removable;
 use crate::planner::facts::membership::stage::ClusterStage;
 use crate::planner::facts::membership::{members, orphans, quorum};
 use crate::planner::facts::objects::differences;
@@ -270,8 +271,10 @@ pub fn check_stopped_members(
 ) -> Findings {
     let mut found = Findings::default();
 
-    let is_force_removed =
-        |address: &String| input.is_declared_lost(&members::pod_at(pool, address));
+    let is_force_removed = |address: &String| {
+        input.is_declared_lost(&members::pod_at(pool, address))
+            && is_removable(input, cluster, address)
+    };
     let is_running = |address: &String| {
         let pod = input.observed.objects.get(&members::pod_at(pool, address));
         pod.is_some_and(|pod| !pod.is_terminating())
@@ -289,10 +292,13 @@ pub fn check_stopped_members(
             "a rolling restart would stop another member while {name} is down. {name} was stopped \
              without being decommissioned"
         );
+        let restore = format!("increase `nodes` to start {name} again, with no other changes");
+        if !is_removable(input, cluster, address) {
+            return Findings::blocked(&pool.stateful_set, Rule::Quorum, reason, restore);
+        }
         let help = format!(
-            "increase `nodes` to start {name} again, with no other changes, and then lower \
-             `nodes`. Alternatively, accept the loss of {name} with --consent {pod} and then \
-             retry the restart"
+            "{restore}, and then lower `nodes`. Alternatively, accept the loss of {name} with \
+             --consent {pod} and then retry the restart"
         );
         let fix = MemberFix::Consent(vec![pod.to_string()]);
         let refusal =
