@@ -15,6 +15,10 @@ const ROUNDS_MAX: usize = 6;
 pub(super) fn converge(world: &MonitoredWorld, stack: &Stack, purpose: PlanPurpose) {
     for _ in 0..ROUNDS_MAX {
         let next = plan_for(world, stack, purpose, &[]);
+        if next.refusals.iter().any(|refusal| refusal.rule == Rule::Leaving) {
+            pass(world, 60);
+            continue;
+        }
         if next.steps.is_empty() {
             break;
         }
@@ -31,7 +35,8 @@ pub(super) fn converge(world: &MonitoredWorld, stack: &Stack, purpose: PlanPurpo
         }
         pass(world, 60);
     }
-    assert!(plan_for(world, stack, purpose, &[]).is_empty());
+    let last = plan_for(world, stack, purpose, &[]);
+    assert!(last.is_empty(), "{:?} {:?} {:?}", last.steps.keys(), last.refusals, last.notes);
 }
 
 /// Advances time while the safety monitors run.
