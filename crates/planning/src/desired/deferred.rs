@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use db_engine::cluster::Role;
+use db_engine::cluster::VolumeContent;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::k8s::object::{FIELD_MANAGER, ObjectKey};
 use tsinfra_model::names;
@@ -119,6 +120,12 @@ fn size_from_claims(
     let mut claims = Vec::from_iter(claims.map(|(key, _)| key));
     // The members with data may be unable to start without one whose PVC was deleted.
     if listed.is_none() && !claims.is_empty() {
+        // A scale-in deletes a member's data PVC only after the member has left.
+        claims.retain(|key| {
+            let data = names::ordinal(key)
+                .map(|ordinal| stack.names.claim(set, VolumeContent::Data, ordinal));
+            data.is_some_and(|data| observed.objects.contains_key(&data))
+        });
         claims.extend(observed.lost_claims_of(set));
     }
     let ordinals = claims.into_iter().filter_map(names::ordinal);
