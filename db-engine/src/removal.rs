@@ -55,7 +55,7 @@ pub fn require_others_running(
     }
 }
 
-/// Checks that the other replicas of a lost member's data are on running members.
+/// Checks that running members hold the other replicas of a lost member's region groups.
 ///
 /// # Errors
 /// [`Unsupported`] with the advice `if_lost_too`, for [`Topology::unavailable_peer`].

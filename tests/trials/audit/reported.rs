@@ -490,3 +490,23 @@ fn replacement_of_the_seed_starts_no_upgrade() {
     let rules = Vec::from_iter(run.refusals.iter().map(|refusal| refusal.rule));
     assert_eq!(rules, [Rule::Replace], "{}", site.report("the plan is not refused"));
 }
+
+#[test]
+fn two_lost_members_of_one_group_are_not_replaced() {
+    for engine in ["tdengine", "iotdb"] {
+        let mut document = plain(engine, &["db"]);
+        document["cluster"]["db"]["pool"]["cold"] = pool("storage", 5, "temporary");
+        let mut site = Site::loaded(document);
+        let census = site.sandbox.snapshot().databases.get("mill/db").unwrap().census();
+        let mut holders = census.groups.values().map(|group| {
+            let pods = group.replicas.values().map(|replica| replica.pod.clone());
+            Vec::from_iter(pods.filter(|pod| pod.starts_with("db-cold")))
+        });
+        let lost = holders.find(|pods| pods.len() >= 2).unwrap();
+        site.lose_claim(&lost[0]);
+        site.lose_claim(&lost[1]);
+        let run = site.attempt(Command::Replace(lost[0].clone()), &[]);
+        let mut reasons = run.refusals.iter().map(|refusal| &refusal.reason);
+        assert!(reasons.any(|why| why.contains("only other replica")), "{}", site.report(engine));
+    }
+}

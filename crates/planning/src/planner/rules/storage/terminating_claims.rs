@@ -38,8 +38,10 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
         found.block(
             key,
             Rule::LeavingClaim,
-            format!("data loss: the PVC is being deleted. Restarting the PVC's member would complete the \
-                 deletion, and {consequence}"),
+            format!(
+                "data loss: the PVC is being deleted. Restarting the PVC's member would complete \
+                 the deletion, and {consequence}"
+            ),
             format!(
                 "Kubernetes cannot cancel the deletion. Back up the member's data, revert any \
                  stack edit, and run `{kubectl}`. Then follow the advice from \
