@@ -237,7 +237,10 @@ fn next_for_problem(
         return None;
     }
     let diagnosis = diagnosis(survey, invocation, &problem);
-    if plan.steps.values().all(Step::is_passive) {
+    // No statement makes room for a pod.
+    let needs_node =
+        plan.changes.is_empty() && matches!(diagnosis.fixes.first(), Some(Fix::AddNode(_)));
+    if needs_node || plan.steps.values().all(Step::is_passive) {
         return Some(diagnosis);
     }
     let mut advice = apply_or_review(&survey.stack, format!("{why}."), plan, invocation);

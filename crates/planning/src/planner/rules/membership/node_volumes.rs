@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::scheduling::NodeMismatch;
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::count;
@@ -87,7 +88,16 @@ fn capacity_refusal(
                 consent_flags(consents)
             ),
         };
-        RefusalDraft::new(reason, help).with_consents(consents)
+        let mut fixes = Vec::new();
+        if let Some(pool) = nodes.input.model.pool(&nodes.pool.stateful_set)
+            && consents.is_empty()
+            && nodes.unschedulable.is_empty()
+        {
+            for storage in node_capacity::local_volumes(nodes.input, pool.declared) {
+                fixes.push(StackChange::AddVolumes(nodes.input.stack.tier_address(&storage.tier)));
+            }
+        }
+        RefusalDraft::new(reason, help).with_consents(consents).with_fixes(fixes)
     })
 }
 
