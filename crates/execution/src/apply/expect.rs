@@ -60,16 +60,14 @@ pub async fn databases(world: &dyn World, plan: &Plan) -> Result<(), Staleness> 
 /// Describes how the objects that a plan is based on have changed. Call it only before the first
 /// step: steps change them too.
 ///
-/// A plan that writes nothing is not checked. A plan that writes only the state is checked, because
-/// the state tracks ownership.
+/// A plan without steps is checked too, because its apply saves the state, which tracks ownership.
 pub async fn objects(
     world: &dyn World,
     plan: &Plan,
 ) -> Result<Option<String>, (StepId, StepOutcome)> {
     let first = match plan.steps.keys().next() {
         Some(first) => first.clone(),
-        None if plan.has_work() => StepId("save the state".to_owned()),
-        None => return Ok(None),
+        None => StepId("save the state".to_owned()),
     };
     let read_error = |read_error: ReadError| (first.clone(), read_error.into());
     let (known, stack, namespace) = (&plan.basis.objects, &*plan.stack, &*plan.namespace);
