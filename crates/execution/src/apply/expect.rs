@@ -1,6 +1,6 @@
 //! Checks that the preconditions of a plan and its steps still hold.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::engine::{Topology, host};
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
@@ -33,7 +33,16 @@ pub struct Staleness {
 /// checks the identity of its own member.
 pub async fn databases(world: &dyn World, plan: &Plan) -> Result<(), Staleness> {
     let known = &plan.basis.databases;
-    let queried = plan.databases.iter().filter(|scope| known.contains_key(&scope.cluster));
+    // A database that did not respond to the plan may respond now, with a different ID.
+    let mut unseen_ids = BTreeMap::new();
+    for (name, cluster) in &plan.inventory.clusters {
+        if !known.contains_key(name) && !cluster.cluster_id.is_empty() {
+            unseen_ids.insert(name, &cluster.cluster_id);
+        }
+    }
+    let queried = plan.databases.iter().filter(|scope| {
+        known.contains_key(&scope.cluster) || unseen_ids.contains_key(&scope.cluster)
+    });
     let scope = ReadScope { databases: queried.cloned().collect(), ..ReadScope::default() };
     if scope.databases.is_empty() {
         return Ok(());
@@ -41,6 +50,16 @@ pub async fn databases(world: &dyn World, plan: &Plan) -> Result<(), Staleness> 
     let observed = world.observe(&scope).await;
     let observed =
         observed.map_err(|error| Staleness { reason: error.to_string(), is_transient: false })?;
+    for (cluster, recorded) in unseen_ids {
+        let reported = observed.topology(cluster).map(|topology| &topology.cluster_id);
+        if let Some(id) = reported.filter(|id| !id.is_empty() && *id != recorded) {
+            let name = plan.called(cluster);
+            let reason = format!(
+                "the database of cluster `{name}` reports cluster ID {id} instead of {recorded}"
+            );
+            return Err(Staleness { reason, is_transient: false });
+        }
+    }
     let (joining, departing) = (plan.joining_members(), plan.departing_members());
     for (cluster, before) in known {
         let Some(topology) = observed.topology(cluster) else {
