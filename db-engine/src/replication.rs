@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 pub use catch_up::{
-    BLOCKED, CatchUp, FirstSeen, STALL, UNDETECTED_STALLS, UNMETERED_WAIT, Verdict,
+    BLOCKED, CatchUp, FirstSeen, STALL, UNDETECTED_STALLS, UNMETERED_WAIT,
+    UNREPLICATED_AT_FULL_STOP, Verdict,
 };
 
 use crate::topology::{MemberState, Topology, host};

@@ -17,6 +17,10 @@ pub const UNMETERED_WAIT: Duration = Duration::from_secs(180);
 /// The limit of [`UNMETERED_WAIT`], which a plan with such a wait must state.
 pub const UNDETECTED_STALLS: &str = "does not detect stalled replication";
 
+/// The risk that a plan must state if it stops all members for a version change.
+pub const UNREPLICATED_AT_FULL_STOP: &str =
+    "rows that are not yet replicated may never reach the other replicas";
+
 /// How long a backlog may stand still, with no batch in flight, before it counts as stalled. IoTDB
 /// clears such a backlog automatically after 30 s without writes.
 pub const STALL: Duration = Duration::from_secs(60);

@@ -182,7 +182,7 @@ impl<'a> FaultyWorld<'a> {
     pub fn start_part(&self, plan: &Plan) -> Arc<Plan> {
         let plan = &Arc::new(plan.clone());
         self.monitor.borrow_mut().start_plan(plan);
-        self.context.monitor.borrow_mut().read_stall_warning(&self.holder, plan);
+        self.context.monitor.borrow_mut().read_stated_risks(&self.holder, plan);
         self.max_polls.set(MAX_POLLS.max(POLLS_PER_STEP * plan.steps.len()));
         Arc::clone(plan)
     }

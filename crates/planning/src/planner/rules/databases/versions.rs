@@ -3,6 +3,7 @@
 use db_engine::cluster::{VolumeContent, version_numbers};
 use db_engine::drivers::driver;
 use db_engine::engine::{DowngradeSupport, UpgradeError};
+use db_engine::replication::UNREPLICATED_AT_FULL_STOP;
 use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
 use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
@@ -90,9 +91,16 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let help = format!(
         "stop all writes, and confirm with --consent {address} during a maintenance window"
     );
-    let refusal = RefusalDraft::new(format!("downtime: {downtime}"), help);
+    // No wait covers a row that a client writes after the wait, or that a stopped member lacks.
+    let (risks, details) = if cluster.engine.info().replication.is_some() {
+        let loss = format!("If a client writes or a member is down, {UNREPLICATED_AT_FULL_STOP}");
+        ("downtime and possible data loss", format!("{downtime}. {loss}"))
+    } else {
+        ("downtime", downtime)
+    };
+    let refusal = RefusalDraft::new(format!("{risks}: {details}"), help);
     if found.require_consent(input, &address.to_string(), address, rule, refusal) {
-        found.note(format!("Warning: downtime. In {address}, {downtime}."));
+        found.note(format!("Warning: {risks}. In {address}, {details}."));
     }
     found
 }

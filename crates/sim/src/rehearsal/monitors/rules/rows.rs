@@ -1,10 +1,12 @@
 //! Rule 16 for asynchronous replication: no action may put acknowledged rows at risk before they
 //! are replicated.
 
+use std::collections::BTreeSet;
+
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::engine::LagSource;
-use db_engine::replication::UNDETECTED_STALLS;
+use db_engine::replication::{UNDETECTED_STALLS, UNREPLICATED_AT_FULL_STOP};
 use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER};
 use tsinfra_model::observed::replication::variable;
@@ -21,14 +23,37 @@ fn has_metrics(pod: &Value) -> bool {
         .is_none_or(|engine| engine.lag_source(&|name| variable(pod, name)) != LagSource::Unmetered)
 }
 
+/// The risks to unreplicated rows that a plan has stated.
+#[derive(Clone, Debug)]
+pub(super) struct StatedRisks {
+    undetected_stalls: bool,
+    full_stop: bool,
+    /// The clusters in which the plan found every member running.
+    whole_clusters: BTreeSet<String>,
+}
+
 impl SafetyMonitor {
-    /// Records whether the plan that `holder` starts has stated that it cannot detect a stall.
-    pub(crate) fn read_stall_warning(&mut self, holder: &str, plan: &Plan) {
-        if plan.notes.iter().any(|note| note.contains(UNDETECTED_STALLS)) {
-            self.warned_of_stalls.insert(holder.to_owned());
-        } else {
-            self.warned_of_stalls.remove(holder);
-        }
+    /// Records the warnings of the plan that `holder` starts.
+    pub(crate) fn read_stated_risks(&mut self, holder: &str, plan: &Plan) {
+        let states = |risk: &str| plan.notes.iter().any(|note| note.contains(risk));
+        let databases = plan.basis.databases.iter();
+        let whole = databases.filter(|(_, known)| known.members.values().all(|is_up| *is_up));
+        let risks = StatedRisks {
+            undetected_stalls: states(UNDETECTED_STALLS),
+            full_stop: states(UNREPLICATED_AT_FULL_STOP),
+            whole_clusters: whole.map(|(name, _)| name.clone()).collect(),
+        };
+        self.stated_risks.insert(holder.to_owned(), risks);
+    }
+
+    /// True if a full stop cannot wait for the replicas, because a member is down or upgraded.
+    fn is_past_sync(&self, known: &SimCluster, name: &str, risks: &StatedRisks) -> bool {
+        let mut pods =
+            known.of_kind(Kind::Pod).filter(|(_, pod)| label(pod, LABEL_CLUSTER) == name);
+        let is_untouched = risks.whole_clusters.contains(name)
+            && pods
+                .all(|(key, pod)| is_ready(pod) && self.has_incompatible_version(known, key, pod));
+        self.full_restarts.contains(name) && !is_untouched
     }
 
     /// Checks that an action endangers no unreplicated rows, judging by the cluster state that
@@ -48,9 +73,14 @@ impl SafetyMonitor {
                 let Some(uncopied) = sim(name).map(|sim| sim.uncopied_rows(&object.name)) else {
                     return;
                 };
+                let risks = actor.holder.and_then(|holder| self.stated_risks.get(holder));
+                if risks
+                    .is_some_and(|risks| risks.full_stop && self.is_past_sync(known, name, risks))
+                {
+                    return;
+                }
                 // Only metrics reveal a stall. Without them, the plan must have stated the risk.
-                let was_announced =
-                    actor.holder.is_some_and(|holder| self.warned_of_stalls.contains(holder));
+                let was_announced = risks.is_some_and(|risks| risks.undetected_stalls);
                 let is_accepted = was_announced && !has_metrics(pod);
                 let rows = uncopied.sending + if is_accepted { 0 } else { uncopied.stalled };
                 if rows > 0 && !self.deleting.contains(name) {

@@ -13,6 +13,7 @@ use tsinfra_model::names;
 use tsinfra_model::names::NameIndex;
 use tsinfra_model::observed::DatabaseScope;
 
+use super::rows::StatedRisks;
 use crate::sandbox::SimCluster;
 use crate::sandbox::values::label;
 
@@ -97,8 +98,8 @@ pub struct SafetyMonitor {
     /// Clusters upgrading between incompatible versions, which restarts all members at once.
     pub(super) full_restarts: BTreeSet<String>,
     pub(super) separation: SeparationMonitor,
-    /// The processes whose current plan states that it cannot detect stalled replication.
-    pub(super) warned_of_stalls: BTreeSet<String>,
+    /// The risks that the current plan of each process states.
+    pub(super) stated_risks: BTreeMap<String, StatedRisks>,
     /// True if a third party removes members or takes them down. The checks on member counts are
     /// then disabled.
     pub(super) ignores_member_counts: bool,
