@@ -89,8 +89,10 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
     if database::has_cluster_id_mismatch(input, cluster) {
         return;
     }
-    let is_seed_pool_down =
-        pool.is_seed && !pool.members.iter().any(|member| member.has_ready_pod());
+    // Control members start without their peers.
+    let is_seed_pool_down = pool.is_seed
+        && pool.role != Role::Control
+        && !pool.members.iter().any(|member| member.has_ready_pod());
     let is_expected = |key: &ObjectKey| {
         let item = input.observed.inventory.as_ref().and_then(|state| state.items.get(key));
         item.is_some_and(|item| item.is_expected())
