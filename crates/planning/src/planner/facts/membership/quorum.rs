@@ -16,13 +16,18 @@ use crate::planner::input::PlanInput;
 
 /// Returns the pods that the database does not report as running, in a pool and in the pools that
 /// share its quorum. `None` if the database did not respond.
-pub fn not_running(cluster: &ClusterModel<'_>, pool: &DesiredPool) -> Option<BTreeSet<String>> {
+pub fn not_running(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    pool: &DesiredPool,
+) -> Option<BTreeSet<String>> {
     let topology = cluster.topology?;
     let is_down = |address: &&String| {
         topology.members.get(*address).is_some_and(|member| !member.is_active())
     };
     let addresses = cluster.quorum_peers(pool).flat_map(|peer| &peer.addresses);
-    Some(addresses.filter(is_down).map(|address| host(address).to_owned()).collect())
+    let declared = addresses.filter(is_down).map(|address| host(address).to_owned());
+    Some(declared.chain(failed_surplus_peers(input, cluster, pool)).collect())
 }
 
 /// True if no member is Ready in a pool or in the pools that share its quorum. A restart then
@@ -94,7 +99,7 @@ pub fn is_indispensable(
 }
 
 /// Returns the failed members that a scale-in of another pool in the same quorum has yet to remove.
-pub fn failed_surplus_peers(
+fn failed_surplus_peers(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
     pool: &DesiredPool,

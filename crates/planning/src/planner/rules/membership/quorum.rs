@@ -102,9 +102,8 @@ pub fn refuse_unsafe_restart(
         return found;
     }
     let mut down = quorum::not_ready(input, pool, live);
-    if let Some(not_running) = quorum::not_running(desired, pool) {
+    if let Some(not_running) = quorum::not_running(input, desired, pool) {
         down.extend(not_running);
-        down.extend(quorum::failed_surplus_peers(input, desired, pool));
     } else if !is_down_after_expiry(input, cluster) && live.stopped_replicas().is_none() {
         found.note(format!(
             "The database of cluster `{}` did not report which members are running. Each restart \
