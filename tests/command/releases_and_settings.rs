@@ -163,3 +163,12 @@ fn the_cluster_domain_cannot_change_even_after_a_destroy() {
         site.run("plan", 4, "revert `cluster_domain` to `cluster.local`");
     }
 }
+
+#[test]
+fn a_new_cluster_is_not_created_with_a_changed_domain() {
+    let mut site = Site::new("tdengine", "3.3.6.13");
+    site.apply();
+    site.stack["stack"]["cluster_domain"] = json!("plant.local");
+    site.stack["cluster"]["second"] = site.cluster().clone();
+    site.run("plan --target cluster.second", 4, "revert `cluster_domain` to `cluster.local`");
+}

@@ -58,7 +58,8 @@ impl Site {
         let mut restored = stacks::plain(engine, &["copy"])["cluster"]["copy"].take();
         restored["version"] = original["version"].clone();
         restored["restore"] = json!({ "from": format!("backup.{name}") });
-        // The stack file may have an unapplied change to one of its tiers.
+        // The stack file may have a refused change to its domain, or to one of its tiers.
+        copy.document["stack"].as_object_mut().unwrap().remove("cluster_domain");
         copy.document["storage"]["spare"] =
             json!({ "kind": "csi", "provisioner": "sandbox.tsinfra.dev", "reclaim": "delete" });
         for pool in restored["pool"].as_object_mut().unwrap().values_mut() {

@@ -89,11 +89,11 @@ pub fn check_names(input: &PlanInput<'_>) -> Findings {
         found.block(&clash.address, Rule::Moved, &clash.reason, &clash.help);
     }
     for cluster in &input.model.clusters {
-        let original = if cluster.pools.iter().any(|pool| pool.live.is_some()) {
-            input.naming.domain.as_ref()
-        } else {
-            recorded_domain(cluster).filter(|domain| **domain != input.stack.cluster_domain)
-        };
+        let is_running = cluster.pools.iter().any(|pool| pool.live.is_some());
+        let recorded = recorded_domain(cluster)
+            .filter(|domain| !is_running && **domain != input.stack.cluster_domain);
+        // The stack has one domain, so a new cluster cannot use the changed one either.
+        let original = recorded.or(input.naming.domain.as_ref());
         let Some(domain) = original else { continue };
         let reason = format!(
             "the members' hostnames end in `{domain}` and cannot change after their first start"
