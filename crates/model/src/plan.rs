@@ -426,7 +426,9 @@ impl Plan {
             steps: self.steps.len(),
             waits: self.steps.values().filter(|step| step.until.waits()).count(),
             bytes_moved: effects().map(Effect::bytes_moved).fold(0, u64::saturating_add),
-            moves_unknown_amount: effects().any(|effect| effect.moves == MovedData::UnknownAmount),
+            moves_unknown_amount: effects().any(|effect| {
+                matches!(effect.moves, MovedData::AtLeast(_) | MovedData::UnknownAmount)
+            }),
             bytes_deleted: effects().map(Effect::bytes_deleted).fold(0, u64::saturating_add),
             volumes_deleted: effects()
                 .filter(|effect| matches!(effect.deletes, DeletedData::Volume(_)))

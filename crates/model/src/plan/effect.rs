@@ -48,6 +48,8 @@ pub enum WriteEffect {
 pub enum MovedData {
     None,
     Bytes(u64),
+    /// These bytes, and any that earlier steps add to the member.
+    AtLeast(u64),
     UnknownAmount,
 }
 
@@ -130,7 +132,10 @@ impl Effect {
     }
 
     pub fn bytes_moved(self) -> u64 {
-        if let MovedData::Bytes(bytes) = self.moves { bytes } else { 0 }
+        match self.moves {
+            MovedData::Bytes(bytes) | MovedData::AtLeast(bytes) => bytes,
+            MovedData::None | MovedData::UnknownAmount => 0,
+        }
     }
 
     pub fn bytes_deleted(self) -> u64 {

@@ -241,14 +241,14 @@ pub fn drain(
             .and_then(|topology| with_new_replica_count(plan, cluster_name, topology));
         let held = sizes::reported(input, cluster_name, None).filter(|_| altered.is_none());
         let bytes = held.and_then(|held| held.get(address.as_str()).copied());
-        Effect::data_move(database.engine, MovedData::from_size(bytes))
-    } else if shrinking.desired.role.stores_data()
-        && shrinking
-            .cluster
-            .topology
-            .is_some_and(|topology| adds_replicas(plan, cluster_name, topology))
-    {
-        // The statements run first, and can place their new replicas on this empty member.
+        let moves = match MovedData::from_size(bytes) {
+            MovedData::Bytes(bytes) if has_undirected_drain(plan, cluster_name) => {
+                MovedData::AtLeast(bytes)
+            }
+            moves => moves,
+        };
+        Effect::data_move(database.engine, moves)
+    } else if shrinking.desired.role.stores_data() && may_gain_replicas(plan, shrinking) {
         Effect::data_move(database.engine, MovedData::UnknownAmount)
     } else {
         Effect::HARMLESS
@@ -259,6 +259,22 @@ pub fn drain(
         plan.add_step(step_id.clone(), step);
     }
     Some(step_id)
+}
+
+/// True if the plan removes a member whose replicas the database places itself. The database may
+/// choose a member that is removed later.
+fn has_undirected_drain(plan: &PlanDraft, name: &str) -> bool {
+    plan.steps.about([name]).iter().any(|(_, step)| {
+        matches!(&step.until, Until::MemberRemoved { cluster, .. } if cluster == name)
+            && step.effect.moves != MovedData::None
+    })
+}
+
+/// True if the steps so far can place replicas on an empty member before its removal.
+fn may_gain_replicas(plan: &PlanDraft, shrinking: &ShrinkingPool<'_>) -> bool {
+    let cluster = shrinking.cluster;
+    has_undirected_drain(plan, cluster.name)
+        || cluster.topology.is_some_and(|topology| adds_replicas(plan, cluster.name, topology))
 }
 
 /// Adds the step that prepares a member for its removal, unless it is already planned.
