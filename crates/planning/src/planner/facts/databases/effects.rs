@@ -118,7 +118,7 @@ pub fn moves_after_restart(
     }
 }
 
-/// Returns the effect of starting members that were scaled away.
+/// Returns the effect of starting members that were down or scaled away.
 pub fn of_returning_members(cluster: &ClusterModel<'_>) -> Effect {
     if cluster.engine.info().rebalances_automatically {
         Effect::data_move(cluster.declared.engine, MovedData::UnknownAmount)

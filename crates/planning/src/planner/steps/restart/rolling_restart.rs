@@ -295,7 +295,10 @@ pub fn restart_broken(
         };
         let title = format!("restart {} {} ({symptom})", pool.title, key.name);
         let (action, until) = recreate_pod(&pool.stateful_set, key, pod);
-        let effect = Effect::restart(WriteEffect::Continue, release.of_restart(key, pod));
+        let effect = Effect {
+            moves: effects::of_returning_members(cluster).moves,
+            ..Effect::restart(WriteEffect::Continue, release.of_restart(key, pod))
+        };
         let step =
             Step::immediate(action, effect, title, why, before.clone(), STOP_TIMEOUT_SECONDS_MIN);
         let expects = vec![expect, Expect::Present { object: pool.stateful_set.clone() }];
