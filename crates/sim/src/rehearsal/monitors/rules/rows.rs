@@ -1,8 +1,6 @@
 //! Rule 16 for asynchronous replication: no action may put acknowledged rows at risk before they
 //! are replicated.
 
-use std::collections::BTreeSet;
-
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::engine::LagSource;
@@ -13,7 +11,7 @@ use tsinfra_model::observed::replication::variable;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::Action;
 
-use super::state::{Actor, SafetyMonitor};
+use super::state::{Actor, SafetyMonitor, StatedRisks};
 use crate::sandbox::SimCluster;
 use crate::sandbox::values::{is_ready, label};
 
@@ -21,15 +19,6 @@ fn has_metrics(pod: &Value) -> bool {
     let replication = driver(EngineKind::Iotdb).info().replication;
     replication
         .is_none_or(|engine| engine.lag_source(&|name| variable(pod, name)) != LagSource::Unmetered)
-}
-
-/// The risks to unreplicated rows that a plan has stated.
-#[derive(Clone, Debug)]
-pub(super) struct StatedRisks {
-    undetected_stalls: bool,
-    full_stop: bool,
-    /// The clusters in which the plan found every member running.
-    whole_clusters: BTreeSet<String>,
 }
 
 impl SafetyMonitor {

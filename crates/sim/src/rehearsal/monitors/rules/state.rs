@@ -13,7 +13,6 @@ use tsinfra_model::names;
 use tsinfra_model::names::NameIndex;
 use tsinfra_model::observed::DatabaseScope;
 
-use super::rows::StatedRisks;
 use crate::sandbox::SimCluster;
 use crate::sandbox::values::label;
 
@@ -56,6 +55,15 @@ impl ReadyMembers {
     pub(crate) fn down(self) -> usize {
         self.total.saturating_sub(self.ready)
     }
+}
+
+/// The risks to unreplicated rows that a plan has stated.
+#[derive(Clone, Debug)]
+pub(super) struct StatedRisks {
+    pub(super) undetected_stalls: bool,
+    pub(super) full_stop: bool,
+    /// The clusters in which the plan found every member running.
+    pub(super) whole_clusters: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default)]
