@@ -170,5 +170,6 @@ fn a_new_cluster_is_not_created_with_a_changed_domain() {
     site.apply();
     site.stack["stack"]["cluster_domain"] = json!("plant.local");
     site.stack["cluster"]["second"] = site.cluster().clone();
+    site.stack["cluster"]["second"]["credentials"]["secret"] = json!("second-root");
     site.run("plan --target cluster.second", 4, "revert `cluster_domain` to `cluster.local`");
 }
