@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use db_engine::database_change::DatabaseCondition;
 
 use crate::plan::Plan;
+use crate::plan::effect::RestartEffect;
 use crate::plan::effect::StepEffect;
+use crate::plan::effect::WriteEffect;
 use crate::plan::step::{Step, Until};
 use crate::stack::{MaintenanceWindow, local_time};
 use crate::wording::approximate_duration;
@@ -116,6 +118,11 @@ impl<'a> WindowGate<'a> {
 
 /// True if clients may notice a step. Restarting a member that is already down is not disruptive.
 pub fn is_disruptive(step: &Step) -> bool {
+    // Replicas may move back to such a member, but its recovery must not wait.
+    if step.effect.restarts == RestartEffect::Member && step.effect.writes == WriteEffect::Continue
+    {
+        return false;
+    }
     let effects = step.effects();
     [StepEffect::StopsDatabase, StepEffect::InterruptsRequests, StepEffect::MovesData]
         .iter()

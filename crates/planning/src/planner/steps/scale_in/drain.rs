@@ -266,7 +266,7 @@ pub fn drain(
 fn has_undirected_drain(plan: &PlanDraft, name: &str) -> bool {
     plan.steps.about([name]).iter().any(|(_, step)| {
         matches!(&step.until, Until::MemberRemoved { cluster, .. } if cluster == name)
-            && step.effect.moves != MovedData::None
+            && step.effect.moves_data()
     })
 }
 
