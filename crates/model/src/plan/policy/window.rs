@@ -5,9 +5,7 @@ use std::collections::BTreeSet;
 use db_engine::database_change::DatabaseCondition;
 
 use crate::plan::Plan;
-use crate::plan::effect::RestartEffect;
-use crate::plan::effect::StepEffect;
-use crate::plan::effect::WriteEffect;
+use crate::plan::effect::{RestartEffect, StepEffect, WriteEffect};
 use crate::plan::step::{Step, Until};
 use crate::stack::{MaintenanceWindow, local_time};
 use crate::wording::approximate_duration;
