@@ -45,7 +45,9 @@ fn days_left_come_true() {
     print_uncaptured(&format!(
         "forecast {forecast} days, measured {days}; warned in week {warned:?}"
     ));
-    plant.wait_for_status("ReadOnly(DiskFull)");
+    // IoTDB gives no reason if a flush fills the disk between two of its checks.
+    plant.wait_for_status("ReadOnly");
+    plant.wait_for_status("% full");
     assert!(warned.is_some() && (forecast / days - 1.0).abs() <= 0.25);
 }
 
