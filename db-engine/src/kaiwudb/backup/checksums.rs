@@ -2,6 +2,8 @@
 //!
 //! The checksum is a sum of the hashes of whole rows, so it also changes if values swap places.
 //!
+//! The time-series engine cannot compute it: its cast to text gives `0.1` for `0.10000000000000002`.
+//!
 //! **Warning:** backups store these results. If an expression changes, every existing backup fails
 //! its next restore.
 
