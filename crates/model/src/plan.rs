@@ -116,6 +116,9 @@ pub struct Plan {
     /// Set if more plans follow this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow_up: Option<FollowUp>,
+    /// True if the plan has no steps, but defers a change while a member is down.
+    #[serde(skip)]
+    pub is_held_up: bool,
     /// The current names of the clusters that the plan only recovers. The request reaches them in
     /// the next plan.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

@@ -217,6 +217,7 @@ fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     let continues = input.operation.has_follow_ups()
         || input.operation.is_restart()
         || !plan.recovering.is_empty();
+    plan.is_held_up = plan.follow_up.is_some() && plan.is_empty() && !plan.missing.is_empty();
     if !continues || plan.steps.is_empty() || !plan.refusals.is_empty() {
         plan.follow_up = None;
     }

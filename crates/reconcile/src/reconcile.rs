@@ -236,10 +236,7 @@ impl Reconciler<'_> {
             };
             if remaining.is_empty() {
                 (self.on_event)(ReconcileEvent::Converged(&remaining));
-                // The deferred work cannot even be planned while a member is down.
-                let is_held_up = plan.follow_up.is_some()
-                    && remaining.missing.iter().any(|pod| plan.changes_cluster_of(pod));
-                if is_held_up && operation == Operation::Apply {
+                if operation == Operation::Apply && is_held_up(&plan, &remaining) {
                     return Ok((plan, ReconcileEnd::Unfinished));
                 }
                 break;
@@ -407,4 +404,11 @@ impl Reconciler<'_> {
         }
         end
     }
+}
+
+/// True if a member that is down keeps the `remaining` plan from doing deferred work.
+fn is_held_up(applied: &Plan, remaining: &Plan) -> bool {
+    // Some work cannot even be planned while a member is down, so only the applied plan defers it.
+    let has_lost_member = remaining.missing.iter().any(|pod| applied.changes_cluster_of(pod));
+    remaining.is_held_up || applied.follow_up.is_some() && has_lost_member
 }

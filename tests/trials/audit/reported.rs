@@ -510,3 +510,26 @@ fn two_lost_members_of_one_group_are_not_replaced() {
         assert!(reasons.any(|why| why.contains("only other replica")), "{}", site.report(engine));
     }
 }
+
+#[test]
+fn change_of_one_cluster_does_not_hide_that_another_is_deferred() {
+    let mut document = plain("tdengine", &["east", "west"]);
+    for name in ["east", "west"] {
+        let volume = |index| json!({ "node": format!("{name}-{index}"), "path": "/mnt/disk", "capacity": "100Gi" });
+        document["storage"][name] =
+            json!({ "kind": "local", "volumes": ([0, 1, 2, 3].map(volume)) });
+        document["cluster"][name]["pool"]["data"] = pool("mixed", 3, name);
+    }
+    let mut site = Site::loaded(document);
+    site.sandbox.modify_cluster(|world| {
+        let pod = ObjectKey::namespaced(Kind::Pod, NAMESPACE, "east-data-2");
+        let node = world.get(&pod).unwrap()["spec"]["nodeName"].clone();
+        world.fail_node(node.as_str().unwrap(), WEEK);
+    });
+    site.pass(1800);
+    site.document["cluster"]["west"]["pool"]["data"]["nodes"] = json!(4);
+    site.copy().succeed(Command::Apply);
+    site.document["cluster"]["east"]["tdengine"]["mnodes"] = json!(1);
+    let run = site.attempt(Command::Apply, &[]);
+    assert!(run.has_applied && !run.is_success, "{}", site.report("east has three mnodes"));
+}

@@ -136,6 +136,7 @@ impl PlanDraft {
             command_kind: input.operation.command_kind(),
             missing: self.missing,
             conclusions: self.conclusions,
+            is_held_up: false,
             follow_up: self.findings.has_follow_up.then(FollowUp::default),
             recovering: self.recovering,
             upgrades: Vec::new(),
