@@ -3,6 +3,8 @@
 
 use tsinfra::apply::StepOutcome;
 use tsinfra::apply::event::StepEventKind;
+use tsinfra::apply::identity::ClusterIds;
+use tsinfra::apply::lock_guard;
 use tsinfra::desired::{self, scope};
 use tsinfra::inventory::Inventory;
 use tsinfra::plan::rule::Rule;
@@ -121,6 +123,23 @@ fn cluster_id_mismatch_stops_every_wait() {
             assert!(again.refusals.iter().any(|entry| entry.rule == Rule::Identity), "{again:#?}");
         }
     }
+}
+
+#[test]
+fn mismatch_forbids_actions_although_the_original_responds_again() {
+    let (world, stack, stop) = (sandbox(), stack(STACK), AtomicBool::new(false));
+    apply_all(&world, &stack);
+    let planned = plan(&world, &changed());
+    let request = lock_request("the test");
+    let lock =
+        block_on(lock_guard::acquire(&world, "tsdb", "plant", &request, &stop, |_| ())).unwrap();
+    let ids = ClusterIds::new(&world, &planned, &lock, &stop, planned.inventory.clone());
+    let observe = || block_on(world.observe(&scope::scope(&stack))).unwrap();
+    let original = observe();
+    assert_eq!((ids.compare(&original), ids.allow_action()), (Ok(false), Ok(())));
+    bootstrap_second_cluster(&world);
+    let mismatch = ids.compare(&observe()).unwrap_err();
+    assert_eq!((ids.compare(&original), ids.allow_action()), (Ok(false), Err(mismatch)));
 }
 
 /// An ID that a different apply pinned after planning also applies to this plan.

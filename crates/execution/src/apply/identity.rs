@@ -5,7 +5,7 @@
 //! ID ends the apply.
 
 use std::borrow::Cow;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -63,6 +63,8 @@ pub struct ClusterIds<'a> {
     saving: Mutex<Option<StepOutcome>>,
     /// True if the last write of the state received no response, so its result is unknown.
     in_doubt: Cell<bool>,
+    /// The first different ID that any step has seen.
+    mismatch: OnceCell<StepOutcome>,
 }
 
 impl<'a> ClusterIds<'a> {
@@ -74,9 +76,9 @@ impl<'a> ClusterIds<'a> {
         stop: &'a AtomicBool,
         inventory: Inventory,
     ) -> Self {
-        let (unsaved, saving, in_doubt) = Default::default();
+        let (unsaved, saving, in_doubt, mismatch) = Default::default();
         let inventory = RefCell::new(inventory);
-        Self { world, plan, lock_guard, stop, inventory, unsaved, saving, in_doubt }
+        Self { world, plan, lock_guard, stop, inventory, unsaved, saving, in_doubt, mismatch }
     }
 
     /// Fails if a database reports a different cluster ID than before. Returns true if a reported
@@ -91,7 +93,11 @@ impl<'a> ClusterIds<'a> {
             match pinned.filter(|id| !id.is_empty()).or(before) {
                 _ if id.is_empty() => {}
                 Some(known) if known == id => {}
-                Some(known) => return Err(mismatch(&self.plan.called(name), known, id)),
+                Some(known) => {
+                    let outcome = mismatch(&self.plan.called(name), known, id);
+                    self.mismatch.get_or_init(|| outcome.clone());
+                    return Err(outcome);
+                }
                 None => {
                     let Some(cluster) = inventory.clusters.get_mut(name) else { continue };
                     cluster.cluster_id.clone_from(id);
@@ -100,6 +106,12 @@ impl<'a> ClusterIds<'a> {
             }
         }
         Ok(observed.databases.keys().any(|name| unsaved.contains(name)))
+    }
+
+    /// Fails if any step has seen a different cluster ID. While two databases respond in turn, a
+    /// step's own check may reach the original, and its action the other.
+    pub fn allow_action(&self) -> Result<(), StepOutcome> {
+        self.mismatch.get().cloned().map_or(Ok(()), Err)
     }
 
     /// Checks the cluster IDs that databases report, and saves new IDs before returning so that

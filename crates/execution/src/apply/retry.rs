@@ -171,6 +171,9 @@ async fn act(
         }
         action = resolve_member_ids(&step.action, &observed)?;
     }
+    if let Some(cluster_ids) = context.cluster_ids {
+        cluster_ids.allow_action()?;
+    }
     let action = match fence.zip(context.cluster_ids) {
         Some((lock_guard, cluster_ids)) => {
             lock_guard.begin(id).await?;
