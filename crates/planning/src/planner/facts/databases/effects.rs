@@ -9,6 +9,7 @@ use db_engine::engine::Topology;
 use db_engine::engine::database_option::ttl_ms;
 use db_engine::workload::ZONE_VARIABLE;
 use tsinfra_model::k8s::object::LABEL_DOMAIN;
+use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::observed::replication::durability;
@@ -21,6 +22,7 @@ use super::sizes::ReplicaGrowth;
 use super::versions::ReleaseChange;
 use crate::desired::labels::quorum_domain;
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::quorum::is_indispensable;
 use crate::planner::input::PlanInput;
@@ -124,6 +126,18 @@ pub fn of_returning_members(cluster: &ClusterModel<'_>) -> Effect {
         Effect::data_move(cluster.declared.engine, MovedData::UnknownAmount)
     } else {
         Effect::HARMLESS
+    }
+}
+
+/// Returns the data that moves back to a failed member after its restart.
+pub fn moves_to_restarted(cluster: &ClusterModel<'_>, pod: &ObjectKey) -> MovedData {
+    let replicas = |member: &MemberModel<'_>| member.entry.map_or(0, |entry| entry.regions);
+    let own = cluster.members().find(|member| member.key == *pod).map_or(0, replicas);
+    // The database moves the replicas of a dead member away one at a time.
+    if own == 0 || cluster.members().any(|other| replicas(other) > own) {
+        of_returning_members(cluster).moves
+    } else {
+        MovedData::None
     }
 }
 

@@ -296,11 +296,7 @@ pub fn restart_broken(
         let title = format!("restart {} {} ({symptom})", pool.title, key.name);
         let (action, until) = recreate_pod(&pool.stateful_set, key, pod);
         let mut effect = Effect::restart(WriteEffect::Continue, release.of_restart(key, pod));
-        // A member that was down only briefly still has its replicas.
-        let entry = input.model.member(key).and_then(|(_, member)| member.entry);
-        if entry.is_none_or(|entry| entry.regions == 0) {
-            effect.moves = effects::of_returning_members(cluster).moves;
-        }
+        effect.moves = effects::moves_to_restarted(cluster, key);
         let step =
             Step::immediate(action, effect, title, why, before.clone(), STOP_TIMEOUT_SECONDS_MIN);
         let expects = vec![expect, Expect::Present { object: pool.stateful_set.clone() }];
