@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::sql::{literal, qualify, quote};
-use crate::backup::{Answers, QueryResult, Unanswered};
+use crate::backup::{Answers, QueryResult, Unanswered, gather};
 use crate::kaiwudb::databases::BUILT_IN;
 use crate::statement::{Answer, Statement, sqlstate};
 
@@ -116,21 +116,29 @@ fn cluster_queries() -> [Statement; 3] {
     [Statement::read(schemas), Statement::read(retentions), Statement::read(comments)]
 }
 
-fn database_queries(name: &str) -> [Statement; 7] {
-    let (internal, standard) =
-        (qualify(name, "kwdb_internal"), qualify(name, "information_schema"));
+/// The queries for the `CREATE` statements and for the foreign keys. Each takes about a second,
+/// because KWDB also renders all of its virtual tables.
+fn statement_queries(name: &str) -> [Statement; 2] {
     let objects = format!(
-        "{internal}.create_statements WHERE database_name = {} AND schema_name NOT IN \
-         {VIRTUAL_SCHEMAS}",
+        "{}.create_statements WHERE database_name = {} AND schema_name NOT IN {VIRTUAL_SCHEMAS}",
+        qualify(name, "kwdb_internal"),
         literal(name)
     );
-    let own = format!("WHERE table_schema NOT IN {VIRTUAL_SCHEMAS}");
     [
         format!(
             "SELECT descriptor_id, schema_name, descriptor_name, descriptor_type, create_nofks \
              FROM {objects} ORDER BY 1"
         ),
         format!("SELECT descriptor_id, unnest(alter_statements) AS alteration FROM {objects}"),
+    ]
+    .map(Statement::read)
+}
+
+fn database_queries(name: &str) -> [Statement; 5] {
+    let (internal, standard) =
+        (qualify(name, "kwdb_internal"), qualify(name, "information_schema"));
+    let own = format!("WHERE table_schema NOT IN {VIRTUAL_SCHEMAS}");
+    [
         format!(
             "SELECT table_schema, table_name, column_name, kwdb_sql_type, column_default, \
              is_hidden, is_generated FROM {standard}.columns {own} ORDER BY ordinal_position"
@@ -213,8 +221,8 @@ pub(super) fn read(answers: &Answers, only: Option<&str>) -> QueryResult<Vec<Dat
     let lifetimes = retentions.texts(["table_id", "lifetime"])?.into_iter();
     let lifetimes: BTreeMap<String, String> = lifetimes.map(Into::into).collect();
     let mut sequences = Vec::new();
+    gather(databases.values_mut().map(|database| read_objects(database, answers)))?;
     for database in databases.values_mut() {
-        read_objects(database, answers)?;
         for object in &mut database.objects {
             object.comment = procedure_comments.remove(&object.id);
             if database.is_time_series && object.kind == "table" {
@@ -237,20 +245,30 @@ pub(super) fn read(answers: &Answers, only: Option<&str>) -> QueryResult<Vec<Dat
 }
 
 fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
-    let [objects, alterations, columns, dependencies, indexes, table_grants, schema_grants] =
+    let [columns, dependencies, indexes, table_grants, schema_grants] =
         database_queries(&database.name).map(|query| answers.table(&query));
+    let (columns, table_grants) = (columns?, table_grants?);
+    // `root` has privileges on every table, view and sequence.
+    let is_empty = columns.table.rows.is_empty() && table_grants.table.rows.is_empty();
+    let [objects, alterations] = statement_queries(&database.name);
     let names =
         ["descriptor_id", "schema_name", "descriptor_name", "descriptor_type", "create_nofks"];
+    let objects = if is_empty { Vec::new() } else { answers.table(&objects)?.texts(names)? };
+    let alterations = if is_empty || database.is_time_series {
+        Vec::new()
+    } else {
+        answers.table(&alterations)?.texts(["descriptor_id", "alteration"])?
+    };
     let (mut by_id, mut by_name) = (BTreeMap::new(), BTreeMap::new());
     let all = &mut database.objects;
-    for [id, schema, name, kind, create] in objects?.texts(names)? {
+    for [id, schema, name, kind, create] in objects {
         if database.schemas.contains(&schema) && name != SCRATCH_TABLE {
             by_id.insert(id.clone(), all.len());
             by_name.insert([schema.clone(), name.clone()], all.len());
             all.push(Object { id, schema, name, kind, create, ..Object::default() });
         }
     }
-    for [id, text] in alterations?.texts(["descriptor_id", "alteration"])? {
+    for [id, text] in alterations {
         if let Some(&at) = by_id.get(&id) {
             all[at].alterations.push(text);
         }
@@ -264,7 +282,7 @@ fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
         "is_hidden",
         "is_generated",
     ];
-    for [schema, table, name, sql_type, default, hidden, computed] in columns?.texts(names)? {
+    for [schema, table, name, sql_type, default, hidden, computed] in columns.texts(names)? {
         if let Some(&at) = by_name.get(&[schema, table]) {
             let (is_hidden, is_computed) = (hidden == "YES", computed == "YES");
             all[at].columns.push(Column { name, sql_type, default, is_hidden, is_computed });
@@ -309,7 +327,7 @@ fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
         all.push(Object { id, schema, name, kind, create, grants, ..Object::default() });
     }
     let names = ["table_schema", "table_name", "grantee", "privilege_type"];
-    for [schema, table, grantee, privilege] in table_grants?.texts(names)? {
+    for [schema, table, grantee, privilege] in table_grants.texts(names)? {
         if let Some(&at) = by_name.get(&[schema, table]) {
             all[at].grants.push([grantee, privilege]);
         }
