@@ -65,7 +65,8 @@ impl WindowRequest<'_> {
     ) -> QueryResult<Vec<TimeRange>> {
         let Self { database, mut bounds, stored, now } = self;
         let present = database.ticks(now.saturating_add(1));
-        if bounds.end > database.ticks(now.saturating_sub(RECENT_SECONDS[0])) {
+        let settled = database.ticks(now.saturating_sub(RECENT_SECONDS[0]));
+        if bounds.end > settled {
             bounds.end = bounds.end.max(present);
         }
         let stored = Vec::from_iter(stored.iter().filter(|range| range.overlaps(bounds)));
@@ -88,7 +89,15 @@ impl WindowRequest<'_> {
         });
         let inner = join(gather(divided)?.concat(), limit);
         let all = TimeRange { start: i64::MIN, end: hull.end.max(present) };
-        Ok(all.cut(inner.iter().flat_map(|window| [window.range.start, window.range.end])))
+        let mut cuts = Vec::new();
+        for Window { range, values, .. } in inner {
+            cuts.extend([range.start, range.end]);
+            // A window with recent rows has the slowest checksums, and is never reused.
+            if (range.start..range.end).contains(&settled) && values > VALUES_MIN.max(overhead) {
+                cuts.push(settled);
+            }
+        }
+        Ok(all.cut(cuts))
     }
 }
 
