@@ -23,6 +23,7 @@ const DATABASE_NAME_BYTES_MAX: usize = 58;
 /// KWDB writes its memory to files once a minute.
 const CHECKPOINT_WAIT: Duration = Duration::from_secs(70);
 
+const LARGE_HISTORIES_MAX: usize = 15;
 const CHANGES_PER_ROUND: usize = 4;
 const STATEMENTS_PER_SESSION: usize = 20;
 
@@ -56,6 +57,9 @@ fn generate(engine: EngineKind, seed: u64, histories: usize) -> Script {
         for number in (index..histories).step_by(dialects.len()) {
             let mut table = Table::new(dice.below(1 << 31) as u64, number, dialect, &database);
             first.extend(table.start());
+            if dialect == Dialect::KwdbTimeSeries && number < LARGE_HISTORIES_MAX {
+                first.extend(table.fill());
+            }
             first.extend((0..CHANGES_PER_ROUND).flat_map(|_| table.change()));
             if is_recreated {
                 second.extend(table.start());

@@ -1,6 +1,7 @@
 //! Trials of `backup`, the `restore` key and `drill`, with a fault at each of their effects.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod export_hashes;
 mod files;
 mod gaps;
 mod rejections;

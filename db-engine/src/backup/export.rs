@@ -87,6 +87,12 @@ pub trait SliceExport: Sync {
         database: &DatabaseDefinition,
         slice: &Slice,
     ) -> Vec<Instruction>;
+
+    /// A script that hashes the rows of one table in the staged slice, and prints 16 hexadecimal
+    /// digits. `None` if the engine's fingerprints never need an export.
+    fn hash_export(&self, _database: &DatabaseDefinition, _table: &str) -> Option<Instruction> {
+        None
+    }
 }
 
 /// A part of one database that is exported, downloaded and imported as a whole.

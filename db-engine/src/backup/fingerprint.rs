@@ -31,6 +31,9 @@ pub enum FingerprintMethod {
     /// Like [`Self::Checksums`], with the MD5 of each row. KaiwuDB's earlier sum of CRCs missed
     /// changes to regular rows.
     RowHashes,
+    /// Like [`Self::RowHashes`], but the checksum of a large table covers only a sample. The caller
+    /// completes such a digest with [`SeriesDigest::add_export`].
+    SampledRowHashes,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -49,6 +52,12 @@ pub struct SeriesDigest {
     /// A hash of the values that a restore reproduces exactly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksum: Option<u64>,
+    /// True if the checksum covers only some rows, and the hash of the export is still missing.
+    #[serde(skip)]
+    pub needs_export: bool,
+    /// A hash of the table's exported rows. An export of the restored table has the same hash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub export_hash: Option<u64>,
     /// A hash of the table's columns and all their values. While it stays the same, an earlier
     /// export is still valid. `None` if the database cannot hash some of the values.
     #[serde(skip)]
@@ -71,6 +80,12 @@ pub fn aggregate(value: &Value) -> Option<f64> {
 impl SeriesDigest {
     pub fn new(count: u64, aggregates: Vec<Option<f64>>) -> Self {
         Self { count, aggregates, ..Self::default() }
+    }
+
+    pub fn add_export(&mut self, hash: u64) {
+        self.needs_export = false;
+        self.export_hash = Some(hash);
+        self.revision = self.revision.map(|sample| fnv1a(format!("{sample} {hash}").bytes()));
     }
 
     fn merge(&mut self, other: &Self) {
@@ -100,6 +115,7 @@ impl SeriesDigest {
         };
         self.count == other.count
             && self.checksum == other.checksum
+            && self.export_hash == other.export_hash
             && self.aggregates.len() == other.aggregates.len()
             && self.aggregates.iter().zip(&other.aggregates).all(is_close)
     }
@@ -148,6 +164,20 @@ impl StableFingerprint {
             }
         }
         stable
+    }
+
+    pub fn has_export_hashes(&self) -> bool {
+        self.series.values().any(|digest| digest.export_hash.is_some())
+    }
+
+    /// True if only the hashes of exports distinguish `found` from this fingerprint.
+    pub fn differs_only_in_exports(&self, found: &Fingerprint) -> bool {
+        let mut aligned = found.clone();
+        for (name, digest) in &mut aligned {
+            digest.export_hash = self.series.get(name).and_then(|wanted| wanted.export_hash);
+        }
+        let is_equal = |rows| self.mismatches(rows, Strictness::Exact).is_empty();
+        is_equal(&aligned) && !is_equal(found)
     }
 
     /// Returns each series in which `found` differs.

@@ -11,6 +11,7 @@ mod schema;
 mod access;
 mod automation;
 mod digests;
+mod tags;
 mod checksums;
 mod partitions;
 mod transfer;
@@ -93,6 +94,7 @@ impl Backups for KwdbBackups {
             FingerprintMethod::RowHashes => {
                 checksums::fingerprint(RowHash::Md5, database, range, answers)
             }
+            FingerprintMethod::SampledRowHashes => checksums::sample(database, range, answers),
             FingerprintMethod::Checksums => {
                 checksums::fingerprint(RowHash::Crc, database, range, answers)
             }
@@ -195,5 +197,10 @@ impl SliceExport for KwdbBackups {
         slice: &Slice,
     ) -> Vec<Instruction> {
         transfer::export(member_id, database, slice)
+    }
+
+    fn hash_export(&self, database: &DatabaseDefinition, table: &str) -> Option<Instruction> {
+        let table = database.tables.iter().find(|known| known.name == table)?;
+        Some(transfer::hash_export(database, table))
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The catalog rows in this file are made up, so that the tests can damage them. `recorded` has those of a real server.
 
+mod export_hashes;
 mod partitions;
 mod recorded;
 

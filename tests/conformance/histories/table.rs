@@ -10,6 +10,8 @@ use crate::dice::Dice;
 const START_MS: i64 = 1_767_225_600_000;
 const DAY_MS: i64 = 86_400_000;
 const INTERVAL_MS: usize = 1_000;
+const LARGE_TABLE_ROWS: usize = 36_000;
+const ROWS_PER_INSERT: usize = 1_000;
 
 pub(super) type TimeRange = std::ops::Range<i64>;
 
@@ -75,6 +77,13 @@ impl Table {
         let mut statements = self.create();
         statements.push(self.correct());
         statements
+    }
+
+    /// Writes so many rows before all others that KWDB's sample of the table misses later changes.
+    pub(super) fn fill(&mut self) -> Vec<Statement> {
+        let times = (START_MS - DAY_MS..).step_by(INTERVAL_MS).take(LARGE_TABLE_ROWS);
+        let rows = Vec::from_iter(times.map(|time| self.random_row(time)));
+        rows.chunks(ROWS_PER_INSERT).map(|rows| self.write(&self.sites[1], rows)).collect()
     }
 
     /// Overwrites the first rows with constants. Such regular changes defeat a linear checksum.

@@ -103,10 +103,10 @@ fn replica_count_of_format_3_is_recovered_from_the_omissions() {
 #[test]
 fn newer_major_format_asks_for_an_upgrade() {
     let newer = |major, minor| BackupManifest { format: Format { major, minor }, ..stored() };
-    assert_eq!(reopen(&newer(5, 9)).map(|it| it.counts()), Ok((759, 0)));
+    assert_eq!(reopen(&newer(6, 9)).map(|it| it.counts()), Ok((759, 0)));
     assert_eq!(
-        reopen(&newer(6, 0)).expect_err("a newer format"),
-        "the backup's manifest has format 6.0. Upgrade tsinfra to restore this backup"
+        reopen(&newer(7, 0)).expect_err("a newer format"),
+        "the backup's manifest has format 7.0. Upgrade tsinfra to restore this backup"
     );
 }
 

@@ -12,6 +12,7 @@ mod expire;
 mod databases;
 mod unreadable;
 mod export;
+mod export_hashes;
 mod stamps;
 mod unchanged;
 mod slices;

@@ -24,10 +24,7 @@ use crate::stack::DatabaseRestore;
 
 /// A manifest with a later major version is rejected. Unknown fields of a later minor version are
 /// ignored.
-pub const MANIFEST_FORMAT: Format = Format { major: 5, minor: 0 };
-
-/// The format of a manifest without `layout`, which earlier releases can restore.
-pub const FORMAT_WITHOUT_LAYOUT: Format = Format { major: 4, minor: 1 };
+pub const MANIFEST_FORMAT: Format = Format { major: 6, minor: 0 };
 
 /// The limit for an uncompressed manifest. A series takes about 700 bytes, including its
 /// fingerprints.
@@ -113,6 +110,18 @@ pub enum ManifestError {
 }
 
 impl BackupManifest {
+    /// Returns the earliest format that has all of this manifest's fields, so that earlier releases
+    /// can restore the backup if possible.
+    pub fn required_format(&self) -> Format {
+        if self.fingerprints.values().flatten().any(|part| part.stable.has_export_hashes()) {
+            Format { major: 6, minor: 0 }
+        } else if self.layout.is_empty() {
+            Format { major: 4, minor: 1 }
+        } else {
+            Format { major: 5, minor: 0 }
+        }
+    }
+
     /// Returns the compressed manifest in Base64.
     ///
     /// # Errors

@@ -89,6 +89,8 @@ pub enum DataOperation<'a> {
     Export(&'a [ExportUnit]),
     /// Writes a slice of a database to the member's staging directory.
     ExportSlice(&'a DatabaseDefinition, &'a Slice),
+    /// Hashes the rows of a table in the slice that the member has exported.
+    HashExport(&'a DatabaseDefinition, &'a str),
     Files(FileTask<'a>),
     /// Lists the files of the database with this ID.
     ListPartitions(u64),
@@ -126,7 +128,11 @@ impl DataOperation<'_> {
         password: &str,
     ) -> Option<Vec<Instruction>> {
         let statements = match self {
-            Self::Export(_) | Self::ExportSlice(..) | Self::FindFiles(..) | Self::BeforeExport => {
+            Self::Export(_)
+            | Self::ExportSlice(..)
+            | Self::HashExport(..)
+            | Self::FindFiles(..)
+            | Self::BeforeExport => {
                 match (self, engine.export_method()) {
                     (Self::Export(units), ExportMethod::Files(files)) => {
                         return Some(files.export(units));
@@ -135,6 +141,9 @@ impl DataOperation<'_> {
                         // A failed export may have left files.
                         let clean = Self::Clean.instructions(engine, member_id, password)?;
                         return Some([clean, slices.export(member_id?, database, slice)].concat());
+                    }
+                    (Self::HashExport(database, table), ExportMethod::Slices(slices)) => {
+                        return Some(vec![slices.hash_export(database, table)?]);
                     }
                     (Self::FindFiles(unit, series, range), ExportMethod::Files(files)) => {
                         return Some(vec![files.find_files(unit, series, range)]);

@@ -77,6 +77,9 @@ impl SliceContent {
         version: &str,
         rows: &Fingerprint,
     ) -> Option<Self> {
+        if rows.values().any(|digest| digest.needs_export) {
+            return None;
+        }
         let tables = rows.iter().map(|(name, digest)| Some((name, digest.count, digest.revision?)));
         let tables = tables.collect::<Option<Vec<_>>>()?;
         let revision = hash(&serde_json::json!([version, tables]).to_string());
@@ -154,6 +157,12 @@ impl SliceStore {
 
     pub fn find(&self, content: &SliceContent) -> Option<&StoredSlice> {
         self.slices.get(content)
+    }
+
+    pub fn has_window(&self, database: &str, range: TimeRange) -> bool {
+        let first = SliceContent { database: hash(database), range, revision: String::new() };
+        let next = self.slices.range(&first..).next();
+        next.is_some_and(|(found, _)| found.database == first.database && found.range == range)
     }
 
     pub fn by_snapshot(&self) -> BTreeMap<&String, &StoredSlice> {

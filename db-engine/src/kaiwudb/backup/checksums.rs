@@ -4,12 +4,12 @@
 //!
 //! The time-series engine cannot compute it: its cast to text gives `0.1` for `0.10000000000000002`.
 //!
-//! **Warning:** backups store these results. If an expression changes, every existing backup fails
-//! its next restore.
+//! **Warning:** backups store these results. If an expression or the sample changes, every existing
+//! backup fails its next restore.
 
-use std::collections::BTreeSet;
-
-use super::sql::{self, integer, qualify, quote, row_filter, time_filter};
+use super::digests::milliseconds;
+use super::sql::{integer, qualify, quote, row_filter, time_filter};
+use super::tags::Tags;
 use crate::backup::fingerprint::fnv1a;
 use crate::backup::windows::RangeSize;
 use crate::backup::{
@@ -20,6 +20,12 @@ use crate::statement::Statement;
 
 /// An estimate of the values whose export takes as long as that of one more table.
 const VALUES_PER_TABLE: u64 = 500_000;
+
+/// With this many values in a window, a table's checksum takes longer than its export.
+const SAMPLED_VALUES_MIN: u64 = 100_000;
+
+/// A sample covers the first of this many parts of the time between the oldest and the newest row.
+const SAMPLE_PARTS: i64 = 200;
 
 /// By default, the cast of a float to text keeps only 15 digits.
 const ALL_DIGITS: &str = "SET extra_float_digits = 3";
@@ -53,31 +59,128 @@ pub(super) fn fingerprint(
     range: TimeRange,
     answers: &Answers,
 ) -> QueryResult<Fingerprint> {
-    let digest = |table: &TableShape| {
-        let Some(filter) = row_filter(table, range) else { return Ok(None) };
+    each_table(database, |table| {
+        let query = TableQuery::new(database, table, answers);
+        query.digest(hash, range, query.sum(hash, range)?)
+    })
+}
+
+/// Hashes only a sample of each large table. The hash of its export then covers all rows, and the
+/// sample shows that exports keep the values.
+pub(super) fn sample(
+    database: &DatabaseDefinition,
+    range: TimeRange,
+    answers: &Answers,
+) -> QueryResult<Fingerprint> {
+    let hash = RowHash::Md5;
+    each_table(database, |table| {
+        let query = TableQuery::new(database, table, answers);
+        let Some(Extent { values, bounds }) = query.extent(range)? else { return Ok(None) };
+        if values < SAMPLED_VALUES_MIN {
+            return query.digest(hash, range, query.sum(hash, range)?);
+        }
+        let end = bounds.start + (bounds.end - 1 - bounds.start) / SAMPLE_PARTS + 1;
+        let sample = query.sum(hash, TimeRange { end, ..bounds })?;
+        let digest = query.digest(hash, range, RowSum { values, ..sample })?;
+        Ok(digest.map(|digest| SeriesDigest { needs_export: true, ..digest }))
+    })
+}
+
+fn each_table(
+    database: &DatabaseDefinition,
+    digest: impl Fn(&TableShape) -> QueryResult<Option<SeriesDigest>>,
+) -> QueryResult<Fingerprint> {
+    let named = |table: &TableShape| Ok(digest(table)?.map(|digest| (table.name.clone(), digest)));
+    Ok(gather(database.tables.iter().map(named))?.into_iter().flatten().collect())
+}
+
+#[derive(Default)]
+struct RowSum {
+    values: u64,
+    sum: u64,
+}
+
+struct Extent {
+    values: u64,
+    bounds: TimeRange,
+}
+
+struct TableQuery<'a> {
+    database: &'a DatabaseDefinition,
+    table: &'a TableShape,
+    answers: &'a Answers,
+    /// The columns that a restore compares.
+    stable: Vec<&'a ColumnShape>,
+}
+
+impl<'a> TableQuery<'a> {
+    fn new(database: &'a DatabaseDefinition, table: &'a TableShape, answers: &'a Answers) -> Self {
         let tags = Tags::of(database, table).unwrap_or_default();
-        let columns = || table.columns.iter();
-        let stable = || columns().filter(|column| !tags.is_mutable(&column.name));
-        let values = stable().map(|column| format!(" + count({})", quote(&column.name)));
-        let query = format!(
-            "{ALL_DIGITS}; SELECT count(*) * {}{}, {} FROM {}{filter}",
-            table.columns.len() - stable().count(),
-            String::from_iter(values),
-            total(&row_hash(hash, stable())),
-            qualify(&database.name, &table.name)
-        );
-        let [count, sum] = read(&query, answers)?;
-        if count == 0 {
+        let stable = table.columns.iter().filter(|column| !tags.is_mutable(&column.name)).collect();
+        Self { database, table, answers, stable }
+    }
+
+    fn value_count(&self) -> String {
+        let counts = self.stable.iter().map(|column| format!(" + count({})", quote(&column.name)));
+        let mutable_tags = self.table.columns.len() - self.stable.len();
+        format!("count(*) * {mutable_tags}{}", String::from_iter(counts))
+    }
+
+    /// Returns `None` if the range has no time-series rows.
+    fn extent(&self, range: TimeRange) -> QueryResult<Option<Extent>> {
+        let time = self.table.time_column.as_deref().map(quote);
+        let Some((time, filter)) = time.zip(time_filter(self.table, range)) else {
+            return Ok(None);
+        };
+        let response = self.answers.table(&Statement::read(format!(
+            "SELECT {} AS size, min({time}) AS oldest, max({time}) AS newest FROM {}{filter}",
+            self.value_count(),
+            qualify(&self.database.name, &self.table.name)
+        )))?;
+        let row = response.texts(["size", "oldest", "newest"])?.pop();
+        let [size, oldest, newest] = row.ok_or_else(|| response.invalid("size"))?;
+        let values = size.parse().map_err(|_| response.invalid("size"))?;
+        if values == 0 {
             return Ok(None);
         }
-        let tag_sum = devices(database, table, range, answers)?.tag_sum;
-        let layout = columns().map(|column| format!("{} {:?},", column.name, column.kind));
+        let start = milliseconds(&oldest).ok_or_else(|| response.invalid("oldest"))?;
+        let end = milliseconds(&newest).ok_or_else(|| response.invalid("newest"))? + 1;
+        Ok(Some(Extent { values, bounds: TimeRange { start, end } }))
+    }
+
+    fn sum(&self, hash: RowHash, range: TimeRange) -> QueryResult<RowSum> {
+        let Some(filter) = row_filter(self.table, range) else { return Ok(RowSum::default()) };
+        let query = format!(
+            "{ALL_DIGITS}; SELECT {}, {} FROM {}{filter}",
+            self.value_count(),
+            total(&row_hash(hash, self.stable.iter().copied())),
+            qualify(&self.database.name, &self.table.name)
+        );
+        let [values, sum] = read(&query, self.answers)?;
+        Ok(RowSum { values, sum })
+    }
+
+    fn digest(
+        &self,
+        hash: RowHash,
+        range: TimeRange,
+        RowSum { values, sum }: RowSum,
+    ) -> QueryResult<Option<SeriesDigest>> {
+        if values == 0 {
+            return Ok(None);
+        }
+        let tag_sum = devices(self.database, self.table, range, self.answers)?.tag_sum;
+        let columns = self.table.columns.iter();
+        let layout = columns.map(|column| format!("{} {:?},", column.name, column.kind));
         let revision = (hash == RowHash::Md5)
             .then(|| fnv1a(format!("md5 {} {sum} {tag_sum}", String::from_iter(layout)).bytes()));
-        let digest = SeriesDigest { count, checksum: Some(sum), revision, ..Default::default() };
-        Ok(Some((table.name.clone(), digest)))
-    };
-    Ok(gather(database.tables.iter().map(digest))?.into_iter().flatten().collect())
+        Ok(Some(SeriesDigest {
+            count: values,
+            checksum: Some(sum),
+            revision,
+            ..Default::default()
+        }))
+    }
 }
 
 /// A summary of the devices that have rows in a window.
@@ -110,10 +213,6 @@ pub(super) fn devices(
     Ok(DeviceSummary { rows, tag_sum })
 }
 
-pub(super) fn has_known_tags(database: &DatabaseDefinition, table: &TableShape) -> bool {
-    Tags::of(database, table).is_some()
-}
-
 fn total(expression: &str) -> String {
     format!("coalesce(sum({expression}) % {}, 0)", i64::MAX)
 }
@@ -130,36 +229,6 @@ fn row_hash<'a>(hash: RowHash, columns: impl Iterator<Item = &'a ColumnShape>) -
         _ if texts.is_empty() => "0".to_owned(),
         RowHash::Crc => format!(r"crc32c(concat_ws(e'\x1f'{texts}))"),
         RowHash::Md5 => format!(r"crc32c(md5(concat_ws(e'\x1f'{texts})))"),
-    }
-}
-
-/// The names of the tags of a time-series table.
-#[derive(Default)]
-struct Tags {
-    all: BTreeSet<String>,
-    primary: BTreeSet<String>,
-}
-
-impl Tags {
-    fn of(database: &DatabaseDefinition, table: &TableShape) -> Option<Self> {
-        let key = format!("table {}", table.name);
-        let definition = database.definitions.iter().find(|definition| definition.key == key)?;
-        let text = definition.statement("d", "").text;
-        let tokens = sql::tokens(&text)?;
-        let mut lists = (0..tokens.len()).filter(|at| tokens[*at].text == "TAGS").map(|at| {
-            let list = &tokens[at + 1..sql::closing(&tokens, at + 1)?];
-            // A name follows the opening parenthesis or a comma.
-            let starts =
-                list.windows(2).enumerate().filter(|(at, pair)| *at == 0 || pair[0].text == ",");
-            Some(starts.map(|(_, pair)| pair[1].name()).collect())
-        });
-        Some(Self { all: lists.next()??, primary: lists.next()?? })
-    }
-
-    /// An update of such a tag changes every window of its device, even those that a running backup
-    /// has exported already. A restore therefore cannot compare these tags.
-    fn is_mutable(&self, column: &String) -> bool {
-        self.all.contains(column) && !self.primary.contains(column)
     }
 }
 

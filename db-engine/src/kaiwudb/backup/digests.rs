@@ -45,7 +45,7 @@ pub(super) fn time_bounds(
 
 /// Parses a timestamp such as `2023-05-31 10:00:00.5+00:00`, and rounds it down. A timestamp
 /// without an offset is in UTC.
-fn milliseconds(text: &str) -> Option<i64> {
+pub(super) fn milliseconds(text: &str) -> Option<i64> {
     let time = text.parse::<Timestamp>().or_else(|_| format!("{text}Z").parse());
     i64::try_from(time.ok()?.as_nanosecond().div_euclid(1_000_000)).ok()
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::catalog::PUBLIC;
 use super::checksums::{self, DeviceSummary};
 use super::sql::{literal, qualify, quote};
+use super::tags::Tags;
 use crate::backup::partitions::{PartitionFiles, WindowSummaries};
 use crate::backup::{
     Answers, DatabaseDefinition, Instruction, QueryResult, TableShape, TimeRange, gather,
@@ -50,7 +51,7 @@ impl PartitionFiles for KwdbPartitions {
         }
         let describe = |table: &TableShape, window: TimeRange| {
             let descriptor = match descriptors.get(&table.name) {
-                Some(descriptor) if checksums::has_known_tags(database, table) => descriptor,
+                Some(descriptor) if Tags::of(database, table).is_some() => descriptor,
                 _ => return Err(response.invalid("name")),
             };
             let DeviceSummary { rows, tag_sum } =
@@ -63,7 +64,9 @@ impl PartitionFiles for KwdbPartitions {
         for (window, tables) in windows.iter().zip(gather(all)?) {
             let text = String::from_iter(tables.into_iter().flatten());
             if !text.is_empty() {
-                summaries.windows.insert(*window, text);
+                // Slices from before the sampling have different revisions. A recheck of such a
+                // slice would look like a missed change.
+                summaries.windows.insert(*window, format!("sampled {text}"));
             }
         }
         Ok(summaries)

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalog::{PUBLIC, SCRATCH_TABLE};
 use super::sql::{qualify, quote, time_filter};
+use super::tags::Tags;
 use crate::backup::fingerprint::fnv1a;
 use crate::backup::{
     DatabaseDefinition, ExportUnit, Instruction, Slice, TableShape, Unexportable, ValueKind,
@@ -21,6 +22,7 @@ pub(super) const STAGING: &str = "/kaiwudb/deploy/kwdb-container/extern/tsinfra-
 const STAGING_IN_URL: &str = "tsinfra-backup";
 
 const FINISH_EXPORT: &str = include_str!("finish_export.sh");
+const HASH_EXPORT: &str = include_str!("hash_export.sh");
 const INSERT_ROWS: &str = include_str!("insert_rows.sh");
 
 /// Limits the rows that each node buffers. By default, a node buffers two chunks of 100,000 rows
@@ -125,6 +127,14 @@ pub(super) fn export(
     };
     let tables = database.tables.iter().filter(|table| slice.tables.contains(&table.name));
     tables.flat_map(export_table).collect()
+}
+
+pub(super) fn hash_export(database: &DatabaseDefinition, table: &TableShape) -> Instruction {
+    let tags = Tags::of(database, table).unwrap_or_default();
+    let mutable = (1..).zip(&table.columns).filter(|(_, column)| tags.is_mutable(&column.name));
+    let ignored = Vec::from_iter(mutable.map(|(field, _)| field.to_string()));
+    let rows = format!("{}/rows", table_directory(Slice::DIRECTORY, table));
+    Instruction::Script { text: HASH_EXPORT, arguments: vec![rows, ignored.join(",")] }
 }
 
 pub(super) fn import(

@@ -128,6 +128,7 @@ pub(crate) async fn access(
             DataRequest::Operate(
                 ..,
                 DataOperation::ExportSlice(..)
+                | DataOperation::HashExport(..)
                 | DataOperation::BeforeExport
                 | DataOperation::ListPartitions(_)
                 | DataOperation::ReadCheckpoints

@@ -9,11 +9,13 @@ use db_engine::backup::{
 };
 use futures_util::future::join_all;
 use tsinfra_model::backup::manifest::RangeFingerprint;
+use tsinfra_model::backup::request::MemberHandle;
 use tsinfra_model::backup::task::RestoreTarget;
 use tsinfra_model::inventory::history::CommandKind;
 use tsinfra_model::observed::ReadScope;
 
 use super::databases::{self, RowError};
+use super::export_hashes;
 use super::restore_progress::RestoreProgress;
 use super::task_run::out_of_order;
 use super::task_run::{TaskRun, describe_range};
@@ -68,6 +70,13 @@ pub(super) async fn compare(
     let first = if run.context.plan.command_kind == CommandKind::Drill { thorough } else { method };
     // Each node hashes the rows of one query on a single thread.
     let parallel_reads = if method == FingerprintMethod::RowHashes { run.workers.len() } else { 1 };
+    let mut stored = restore.manifest.fingerprints.values().flatten();
+    // Without an exact comparison, only the counts matter.
+    let exports = !may_have_more && stored.any(|wanted| wanted.stable.has_export_hashes());
+    let exporters = if exports { databases::members(run).await? } else { Vec::new() };
+    let identities = exporters.iter().filter_map(|member| member.identity.as_ref());
+    let mut versions = identities.map(|identity| &identity.version);
+    let other_version = versions.find(|version| **version != restore.manifest.version);
     let mut all = Comparison::default();
     for (source, database) in restore.databases() {
         let retention_seconds =
@@ -85,30 +94,43 @@ pub(super) async fn compare(
         for (position, wanted) in expected.iter().enumerate() {
             if responses.is_empty() {
                 let round = expected[position..].iter().take(parallel_reads);
-                let reads = round
-                    .map(|wanted| read_parts(run, first, &database, wanted.range, wanted.values()));
+                let reads = round.enumerate().map(|(slot, wanted)| {
+                    read_like(run, first, &database, wanted, exporters.get(slot))
+                });
                 let reads = async { Ok::<_, StepOutcome>(join_all(reads).await) };
                 responses = run.watch(&reading(&database), reads).await?.into();
             }
             let RangeFingerprint { range, stable, .. } = wanted;
-            let read = |method| read(run, method, &database, *range, wanted.values());
             let place = describe_range(&database, *range);
-            let mut mismatches = match responses.pop_front().ok_or_else(out_of_order)? {
-                Ok(found) => stable.mismatches(&found, strictness),
+            let mut found = match responses.pop_front().ok_or_else(out_of_order)? {
+                Ok(found) => found,
                 Err(RowError::Unprocessed(why)) => {
                     all.unread.push(format!("{place} cannot be compared: {why}"));
                     break;
                 }
                 Err(RowError::Fatal(outcome)) => return Err(outcome),
             };
+            let mut mismatches = stable.mismatches(&found, strictness);
             if !mismatches.is_empty() && all.mismatches.is_empty() {
                 pause(run.context.world, &ReadScope::default(), RECHECK_DELAY).await;
-                mismatches = stable.mismatches(&read(thorough).await?, strictness);
+                let again = read_like(run, thorough, &database, wanted, exporters.first());
+                found = run.watch(&reading(&database), again).await?;
+                mismatches = stable.mismatches(&found, strictness);
             }
             let (compared, changed) = stable.counts();
             all.skipped_values += changed;
             if ranges::has_expired_rows(&database, *range, run.context.world.now()) {
                 all.skipped_values += compared;
+                continue;
+            }
+            if let Some(version) = other_version
+                && stable.differs_only_in_exports(&found)
+            {
+                all.unread.push(format!(
+                    "{place} cannot be compared: either its values differ, or version {version} \
+                     exports them in a different format than version {}",
+                    restore.manifest.version
+                ));
                 continue;
             }
             let differing =
@@ -131,6 +153,27 @@ pub(super) async fn compare(
         }
     }
     Ok(all)
+}
+
+/// Fingerprints a range in the same way as its backup. Without an `exporter`, large tables get only
+/// their counts and samples.
+async fn read_like(
+    run: TaskRun<'_>,
+    method: FingerprintMethod,
+    database: &DatabaseDefinition,
+    wanted: &RangeFingerprint,
+    exporter: Option<&MemberHandle>,
+) -> Result<Fingerprint, RowError> {
+    let method = if wanted.stable.has_export_hashes() {
+        FingerprintMethod::SampledRowHashes
+    } else {
+        method
+    };
+    let mut found = read_parts(run, method, database, wanted.range, wanted.values()).await?;
+    if let Some(member) = exporter {
+        export_hashes::export_and_add(run, member, database, wanted.range, &mut found).await?;
+    }
+    Ok(found)
 }
 
 /// Fingerprints a range that has about this many `values`.

@@ -11,7 +11,7 @@ use db_engine::engine::host;
 use futures_util::future::{try_join, try_join_all};
 use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
 use tsinfra_model::backup::manifest::{
-    BackupManifest, FORMAT_WITHOUT_LAYOUT, MANIFEST_FORMAT, MemberFiles, RangeFingerprint,
+    BackupManifest, MANIFEST_FORMAT, MemberFiles, RangeFingerprint,
 };
 use tsinfra_model::backup::slices::SliceNumbers;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSeries, BackupSummary, series_id};
@@ -42,11 +42,11 @@ pub(super) async fn survey(
     }
     let mut definitions =
         run.watch("reading the definitions", read_definitions(run, &copy)).await?;
-    let (format, omissions, method) = match copy {
+    let (omissions, method) = match copy {
         CopyMethod::DataDirectories(_) => {
-            (MANIFEST_FORMAT, run.cluster_files()?.omissions(), FingerprintMethod::Statistics)
+            (run.cluster_files()?.omissions(), FingerprintMethod::Statistics)
         }
-        _ => (FORMAT_WITHOUT_LAYOUT, run.engine()?.omissions(), run.engine()?.fingerprint_method()),
+        _ => (run.engine()?.omissions(), run.engine()?.fingerprint_method()),
     };
     definitions.omitted.extend(omissions.iter().map(|omission| (*omission).to_owned()));
     let (mut before, mut extents) = (BTreeMap::new(), BTreeMap::new());
@@ -78,7 +78,7 @@ pub(super) async fn survey(
     flags.extend(is_safety_backup.then_some(BackupFlag::BeforeRiskyStep));
     flags.extend((plan.command_kind == CommandKind::Restore).then_some(BackupFlag::BeforeRestore));
     let manifest = BackupManifest {
-        format,
+        format: MANIFEST_FORMAT,
         layout: Vec::new(),
         backup: BackupSummary { id, series, time, version, flags, ..BackupSummary::default() },
         cluster: plan.called(&scope.cluster),
@@ -249,6 +249,7 @@ pub(super) async fn commit(
     PendingBackup { mut manifest, slices, unchanged_windows, .. }: PendingBackup,
 ) -> Result<BackupResult, StepOutcome> {
     slices::check_stored(run, catalog, &manifest).await?;
+    manifest.format = manifest.required_format();
     let anomalies = retention::anomalies(&catalog.backups(), &manifest.backup);
     manifest.backup.flags.extend(anomalies);
     manifest.backup.seconds = u64::try_from(run.context.world.now() - manifest.backup.time).ok();

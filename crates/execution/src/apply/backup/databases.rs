@@ -178,12 +178,16 @@ pub(super) async fn file_task(
     worker: &Worker,
     task: FileTask<'_>,
 ) -> Result<Vec<String>, RowError> {
-    let operate = DataRequest::Operate(
-        &run.action.database,
-        &container_of(worker)?,
-        DataOperation::Files(task),
-    );
-    match request(run, operate).await? {
+    output(run, &container_of(worker)?, DataOperation::Files(task)).await
+}
+
+/// Runs an operation on a member without checking the lock, and returns the printed lines.
+pub(super) async fn output(
+    run: TaskRun<'_>,
+    member: &MemberHandle,
+    operation: DataOperation<'_>,
+) -> Result<Vec<String>, RowError> {
+    match request(run, DataRequest::Operate(&run.action.database, member, operation)).await? {
         DataResponse::Operate(lines) => Ok(lines),
         _ => Err(out_of_order().into()),
     }

@@ -2,23 +2,27 @@
 //!
 //! A slice is fingerprinted first, and reused if the repository has the same rows. Otherwise it is
 //! exported and fingerprinted again. Only a slice that was equal both times is reused later.
+//! The export of a large KaiwuDB table is also the source of its hash.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use db_engine::backup::fingerprint::StableFingerprint;
 use db_engine::backup::windows::{self};
-use db_engine::backup::{DatabaseDefinition, Fingerprint, OmittedRows, Slice, TimeRange};
-use futures_util::future::join_all;
+use db_engine::backup::{
+    DatabaseDefinition, Fingerprint, FingerprintMethod, OmittedRows, Slice, TimeRange,
+};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::manifest::RangeFingerprint;
-use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
+use tsinfra_model::backup::request::{DataOperation, MemberHandle};
 use tsinfra_model::backup::slices::{self, SliceContent, SliceStore, StoredSlice};
 use tsinfra_model::backup::summary::BackupSummary;
 
 use super::databases::RowError;
 use super::task_run::{TaskRun, Worker, describe_range, out_of_order};
-use super::{databases, repository, unreadable};
+use super::{databases, export_hashes, repository, unreadable};
 use crate::apply::outcome::StepOutcome;
 
 #[derive(Clone, Copy)]
@@ -35,6 +39,13 @@ pub(super) struct Exported {
     pub(super) slice: Option<StoredSlice>,
     pub(super) parts: Vec<RangeFingerprint>,
     pub(super) omitted: Vec<OmittedRows>,
+}
+
+struct FinishedWindow {
+    position: usize,
+    /// The index of the member and of its Job.
+    slot: usize,
+    result: Result<Exported, RowError>,
 }
 
 struct StagedSlice {
@@ -72,31 +83,43 @@ impl<'a> SliceUploader<'a> {
         let Self { run, members, .. } = self;
         let started = run.context.world.elapsed();
         let mut all = ByWindow::new();
-        for round in Vec::from_iter(windows).chunks(members.len().max(1)) {
-            let exports = round.iter().zip(run.workers.iter().zip(members));
-            let exports =
-                exports.map(|((_, window), (worker, member))| self.store(**window, worker, member));
-            let what = run.progress(started, all.len(), windows.len(), "slices done");
-            // After a failure, the other slices of the round are still worth their upload.
-            let results =
-                run.watch(&what, async { Ok::<_, StepOutcome>(join_all(exports).await) }).await?;
-            for (&(position, &DatabaseWindow { database, range }), result) in
-                round.iter().zip(results)
+        let mut idle = VecDeque::from_iter(0..members.len());
+        let (mut pending, mut running) = (windows.iter(), FuturesUnordered::new());
+        let mut failure = None;
+        loop {
+            // After a failure, the slices that have started are still worth their upload.
+            while failure.is_none()
+                && let Some(slot) = idle.pop_front()
+                && let Some((&position, &window)) = pending.next()
             {
-                let exported = match result {
-                    Ok(exported) => exported,
-                    Err(RowError::Unprocessed(why)) => {
-                        let description = format!("{}: {why}", describe_range(database, range));
-                        let omitted =
-                            vec![OmittedRows { database: database.name.clone(), description }];
-                        Exported { slice: None, parts: Vec::new(), omitted }
-                    }
-                    Err(RowError::Fatal(outcome)) => return Err(outcome),
-                };
-                all.insert(*position, exported);
+                running.push(async move {
+                    let result = self.store(window, &run.workers[slot], &members[slot]).await;
+                    FinishedWindow { position, slot, result }
+                });
             }
+            if running.is_empty() {
+                return failure.map_or(Ok(all), Err);
+            }
+            let what = run.progress(started, all.len(), windows.len(), "slices done");
+            let next = async { running.next().await.ok_or_else(out_of_order) };
+            let FinishedWindow { position, slot, result } = run.watch(&what, next).await?;
+            idle.push_back(slot);
+            let exported = match result {
+                Ok(exported) => exported,
+                Err(RowError::Unprocessed(why)) => {
+                    let DatabaseWindow { database, range } = windows[&position];
+                    let description = format!("{}: {why}", describe_range(database, range));
+                    let omitted =
+                        vec![OmittedRows { database: database.name.clone(), description }];
+                    Exported { slice: None, parts: Vec::new(), omitted }
+                }
+                Err(RowError::Fatal(outcome)) => {
+                    failure.get_or_insert(outcome);
+                    continue;
+                }
+            };
+            all.insert(position, exported);
         }
-        Ok(all)
     }
 
     async fn store(
@@ -146,20 +169,32 @@ impl<'a> SliceUploader<'a> {
         member: &MemberHandle,
     ) -> Result<StagedSlice, RowError> {
         let DatabaseWindow { database, range } = window;
-        let before = self.read(database, parts).await?;
+        let mut before = self.read(database, parts).await?;
         let tables = before.iter().flat_map(|rows| rows.keys().cloned()).collect();
-        let stored =
-            self.content(window, &before).and_then(|content| self.store.find(&content)).cloned();
-        let slice = Slice { range, tables, is_reused: stored.is_some() };
-        if stored.is_some() || slice.tables.is_empty() {
-            return Ok(StagedSlice { slice, stored, before, after: None });
+        let slice = Slice { range, tables, is_reused: false };
+        if let [whole] = before.as_slice()
+            && self.store.has_window(&database.name, range)
+        {
+            let mut whole = whole.clone();
+            export_hashes::export_and_add(self.run, member, database, range, &mut whole).await?;
+            let before = vec![whole];
+            let content = self.content(window, &before);
+            if let Some(stored) = content.and_then(|content| self.store.find(&content)) {
+                let slice = Slice { is_reused: true, ..slice };
+                return Ok(StagedSlice {
+                    slice,
+                    stored: Some(stored.clone()),
+                    before,
+                    after: None,
+                });
+            }
+        }
+        if slice.tables.is_empty() {
+            return Ok(StagedSlice { slice, stored: None, before, after: None });
         }
         let export = DataOperation::ExportSlice(database, &slice);
-        let request = DataRequest::Operate(&self.run.action.database, member, export);
-        let DataResponse::Operate(lines) = databases::request(self.run, request).await? else {
-            return Err(out_of_order().into());
-        };
-        let after = self.read(database, parts).await?;
+        let lines = databases::output(self.run, member, export).await?;
+        let mut after = self.read(database, parts).await?;
         // Only rows that expire or are deleted during the export explain a shortfall.
         if lines.iter().any(|line| line == Slice::SHORT) && after == before {
             return Err(RowError::Unprocessed(format!(
@@ -167,7 +202,11 @@ impl<'a> SliceUploader<'a> {
                 database.name, member.pod.name
             )));
         }
-        Ok(StagedSlice { slice, stored, before, after: Some(after) })
+        if let ([before], [after]) = (before.as_mut_slice(), after.as_mut_slice()) {
+            export_hashes::add_staged(self.run, member, database, before).await?;
+            export_hashes::copy(before, after);
+        }
+        Ok(StagedSlice { slice, stored: None, before, after: Some(after) })
     }
 
     fn content(&self, window: DatabaseWindow<'_>, parts: &[Fingerprint]) -> Option<SliceContent> {
@@ -180,9 +219,16 @@ impl<'a> SliceUploader<'a> {
         database: &DatabaseDefinition,
         parts: &[TimeRange],
     ) -> Result<Vec<Fingerprint>, RowError> {
+        let method = match (self.run.engine()?.fingerprint_method(), parts) {
+            // The hash of an export cannot be divided among several parts.
+            (FingerprintMethod::RowHashes, [whole]) if *whole != TimeRange::TIMELESS => {
+                FingerprintMethod::SampledRowHashes
+            }
+            (method, _) => method,
+        };
         let mut all = Vec::new();
         for range in parts {
-            all.push(databases::fingerprint(self.run, database, *range).await?);
+            all.push(databases::fingerprint_by(self.run, method, database, *range).await?);
         }
         Ok(all)
     }

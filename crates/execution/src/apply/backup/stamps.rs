@@ -128,17 +128,7 @@ impl SliceUploader<'_> {
         operation: DataOperation<'_>,
     ) -> Result<Vec<Vec<String>>, RowError> {
         let run = self.run;
-        let requests = self.members.iter().map(async |member| {
-            match databases::request(
-                run,
-                DataRequest::Operate(&run.action.database, member, operation),
-            )
-            .await?
-            {
-                DataResponse::Operate(lines) => Ok(lines),
-                _ => Err(RowError::from(out_of_order())),
-            }
-        });
+        let requests = self.members.iter().map(|member| databases::output(run, member, operation));
         run.watch(what, async { join_all(requests).await.into_iter().collect() }).await
     }
 }

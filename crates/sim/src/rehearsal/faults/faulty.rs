@@ -536,6 +536,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
             let verb = match operation {
                 DataOperation::BeforeExport => "flush",
                 DataOperation::Export(..) | DataOperation::ExportSlice(..) => "export",
+                DataOperation::HashExport(..) => "hash the export",
                 DataOperation::Import(..) => "import",
                 DataOperation::FindFiles(..) => "find data files",
                 DataOperation::Define { .. } | DataOperation::CreateReplicated(..) => {

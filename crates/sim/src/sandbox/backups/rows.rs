@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::backup::partitions::WindowSummaries;
 use db_engine::backup::windows::RangeSize;
 use db_engine::backup::{
-    DatabaseDefinition, Definition, Definitions, ExportUnit, RestoreStage, SeriesDigest, Slice,
-    TableShape, TimeRange,
+    DatabaseDefinition, Definition, Definitions, ExportUnit, Fingerprint, FingerprintMethod,
+    RestoreStage, SeriesDigest, Slice, TableShape, TimeRange,
 };
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
@@ -85,10 +85,18 @@ pub(super) fn serve(
             let windows = request.plan(&|range| Ok(RangeSize { values: count(range), overhead }));
             DataResponse::Windows(windows.map_err(|_| SimDataError::NoResponse)?)
         }
-        DataRequest::Fingerprint(_, database, range, _) => {
+        DataRequest::Fingerprint(_, database, range, method) => {
             let all = rows(&database.name);
             let all = all.filter_map(|(name, series)| Some((name.clone(), digest(series, range)?)));
-            DataResponse::Fingerprint(all.collect())
+            let mut all = Fingerprint::from_iter(all);
+            // The first series counts as a large table, whose sample misses every change.
+            if method == FingerprintMethod::SampledRowHashes
+                && let Some(digest) = all.values_mut().next()
+            {
+                let count = SeriesDigest::new(digest.count, Vec::new());
+                *digest = SeriesDigest { needs_export: true, revision: Some(0), ..count };
+            }
+            DataResponse::Fingerprint(all)
         }
         DataRequest::Summaries(_, database, windows) => {
             let summary = |window: &TimeRange| {
@@ -294,6 +302,13 @@ pub(super) fn operate(
                 rows.filter_map(|(name, series)| Some((name.clone(), clip(series, slice.range)?)));
             let files = &mut backups.staging.entry(staging).or_default().files;
             files.insert(Slice::DIRECTORY.to_owned(), rows.collect());
+        }
+        DataOperation::HashExport(_, table) => {
+            let staged = backups.staging.get(&staging);
+            let rows = staged.and_then(|staged| staged.files.get(Slice::DIRECTORY));
+            let missing = || SimDataError::MissingFiles { directory: Slice::DIRECTORY.to_owned() };
+            let value = rows.ok_or_else(missing)?.get(table).map_or(-1, |series| series.value);
+            return Ok(DataResponse::Operate(vec![format!("{value:016x}")]));
         }
         DataOperation::Define { database, definitions: [definition] } if !database.is_empty() => {
             let options = restored_options(definition);

@@ -67,6 +67,7 @@ impl SafetyMonitor {
                 _,
                 _,
                 DataOperation::ExportSlice(..)
+                | DataOperation::HashExport(..)
                 | DataOperation::ListPartitions(_)
                 | DataOperation::ReadCheckpoints,
             ) => {}

@@ -1,0 +1,47 @@
+//! A restore compares KaiwuDB's large tables through a second export.
+
+use std::error::Error;
+
+use tsinfra::backup::request::{DataRequest, DataResponse};
+use tsinfra::backup::summary::BackupFlag;
+use tsinfra::sandbox::Sandbox;
+use tsinfra::world::World;
+
+use super::rejections::{admits_clients, reconcile};
+use super::slices::{ENGINES, RESTORE, back_up, loaded, read};
+use super::*;
+
+/// A sandbox whose imports change the first series, of which queries return only the count.
+struct WithWrongImport(Sandbox);
+
+#[async_trait::async_trait(?Send)]
+impl World for WithWrongImport {
+    tsinfra::delegate_world!(me => me.0; target, observe, preview, perform, save_inventory, delete_inventory, compare_and_swap, timestamp, wait_for_change, elapsed);
+
+    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, Box<dyn Error>> {
+        if let DataRequest::Fingerprint(..) = request {
+            self.0.modify_cluster(|cluster| {
+                let databases = cluster.backups.rows.values_mut().flat_map(|all| all.values_mut());
+                for series in databases.filter_map(|rows| rows.values_mut().next()) {
+                    series.value = 1_000;
+                }
+            });
+        }
+        self.0.access_data(request).await
+    }
+}
+
+#[test]
+fn different_export_fails_the_restore_and_blames_the_backup_only_on_the_same_version() {
+    let stack = read(&ENGINES[1].replace("3.2.1", "3.2.0"), "");
+    let source = back_up(&loaded(&stack), &stack);
+    for (version, problem, is_damaged) in
+        [("3.2.0", "but they differ", true), ("3.2.1", "in a different format", false)]
+    {
+        let world = WithWrongImport(Sandbox::from_snapshot(elsewhere(&source)));
+        let stack = read(&ENGINES[1].replace("3.2.1", version), RESTORE);
+        let (_, problems) = reconcile(&world, &stack, Operation::Apply, &[]);
+        assert!(problems.concat().contains(problem) && !admits_clients(&world.0), "{problems:?}");
+        assert_eq!(listed(&world.0.snapshot())[0].has(BackupFlag::Damaged), is_damaged);
+    }
+}
