@@ -35,14 +35,15 @@ macro_rules! tables {
                 columns: &["cluster_id"],
             },
             health: QuerySpec {
+                // In KWDB, `INT` has only 32 bits.
                 text: about!(
-                    $schema: "SELECT sum((metrics->>'ranges.unavailable')::DECIMAL)::INT AS \
-                         unavailable, sum((metrics->>'ranges.underreplicated')::DECIMAL)::INT AS \
+                    $schema: "SELECT sum((metrics->>'ranges.unavailable')::DECIMAL)::INT8 AS \
+                         unavailable, sum((metrics->>'ranges.underreplicated')::DECIMAL)::INT8 AS \
                          underreplicated, (SELECT count(*) FROM " ~ ".kv_node_status AS s JOIN "
                     ~ ".gossip_nodes AS n ON s.node_id = n.node_id \
                     WHERE n.is_live AND s.updated_at < (SELECT max(started_at) FROM "
                     ~ ".gossip_nodes WHERE is_live) + INTERVAL '10 seconds') AS outdated, \
-                    sum((metrics->>'totalbytes')::DECIMAL)::INT AS stored FROM "
+                    sum((metrics->>'totalbytes')::DECIMAL)::INT8 AS stored FROM "
                     ~ ".kv_store_status WHERE node_id IN (SELECT node_id FROM "
                     ~ ".gossip_nodes WHERE is_live)"
                 ),

@@ -318,3 +318,10 @@ fn replica_reduction_and_kind_change_are_refused() {
             .contains("ranges have 5 replicas, but the number of storage members would drop to 4")
     );
 }
+
+/// A real KWDB rejected `::INT` for the 2,994,636,664 bytes in its stores, with code 22003.
+#[test]
+fn health_query_casts_its_sums_to_64_bits() {
+    let casts = TABLES.health.text.split("::").filter(|rest| rest.starts_with("INT"));
+    assert_eq!(Vec::from_iter(casts.map(|rest| &rest[..4])), ["INT8"; 3]);
+}
