@@ -36,7 +36,10 @@ fi
 case $verb in
 start | wait)
     tries=0
-    while [ ! -e "$task/code" ] && [ "$((tries += 1))" -le 100 ]; do sleep 0.05; done
+    # Each pause starts a process, so only the first pauses are short.
+    while [ ! -e "$task/code" ] && [ "$((tries += 1))" -le 32 ]; do
+        if [ "$tries" -le 10 ]; then sleep 0.05; else sleep 0.2; fi
+    done
     if [ -e "$task/code" ]; then
         size=$(wc -c <"$task/output")
         echo "$(cat "$task/code") $size"
