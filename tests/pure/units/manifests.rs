@@ -78,6 +78,16 @@ fn manifest_with_stamps_opens_whole() {
     assert!(manifest.fingerprints["m"].iter().any(|window| window.source.is_some()));
 }
 
+/// The file is from a real KWDB.
+#[test]
+fn manifest_with_export_hashes_opens_whole() {
+    let text = include_str!("../../released/backup/manifest-6.0.json");
+    let manifest = reopen(&serde_json::from_str(text).expect("format 6.0 is readable"));
+    let manifest = manifest.expect("a valid manifest");
+    assert_eq!(json!(manifest), serde_json::from_str::<Value>(text).expect("JSON"));
+    assert_eq!(manifest.required_format(), Format { major: 6, minor: 0 });
+}
+
 /// The file is from a real TDengine with four dnodes.
 #[test]
 fn manifest_with_data_files_opens_whole() {
@@ -85,7 +95,7 @@ fn manifest_with_data_files_opens_whole() {
     let manifest = reopen(&serde_json::from_str(text).expect("format 5.0 is readable"));
     let manifest = manifest.expect("a valid manifest");
     assert_eq!(json!(manifest), serde_json::from_str::<Value>(text).expect("JSON"));
-    assert_eq!(manifest.layout.len(), 4);
+    assert_eq!((manifest.layout.len(), manifest.required_format()), (4, manifest.format));
 }
 
 #[test]

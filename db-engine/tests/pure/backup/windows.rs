@@ -123,6 +123,13 @@ fn one_percent_of_new_rows_exports_under_ten_percent_and_adds_few_windows() {
 }
 
 #[test]
+fn large_window_ends_before_the_recent_rows() {
+    let all =
+        [Rows { range: TimeRange { start: NOW * 1000 - 999_000_000, end: NOW * 1000 }, values: 1 }];
+    assert_eq!(back_up(&all, &[], NOW).stored.last().unwrap().end, (NOW - 3_600) * 1000);
+}
+
+#[test]
 fn many_tables_get_fewer_windows() {
     let all = [Rows { range: TimeRange { start: 0, end: 1_000_000 }, values: 1000 }];
     let request =
