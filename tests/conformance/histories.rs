@@ -65,6 +65,11 @@ fn generate(engine: EngineKind, seed: u64, histories: usize) -> Script {
                 second.extend(table.start());
             }
             second.extend((0..CHANGES_PER_ROUND).flat_map(|_| table.change()));
+            // The last backup must skip at least this table.
+            if has_stamps && number == 0 {
+                queries.extend(table.dump());
+                continue;
+            }
             // The last backup must find these changes, and reuses the other slices.
             if dice.one_in(3) {
                 corrections.push(table.correct());
