@@ -247,7 +247,8 @@ pub(super) fn read(answers: &Answers, only: Option<&str>) -> QueryResult<Vec<Dat
 fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
     let [columns, dependencies, indexes, table_grants, schema_grants] =
         database_queries(&database.name).map(|query| answers.table(&query));
-    let (columns, table_grants) = (columns?, table_grants?);
+    let columns = columns?;
+    let table_grants = table_grants?;
     // `root` has privileges on every table, view and sequence.
     let is_empty = columns.table.rows.is_empty() && table_grants.table.rows.is_empty();
     let [objects, alterations] = statement_queries(&database.name);

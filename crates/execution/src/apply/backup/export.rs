@@ -84,7 +84,8 @@ impl<'a> SliceUploader<'a> {
         let started = run.context.world.elapsed();
         let mut all = ByWindow::new();
         let mut idle = VecDeque::from_iter(0..members.len());
-        let (mut pending, mut running) = (windows.iter(), FuturesUnordered::new());
+        let mut pending = windows.iter();
+        let mut running = FuturesUnordered::new();
         let mut failure = None;
         loop {
             // After a failure, the slices that have started are still worth their upload.
