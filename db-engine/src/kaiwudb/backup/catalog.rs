@@ -103,7 +103,7 @@ pub(super) fn optional_rows<const N: usize>(
 
 /// The queries for the schemas, for the retention of each table, and for the comments on databases
 /// and procedures. The database `""` stands for all databases.
-fn cluster_queries() -> [Statement; 3] {
+pub(super) fn cluster_queries() -> [Statement; 3] {
     let schemas = format!(
         "SELECT catalog_name, schema_name, engine_type, \"retentions\", partition_interval FROM \
          \"\".information_schema.schemata WHERE catalog_name != 'system' AND schema_name NOT IN \
@@ -254,11 +254,15 @@ fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
     let [objects, alterations] = statement_queries(&database.name);
     let names =
         ["descriptor_id", "schema_name", "descriptor_name", "descriptor_type", "create_nofks"];
+    let may_have_foreign_keys = !is_empty && !database.is_time_series;
+    if may_have_foreign_keys {
+        answers.require([objects.clone(), alterations.clone()])?;
+    }
     let objects = if is_empty { Vec::new() } else { answers.table(&objects)?.texts(names)? };
-    let alterations = if is_empty || database.is_time_series {
-        Vec::new()
-    } else {
+    let alterations = if may_have_foreign_keys {
         answers.table(&alterations)?.texts(["descriptor_id", "alteration"])?
+    } else {
+        Vec::new()
     };
     let (mut by_id, mut by_name) = (BTreeMap::new(), BTreeMap::new());
     let all = &mut database.objects;
