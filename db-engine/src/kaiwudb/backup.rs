@@ -61,8 +61,7 @@ impl Backups for KwdbBackups {
     }
 
     fn definitions(&self, answers: &Answers) -> QueryResult<Definitions> {
-        let global = access::queries().into_iter().chain(automation::queries());
-        answers.require(global.chain(catalog::cluster_queries()))?;
+        answers.require(access::queries().into_iter().chain(automation::queries()))?;
         let databases = catalog::read(answers, None)?;
         let mut own = define(&databases)?;
         let grants = std::mem::take(&mut own.global);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::sql::{literal, qualify, quote};
-use crate::backup::{Answers, QueryResult, Unanswered, gather};
+use crate::backup::{Answers, QueryResult, Unanswered};
 use crate::kaiwudb::databases::BUILT_IN;
 use crate::statement::{Answer, Statement, sqlstate};
 
@@ -103,7 +103,7 @@ pub(super) fn optional_rows<const N: usize>(
 
 /// The queries for the schemas, for the retention of each table, and for the comments on databases
 /// and procedures. The database `""` stands for all databases.
-pub(super) fn cluster_queries() -> [Statement; 3] {
+fn cluster_queries() -> [Statement; 3] {
     let schemas = format!(
         "SELECT catalog_name, schema_name, engine_type, \"retentions\", partition_interval FROM \
          \"\".information_schema.schemata WHERE catalog_name != 'system' AND schema_name NOT IN \
@@ -116,29 +116,21 @@ pub(super) fn cluster_queries() -> [Statement; 3] {
     [Statement::read(schemas), Statement::read(retentions), Statement::read(comments)]
 }
 
-/// The queries for the `CREATE` statements and for the foreign keys. Each takes about a second,
-/// because KWDB also renders all of its virtual tables.
-fn statement_queries(name: &str) -> [Statement; 2] {
+fn database_queries(name: &str) -> [Statement; 7] {
+    let (internal, standard) =
+        (qualify(name, "kwdb_internal"), qualify(name, "information_schema"));
     let objects = format!(
-        "{}.create_statements WHERE database_name = {} AND schema_name NOT IN {VIRTUAL_SCHEMAS}",
-        qualify(name, "kwdb_internal"),
+        "{internal}.create_statements WHERE database_name = {} AND schema_name NOT IN \
+         {VIRTUAL_SCHEMAS}",
         literal(name)
     );
+    let own = format!("WHERE table_schema NOT IN {VIRTUAL_SCHEMAS}");
     [
         format!(
             "SELECT descriptor_id, schema_name, descriptor_name, descriptor_type, create_nofks \
              FROM {objects} ORDER BY 1"
         ),
         format!("SELECT descriptor_id, unnest(alter_statements) AS alteration FROM {objects}"),
-    ]
-    .map(Statement::read)
-}
-
-fn database_queries(name: &str) -> [Statement; 5] {
-    let (internal, standard) =
-        (qualify(name, "kwdb_internal"), qualify(name, "information_schema"));
-    let own = format!("WHERE table_schema NOT IN {VIRTUAL_SCHEMAS}");
-    [
         format!(
             "SELECT table_schema, table_name, column_name, kwdb_sql_type, column_default, \
              is_hidden, is_generated FROM {standard}.columns {own} ORDER BY ordinal_position"
@@ -221,8 +213,8 @@ pub(super) fn read(answers: &Answers, only: Option<&str>) -> QueryResult<Vec<Dat
     let lifetimes = retentions.texts(["table_id", "lifetime"])?.into_iter();
     let lifetimes: BTreeMap<String, String> = lifetimes.map(Into::into).collect();
     let mut sequences = Vec::new();
-    gather(databases.values_mut().map(|database| read_objects(database, answers)))?;
     for database in databases.values_mut() {
+        read_objects(database, answers)?;
         for object in &mut database.objects {
             object.comment = procedure_comments.remove(&object.id);
             if database.is_time_series && object.kind == "table" {
@@ -245,35 +237,20 @@ pub(super) fn read(answers: &Answers, only: Option<&str>) -> QueryResult<Vec<Dat
 }
 
 fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
-    let [columns, dependencies, indexes, table_grants, schema_grants] =
+    let [objects, alterations, columns, dependencies, indexes, table_grants, schema_grants] =
         database_queries(&database.name).map(|query| answers.table(&query));
-    let columns = columns?;
-    let table_grants = table_grants?;
-    // `root` has privileges on every table, view and sequence.
-    let is_empty = columns.table.rows.is_empty() && table_grants.table.rows.is_empty();
-    let [objects, alterations] = statement_queries(&database.name);
     let names =
         ["descriptor_id", "schema_name", "descriptor_name", "descriptor_type", "create_nofks"];
-    let may_have_foreign_keys = !is_empty && !database.is_time_series;
-    if may_have_foreign_keys {
-        answers.require([objects.clone(), alterations.clone()])?;
-    }
-    let objects = if is_empty { Vec::new() } else { answers.table(&objects)?.texts(names)? };
-    let alterations = if may_have_foreign_keys {
-        answers.table(&alterations)?.texts(["descriptor_id", "alteration"])?
-    } else {
-        Vec::new()
-    };
     let (mut by_id, mut by_name) = (BTreeMap::new(), BTreeMap::new());
     let all = &mut database.objects;
-    for [id, schema, name, kind, create] in objects {
+    for [id, schema, name, kind, create] in objects?.texts(names)? {
         if database.schemas.contains(&schema) && name != SCRATCH_TABLE {
             by_id.insert(id.clone(), all.len());
             by_name.insert([schema.clone(), name.clone()], all.len());
             all.push(Object { id, schema, name, kind, create, ..Object::default() });
         }
     }
-    for [id, text] in alterations {
+    for [id, text] in alterations?.texts(["descriptor_id", "alteration"])? {
         if let Some(&at) = by_id.get(&id) {
             all[at].alterations.push(text);
         }
@@ -287,7 +264,7 @@ fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
         "is_hidden",
         "is_generated",
     ];
-    for [schema, table, name, sql_type, default, hidden, computed] in columns.texts(names)? {
+    for [schema, table, name, sql_type, default, hidden, computed] in columns?.texts(names)? {
         if let Some(&at) = by_name.get(&[schema, table]) {
             let (is_hidden, is_computed) = (hidden == "YES", computed == "YES");
             all[at].columns.push(Column { name, sql_type, default, is_hidden, is_computed });
@@ -332,7 +309,7 @@ fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
         all.push(Object { id, schema, name, kind, create, grants, ..Object::default() });
     }
     let names = ["table_schema", "table_name", "grantee", "privilege_type"];
-    for [schema, table, grantee, privilege] in table_grants.texts(names)? {
+    for [schema, table, grantee, privilege] in table_grants?.texts(names)? {
         if let Some(&at) = by_name.get(&[schema, table]) {
             all[at].grants.push([grantee, privilege]);
         }
