@@ -228,8 +228,11 @@ fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
 /// steps need.
 fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) -> Plan {
     let note_objects = std::mem::take(&mut draft.findings.note_objects);
+    draft.findings.deferred.retain(|key| scope.omitted_cluster(key).is_none());
     let whole = stopped_clusters::hold_back(input, build(input, draft));
+    let shared_tiers = partial_plans::refuse_shared_tiers(&whole, scope);
     let mut plan = select(input, whole, scope, &note_objects);
+    plan.refusals.extend(shared_tiers.refusals);
     if plan.purpose == PlanPurpose::Apply {
         plan.expiring_backups = backup_changes::expiring_later(input, &plan.changes);
         let clusters = scope.clusters(input).into_iter();

@@ -20,7 +20,9 @@ fn cluster_name(database: &str) -> &str {
 pub(super) fn audit_writes(command: &Command, applied: &Applied) -> Audit {
     for (database, activity) in &applied.activity {
         let Some(write) = activity.writes.first() else { continue };
-        if !command.names(cluster_name(database)) {
+        let is_tier_change = matches!(command, Command::Target(address) if address.starts_with("storage."))
+            && activity.writes.iter().all(|write| write.starts_with("PersistentVolume/"));
+        if !command.names(cluster_name(database)) && !is_tier_change {
             return Err(format!("an unselected cluster got a write: {write}"));
         }
         if applied.halt.as_ref().is_some_and(|text| text.contains("Not applied")) {

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::effect::Protection;
 use tsinfra::plan::fix::{Fix, StackChange};
+use tsinfra::plan::policy::{Policy, window};
 use tsinfra::plan::rule::Rule;
 use tsinfra::sandbox::{DatabaseFault, SimCluster};
 
@@ -530,6 +531,41 @@ fn change_of_one_cluster_does_not_hide_that_another_is_deferred() {
     site.document["cluster"]["west"]["pool"]["data"]["nodes"] = json!(4);
     site.copy().succeed(Command::Apply);
     site.document["cluster"]["east"]["tdengine"]["mnodes"] = json!(1);
+    let partial = site.copy().succeed(Command::Exclude("cluster.east".to_owned()));
+    assert!(partial.applied.last().unwrap().plan.follow_up.is_none(), "east is not selected");
     let run = site.attempt(Command::Apply, &[]);
     assert!(run.has_applied && !run.is_success, "{}", site.report("east has three mnodes"));
+}
+
+#[test]
+fn reclaim_policy_of_a_shared_tier_needs_its_own_target() {
+    let mut site = Site::loaded(plain("tdengine", &["east", "west"]));
+    site.document["storage"]["kept"]["reclaim"] = json!("delete");
+    site.document["cluster"]["east"]["pool"]["data"]["nodes"] = json!(4);
+    let east = Command::Target("cluster.east".to_owned());
+    for command in [east.clone(), Command::Exclude("cluster.west".to_owned())] {
+        let run = site.attempt(command, &["storage.kept"]);
+        let help = Vec::from_iter(run.refusals.iter().map(|refusal| refusal.help.as_str()));
+        assert!(help.concat().contains("--target storage.kept"), "{}", site.report("no advice"));
+    }
+    let tier = site.attempt(Command::Target("storage.kept".to_owned()), &["storage.kept"]);
+    assert!(tier.is_success, "{}", site.report("the advice fails"));
+    site.succeed(east);
+}
+
+#[test]
+fn replicas_that_move_back_do_not_delay_the_restart_of_a_stuck_member() {
+    let mut document = plain("kaiwudb", &["db"]);
+    document["cluster"]["db"]["pool"]["data"]["nodes"] = json!(5);
+    let mut site = Site::loaded(document);
+    site.crash("db-data-3");
+    site.pass(1800);
+    let run = site.attempt(Command::Restart("db-data-3".to_owned()), &[]);
+    let plan = &run.applied.first().unwrap_or_else(|| panic!("{}", site.report("no plan"))).plan;
+    assert!(plan.impact().moves_data() && !plan.steps.values().any(window::is_disruptive));
+    let allows = |kind: &str| {
+        let policy = Policy { allow: [kind.parse().unwrap()].into(), ..Policy::default() };
+        policy.unapproved(plan).is_empty()
+    };
+    assert!(allows("restart-stuck") && !allows("restarts-member"));
 }

@@ -106,6 +106,7 @@ impl PlanDraft {
     }
 
     pub fn finish(self, input: &PlanInput<'_>, inventory: Inventory) -> Plan {
+        let has_follow_up = self.findings.has_follow_up || !self.findings.deferred.is_empty();
         let mut plan = Plan {
             format: inventory.required_format(PLAN_FORMAT),
             stack: input.stack.name.clone(),
@@ -137,7 +138,7 @@ impl PlanDraft {
             missing: self.missing,
             conclusions: self.conclusions,
             is_held_up: false,
-            follow_up: self.findings.has_follow_up.then(FollowUp::default),
+            follow_up: has_follow_up.then(FollowUp::default),
             recovering: self.recovering,
             upgrades: Vec::new(),
             expiring_backups: BTreeMap::new(),

@@ -37,8 +37,10 @@ pub struct Findings {
     /// Fields that another field manager owns.
     pub conflicts: BTreeSet<FieldConflict>,
     pub drift: Vec<Drift>,
-    /// True if some work can be planned only after this plan's steps.
+    /// True if the command needs another plan, whatever it selects.
     pub has_follow_up: bool,
+    /// The objects with work that can be planned only after this plan's steps.
+    pub deferred: BTreeSet<ObjectKey>,
 }
 
 /// The result of a check that also computes a value.
@@ -167,8 +169,14 @@ impl Findings {
         objects: impl IntoIterator<Item = &'a ObjectKey>,
         text: String,
     ) {
-        self.has_follow_up = true;
+        let objects = Vec::from_iter(objects);
+        self.follow_up(objects.iter().copied());
         self.note_for(objects, text);
+    }
+
+    /// Records that these objects need a follow-up plan, without a note.
+    pub fn follow_up<'a>(&mut self, objects: impl IntoIterator<Item = &'a ObjectKey>) {
+        self.deferred.extend(objects.into_iter().cloned());
     }
 
     /// Appends the refusals, notes and fixes of a later check, as if each had been added to `self`
@@ -187,6 +195,7 @@ impl Findings {
         self.conflicts.extend(later.conflicts);
         self.drift.extend(later.drift);
         self.has_follow_up |= later.has_follow_up;
+        self.deferred.extend(later.deferred);
     }
 
     /// Appends the results of a later check, and returns true if that check refused something.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::selection::{Address, ObjectOwners, Selection, refusal_subject};
 use tsinfra_model::plan::{Plan, Refusal};
 use tsinfra_model::stack::addresses::ResourceAddress;
@@ -32,6 +32,13 @@ impl<'a> PlanScope<'a> {
     /// True if a pool or a member of the cluster with this current name is selected.
     pub fn includes(&self, cluster: &str) -> bool {
         self.selection.is_all() || self.clusters.contains(cluster)
+    }
+
+    /// Returns the current name of an object's cluster, if no part of that cluster is selected.
+    pub fn omitted_cluster(&self, key: &ObjectKey) -> Option<&str> {
+        let cluster = self.owners.get(key)?.cluster.as_deref()?;
+        let is_selected = self.includes(cluster) || self.selection.selects(key, &self.owners);
+        (!is_selected).then_some(cluster)
     }
 
     pub fn clusters<'m>(&self, input: &PlanInput<'m>) -> Vec<&'m ClusterModel<'m>> {

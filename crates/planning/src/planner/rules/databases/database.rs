@@ -74,7 +74,7 @@ pub fn defer_unsafe_changes(
     let restarting = restarting.filter(|_| changes.iter().any(removes_voter));
     let cluster_address = &cluster.address;
     if let (Some((address, _)), false) = (lost, changes.is_empty()) {
-        found.defer(format!(
+        found.defer_for(cluster.sets(), format!(
             "The other changes to {cluster_address} are deferred to the next plan, because {} is \
              down and must be removed first.",
             host(address)
@@ -87,7 +87,7 @@ pub fn defer_unsafe_changes(
         (None, None) => return (changes, found),
     };
     if changes.iter().any(is_quorum_change) {
-        found.defer(format!(
+        found.defer_for(cluster.sets(), format!(
             "Changes to the metadata quorum of {cluster_address} are deferred to the next plan, \
              because {why}."
         ));
@@ -155,7 +155,7 @@ pub fn report_unreachable(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
     let spec = members::spec(input.stack, cluster.declared);
     let is_stopped = input.observed.shutdown(&input.stack.name, cluster.name).is_some();
     if (spec.voters > 0 || !spec.databases.is_empty()) && !is_stopped {
-        found.defer(format!(
+        found.defer_for(cluster.sets(), format!(
             "{} does not respond, so tsinfra cannot check its declared databases or its metadata \
              quorum. The next plan makes any changes that the databases or the quorum need.",
             cluster.address

@@ -155,7 +155,7 @@ pub fn note_missing_voter(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Findi
     // automatically.
     let votes_automatically = lost.cluster.engine.info().voters_count().is_none();
     if topology.voters.contains_key(&lost.address) && !votes_automatically {
-        found.defer(format!(
+        found.defer_for(lost.cluster.sets(), format!(
             "{} was a voting member of the metadata quorum of {}, together with {}. The next plan \
              adds the member back to the quorum.",
             lost.pod.name,

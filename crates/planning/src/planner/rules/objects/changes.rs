@@ -285,10 +285,13 @@ fn defer_during_replacement(
     };
     let replaced = dead_member::member_being_replaced(input, cluster);
     if let Some(pod) = &replaced {
-        found.defer(format!(
-            "Changes to {key} are deferred to the next plan, because {} is down.",
-            pod.name
-        ));
+        found.defer_for(
+            [key],
+            format!(
+                "Changes to {key} are deferred to the next plan, because {} is down.",
+                pod.name
+            ),
+        );
     }
     replaced.is_some()
 }

@@ -1,14 +1,17 @@
-//! Refuses a selection that cannot be fulfilled without the pools that it omits.
+//! Refuses a selection that cannot be fulfilled without the parts that it omits.
 
 use db_engine::cluster::Role;
+use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::fix::Subcommand;
+use tsinfra_model::plan::graph::StepGraph;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Plan, PlanPurpose};
+use tsinfra_model::stack::addresses::ResourceAddress;
 
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
-use crate::planner::draft::delete_id;
+use crate::planner::draft::{create_id, delete_id};
 use crate::planner::facts::membership::{members, retired_pools};
 use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::findings::Findings;
@@ -106,6 +109,40 @@ pub fn refuse_deferred_scale_in(
                 [fix],
             );
         }
+    }
+    found
+}
+
+/// Refuses a selection that needs a tier's new reclaim policy, which also changes the volumes of an
+/// omitted cluster. `whole` is the plan of the whole stack.
+pub fn refuse_shared_tiers(whole: &Plan, scope: &PlanScope<'_>) -> Findings {
+    let mut found = Findings::default();
+    for (class, owner) in scope.owners.iter().filter(|(key, _)| key.kind == Kind::StorageClass) {
+        let Some(tier) = &owner.tier else { continue };
+        let Some(deletion) = whole.steps.get(&delete_id(class)) else { continue };
+        let mut volumes =
+            deletion.after.iter().filter_map(|id| whole.steps.get(id)?.action.object());
+        let Some(cluster) = volumes.find_map(|volume| scope.omitted_cluster(volume)) else {
+            continue;
+        };
+        // An excluded tier omits the steps that depend on it, as requested.
+        if scope.selection.excludes.iter().any(|address| address.matches(class, owner)) {
+            continue;
+        }
+        let dependents = StepGraph::new(&whole.steps).with_dependents([&create_id(class)]);
+        let mut objects = dependents.iter().filter_map(|id| whole.steps.get(id)?.action.object());
+        if !objects.any(|key| key != class && scope.selection.selects(key, &scope.owners)) {
+            continue;
+        }
+        let address = ResourceAddress::tier(tier);
+        let reason = format!(
+            "the selected changes need the tier's new `reclaim` policy, which also changes the \
+             volumes of {}",
+            ResourceAddress::cluster(cluster)
+        );
+        let command = Subcommand::ApplyTarget(address.to_string());
+        let help = format!("first apply the policy with `{command}`, or revert `reclaim`");
+        found.block_with_fixes(&address, Rule::Unapplied, reason, help, [command]);
     }
     found
 }

@@ -229,7 +229,7 @@ pub fn report_deferred_scale_in(input: &PlanInput<'_>) -> Findings {
         let keeps =
             format!("{set} keeps {members} for now, although the stack specifies {requested}");
         if let Some(name) = awaited_member(pool) {
-            found.defer(format!(
+            found.defer_for([set], format!(
                 "{set} is temporarily scaled back up to {members}, although the stack specifies \
                  {requested}. {name} was stopped during its decommissioning, and the database \
                  runs no other operation until that member is running again. The next plan drains \

@@ -239,7 +239,7 @@ pub fn report_rebinding(input: &PlanInput<'_>, cluster: &StrandedCluster<'_>) ->
              the new `ca.crt`."
         ));
     }
-    found.defer(format!(
+    found.defer_for(cluster.model.sets(), format!(
         "This plan only rebinds the volumes of {address}. The next plan starts its members. The \
          state was lost, so check that the stack has the `engine`, `version`, `durability` and \
          settings that wrote the data."

@@ -49,7 +49,9 @@ pub fn before_restore(
     let (voters, others): (Vec<_>, Vec<_>) = changes
         .into_iter()
         .partition(|change| matches!(change.condition, DatabaseCondition::Voter { .. }));
-    plan.findings.has_follow_up |= !others.is_empty();
+    if !others.is_empty() {
+        plan.findings.follow_up(cluster.sets());
+    }
     in_sequence(input, plan, cluster, pool, voters, after)
 }
 

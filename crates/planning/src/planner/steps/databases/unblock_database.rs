@@ -124,12 +124,15 @@ fn restore_members(
     let Some(((from, to), set)) = scaled_down.zip(pool.live) else { return };
     let (object, uid) = (pool.stateful_set.clone(), set.uid().to_owned());
     let address = &cluster.address;
-    plan.findings.defer(format!(
-        "The database of {address} {problem}. `{}` was scaled down outside tsinfra, and the \
+    plan.findings.defer_for(
+        cluster.sets(),
+        format!(
+            "The database of {address} {problem}. `{}` was scaled down outside tsinfra, and the \
          remaining members may be waiting for the missing ones. This plan starts the missing \
          members with their existing PVCs. The next plan makes any other changes to the cluster.",
-        pool.stateful_set.name
-    ));
+            pool.stateful_set.name
+        ),
+    );
     let expects = vec![expect_same(&object, set)];
     let title = format!("scale `{}` back up from {from} to {to} members", pool.stateful_set.name);
     let action = Action::Scale { object, uid, from, to };
@@ -177,14 +180,17 @@ fn restart_suspects(
         return;
     }
     let address = &cluster.address;
-    plan.findings.defer(format!(
-        "The database of {address} does not respond, although most of its pods are ready. The \
+    plan.findings.defer_for(
+        cluster.sets(),
+        format!(
+            "The database of {address} does not respond, although most of its pods are ready. The \
          database can stop responding when a leader is elected while another member's DNS name \
          does not resolve. The leader then hangs until its process restarts. The next plan makes \
          any other changes. If one of those changes is the fix, apply it now with \
          --consent {}.",
-        degraded_consent(address)
-    ));
+            degraded_consent(address)
+        ),
+    );
     let until = waits::until_idle(cluster);
     let title = format!("wait for the database of cluster `{}` to respond", address.name());
     let because = "the restart triggers a new leader election";

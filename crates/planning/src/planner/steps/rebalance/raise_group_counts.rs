@@ -67,7 +67,9 @@ pub fn steps(
         // If an upgrade changes the statement, the next plan sends it.
         let is_raised = groups.limit > before.limit;
         let is_due = is_raised && change(version) == change(&topology.version);
-        plan.findings.has_follow_up |= is_raised && !is_due;
+        if is_raised && !is_due {
+            plan.findings.follow_up(cluster.sets());
+        }
         let Some(change) = change(version).filter(|_| is_due) else { continue };
         let name = change.name.clone();
         if let Some(step) = change_database::step(input, cluster, pool, change, after.clone()) {

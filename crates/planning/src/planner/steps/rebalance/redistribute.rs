@@ -105,7 +105,9 @@ pub fn steps(
         // Separation comes before balance. A follow-up plan rebalances, and keeps the replicas
         // apart.
         let separates = departing.is_empty() && separate(plan, context);
-        plan.findings.has_follow_up |= separates && may_move();
+        if separates && may_move() {
+            plan.findings.follow_up(cluster.sets());
+        }
         if may_move() && !separates {
             fill(plan, context);
         }
@@ -168,7 +170,7 @@ fn fill(plan: &mut PlanDraft, context: &RegionContext<'_>) {
         let impact = add_moves(plan, &context, &planned, summarize(&context, &planned));
         plan.impacts.push(impact);
     } else if is_filled_later(&context) {
-        plan.findings.has_follow_up = true;
+        plan.findings.follow_up(context.cluster.sets());
         plan.impacts.push(regions::base_impact(&context, departing));
     } else if !context.joining.is_empty() {
         plan.impacts.extend(regions::impact(&context, departing).ok().map(|(impact, _)| impact));

@@ -48,7 +48,7 @@ pub fn plan_moves(plan: &mut PlanDraft, regions: &RegionContext<'_>) -> Option<P
     }
     if let Some(why) = blocker(input, plan, cluster) {
         warn(plan, cluster, repair.groups, shared, &why);
-        plan.findings.has_follow_up = true;
+        plan.findings.follow_up(regions.cluster.sets());
         return None;
     }
     let goal = PlacementGoal { separation: widest, tolerance: TOLERANCE };

@@ -81,7 +81,8 @@ pub fn steps(plan: &mut PlanDraft, context: &RegionContext<'_>, departing: &BTre
         let step = Step { timeout_seconds: drain_seconds(bytes), ..step };
         after = [plan.add_statement(cluster.name, &change_name, step)].into();
     }
-    plan.findings.defer(
+    plan.findings.defer_for(
+        context.cluster.sets(),
         "`SPLIT VGROUP` requires the enterprise edition, which tsinfra has not been tested \
          against. Support for `SPLIT VGROUP` is based only on TDengine's source code. The next \
          plan moves the vgroups that the split creates."

@@ -292,7 +292,7 @@ fn seed_from_peer(
         Step::immediate(action, Effect::HARMLESS, title, because, after, API_TIMEOUT_SECONDS);
     let step = Step { expects: vec![expect], until: Until::ControllerSynced { object }, ..step };
     let id = plan.add_step(StepName::SetSeed(&pool.stateful_set), step);
-    plan.findings.defer(format!(
+    plan.findings.defer_for(failed.cluster.sets(), format!(
         "{} is temporarily configured to join through {}. The next plan restarts the member once \
          to restore its settings.",
         host(seed),

@@ -110,7 +110,9 @@ impl<'a> RollingRestart<'a> {
             if input.operation.is_restart() && is_restart_requested(input, pool) {
                 return plan.findings.merge(quorum::restart_refusals(input, pool));
             }
-            plan.findings.has_follow_up |= quorum::has_outdated_healthy_members(input, pool);
+            if quorum::has_outdated_healthy_members(input, pool) {
+                plan.findings.follow_up(cluster.sets());
+            }
             let members = count(ready.len() + broken.len(), pool.title);
             plan.findings.note_for(
                 [&pool.stateful_set],

@@ -39,7 +39,7 @@ fn step(
         } else if topology.compute_members.contains(address) || !member.is_reachable() {
             // Defer to a later plan: this member would receive data, or keep the database from
             // becoming idle.
-            plan.findings.has_follow_up = true;
+            plan.findings.follow_up(cluster.sets());
             return None;
         }
     }

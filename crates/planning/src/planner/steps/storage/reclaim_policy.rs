@@ -81,8 +81,10 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
                 && plan.changes.contains_key(&pool.stateful_set)
                 && storage.any(|storage| storage.volume.is_none())
         };
-        if deletes && input.model.pools().any(gets_volumes) {
-            plan.findings.defer(format!(
+        let growing =
+            Vec::from_iter(input.model.pools().filter(|pool| deletes && gets_volumes(pool)));
+        if !growing.is_empty() {
+            plan.findings.defer_for(growing.iter().map(|pool| &pool.stateful_set), format!(
                 "StorageClass `{}` provisions volumes with reclaim policy Delete, but {address} \
                  sets `reclaim` to `retain`. `tsinfra apply STACK` sets new volumes to Retain in \
                  a second plan.",

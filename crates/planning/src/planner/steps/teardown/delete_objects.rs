@@ -73,8 +73,9 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         secret.is_some_and(|secret| certificates::is_served(input, key, secret))
     };
     // The next plan deletes such a Secret, after the members have restarted without it.
-    plan.findings.has_follow_up |= ownership::owned(input)
-        .any(|(key, _)| !input.desired.objects.contains_key(key) && is_served(key));
+    let owned = ownership::owned(input).map(|(key, _)| key);
+    plan.findings
+        .follow_up(owned.filter(|key| !input.desired.objects.contains_key(key) && is_served(key)));
     let stays = |key: &ObjectKey| match key.kind {
         Kind::PersistentVolumeClaim | Kind::ConfigMap => true,
         // A tier may refer to a class that the stack created for another tier, or for an earlier
