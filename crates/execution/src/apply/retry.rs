@@ -13,6 +13,7 @@ use tsinfra_model::world::{StepOutput, WriteError};
 
 use super::catch_up::comparison::{Comparisons, UncomparedGroups};
 use super::event::StepEventKind;
+use super::identity::ClusterIds;
 use super::lock_guard::POLL_INTERVAL;
 use super::outcome::StepOutcome;
 use super::step_context::StepContext;
@@ -171,9 +172,6 @@ async fn act(
         }
         action = resolve_member_ids(&step.action, &observed)?;
     }
-    if let Some(cluster_ids) = context.cluster_ids {
-        cluster_ids.allow_action()?;
-    }
     let action = match fence.zip(context.cluster_ids) {
         Some((lock_guard, cluster_ids)) => {
             lock_guard.begin(id).await?;
@@ -181,6 +179,13 @@ async fn act(
         }
         None => Cow::Borrowed(action.as_ref()),
     };
+    // No await may separate this check from the action.
+    if let Some(Err(mismatch)) = context.cluster_ids.map(ClusterIds::allow_action) {
+        if let Some(lock_guard) = fence {
+            lock_guard.finish(id).await;
+        }
+        return Err(mismatch);
+    }
     let response = context.world.perform(&action);
     let performed = match action.as_ref() {
         Action::Execute { member, statement, .. } if statement.needs_response() => {

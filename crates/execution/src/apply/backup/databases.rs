@@ -99,6 +99,9 @@ pub(super) async fn request(
         DataRequest::Operate(_, member, _) => format!("{}: {why}", member.pod.name),
         _ => why.to_string(),
     };
+    if let Some(cluster_ids) = run.context.cluster_ids {
+        cluster_ids.allow_action()?;
+    }
     match run.context.world.access_data(&request).await {
         Ok(DataResponse::Unprocessed(why)) => Err(RowError::Unprocessed(on_member(&why))),
         Ok(response) => Ok(response),
