@@ -2,7 +2,8 @@
 
 use std::error::Error;
 
-use tsinfra::backup::request::{DataRequest, DataResponse};
+use db_engine::backup::Slice;
+use tsinfra::backup::request::{DataOperation, DataRequest, DataResponse};
 use tsinfra::backup::summary::BackupFlag;
 use tsinfra::sandbox::Sandbox;
 use tsinfra::world::World;
@@ -44,4 +45,31 @@ fn different_export_fails_the_restore_and_blames_the_backup_only_on_the_same_ver
         assert!(problems.concat().contains(problem) && !admits_clients(&world.0), "{problems:?}");
         assert_eq!(listed(&world.0.snapshot())[0].has(BackupFlag::Damaged), is_damaged);
     }
+}
+
+/// A sandbox whose exports lose rows.
+struct WithShortExport(Sandbox);
+
+#[async_trait::async_trait(?Send)]
+impl World for WithShortExport {
+    tsinfra::delegate_world!(me => me.0; target, observe, preview, perform, save_inventory, delete_inventory, compare_and_swap, timestamp, wait_for_change, elapsed);
+
+    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, Box<dyn Error>> {
+        let line = match request {
+            DataRequest::Operate(.., DataOperation::ExportSlice(..)) => Slice::SHORT,
+            DataRequest::Operate(.., DataOperation::HashExport(..)) => "0123456789abcdef",
+            _ => return self.0.access_data(request).await,
+        };
+        Ok(DataResponse::Operate(vec![line.to_owned()]))
+    }
+}
+
+#[test]
+fn short_export_of_the_copy_does_not_blame_the_backup() {
+    let stack = read(ENGINES[1], "");
+    let source = back_up(&loaded(&stack), &stack);
+    let world = WithShortExport(Sandbox::from_snapshot(elsewhere(&source)));
+    let (_, problems) = reconcile(&world, &read(ENGINES[1], RESTORE), Operation::Apply, &[]);
+    assert!(problems.concat().contains("lacks rows") && !admits_clients(&world.0), "{problems:?}");
+    assert!(!listed(&world.0.snapshot())[0].has(BackupFlag::Damaged));
 }

@@ -159,12 +159,6 @@ impl SliceStore {
         self.slices.get(content)
     }
 
-    pub fn has_window(&self, database: &str, range: TimeRange) -> bool {
-        let first = SliceContent { database: hash(database), range, revision: String::new() };
-        let next = self.slices.range(&first..).next();
-        next.is_some_and(|(found, _)| found.database == first.database && found.range == range)
-    }
-
     pub fn by_snapshot(&self) -> BTreeMap<&String, &StoredSlice> {
         self.slices.values().map(|slice| (&slice.files.snapshot, slice)).collect()
     }

@@ -77,6 +77,7 @@ pub(super) async fn compare(
     let identities = exporters.iter().filter_map(|member| member.identity.as_ref());
     let mut versions = identities.map(|identity| &identity.version);
     let other_version = versions.find(|version| **version != restore.manifest.version);
+    let mut has_other_format = false;
     let mut all = Comparison::default();
     for (source, database) in restore.databases() {
         let retention_seconds =
@@ -111,7 +112,8 @@ pub(super) async fn compare(
                 Err(RowError::Fatal(outcome)) => return Err(outcome),
             };
             let mut mismatches = stable.mismatches(&found, strictness);
-            if !mismatches.is_empty() && all.mismatches.is_empty() {
+            let is_known_difference = has_other_format && stable.differs_only_in_exports(&found);
+            if !mismatches.is_empty() && all.mismatches.is_empty() && !is_known_difference {
                 pause(run.context.world, &ReadScope::default(), RECHECK_DELAY).await;
                 let again = read_like(run, thorough, &database, wanted, exporters.first());
                 found = run.watch(&reading(&database), again).await?;
@@ -126,6 +128,7 @@ pub(super) async fn compare(
             if let Some(version) = other_version
                 && stable.differs_only_in_exports(&found)
             {
+                has_other_format = true;
                 all.unread.push(format!(
                     "{place} cannot be compared: either its values differ, or version {version} \
                      exports them in a different format than version {}",

@@ -53,8 +53,15 @@ struct StagedSlice {
     /// The repository's slice with the same rows.
     stored: Option<StoredSlice>,
     before: Vec<Fingerprint>,
-    /// `None` if nothing was exported.
+    /// `None` if there is nothing to upload.
     after: Option<Vec<Fingerprint>>,
+}
+
+impl StagedSlice {
+    fn reused(slice: Slice, stored: &StoredSlice, before: Vec<Fingerprint>) -> Self {
+        let slice = Slice { is_reused: true, ..slice };
+        Self { slice, stored: Some(stored.clone()), before, after: None }
+    }
 }
 
 pub(super) struct SliceUploader<'a> {
@@ -173,22 +180,9 @@ impl<'a> SliceUploader<'a> {
         let mut before = self.read(database, parts).await?;
         let tables = before.iter().flat_map(|rows| rows.keys().cloned()).collect();
         let slice = Slice { range, tables, is_reused: false };
-        if let [whole] = before.as_slice()
-            && self.store.has_window(&database.name, range)
-        {
-            let mut whole = whole.clone();
-            export_hashes::export_and_add(self.run, member, database, range, &mut whole).await?;
-            let before = vec![whole];
-            let content = self.content(window, &before);
-            if let Some(stored) = content.and_then(|content| self.store.find(&content)) {
-                let slice = Slice { is_reused: true, ..slice };
-                return Ok(StagedSlice {
-                    slice,
-                    stored: Some(stored.clone()),
-                    before,
-                    after: None,
-                });
-            }
+        let needs_export = before.iter().flatten().any(|(_, digest)| digest.needs_export);
+        if !needs_export && let Some(stored) = self.find(window, &before) {
+            return Ok(StagedSlice::reused(slice, stored, before));
         }
         if slice.tables.is_empty() {
             return Ok(StagedSlice { slice, stored: None, before, after: None });
@@ -198,16 +192,23 @@ impl<'a> SliceUploader<'a> {
         let mut after = self.read(database, parts).await?;
         // Only rows that expire or are deleted during the export explain a shortfall.
         if lines.iter().any(|line| line == Slice::SHORT) && after == before {
-            return Err(RowError::Unprocessed(format!(
-                "the export of {} on {} lacks rows. Check the member's log and its free space",
-                database.name, member.pod.name
-            )));
+            return Err(export_hashes::short_export(database, member));
         }
         if let ([before], [after]) = (before.as_mut_slice(), after.as_mut_slice()) {
             export_hashes::add_staged(self.run, member, database, before).await?;
             export_hashes::copy(before, after);
         }
+        if after == before
+            && let Some(stored) = self.find(window, &before)
+        {
+            return Ok(StagedSlice::reused(slice, stored, before));
+        }
         Ok(StagedSlice { slice, stored: None, before, after: Some(after) })
+    }
+
+    /// Returns the repository's slice with these rows.
+    fn find(&self, window: DatabaseWindow<'_>, parts: &[Fingerprint]) -> Option<&StoredSlice> {
+        self.store.find(&self.content(window, parts)?)
     }
 
     fn content(&self, window: DatabaseWindow<'_>, parts: &[Fingerprint]) -> Option<SliceContent> {

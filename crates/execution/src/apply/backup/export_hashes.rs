@@ -1,7 +1,7 @@
 //! Completes the fingerprints of large tables with the hashes of their exported rows. KWDB exports a
 //! row in less than half the time that it needs to hash the row.
 
-use db_engine::backup::{DatabaseDefinition, Fingerprint, Slice, TimeRange};
+use db_engine::backup::{DatabaseDefinition, Fingerprint, Slice, TimeRange, ranges};
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
 
 use super::databases::{self, RowError};
@@ -22,8 +22,22 @@ pub(super) async fn export_and_add(
     if slice.tables.is_empty() {
         return Ok(());
     }
-    databases::output(run, member, DataOperation::ExportSlice(database, &slice)).await?;
+    let lines =
+        databases::output(run, member, DataOperation::ExportSlice(database, &slice)).await?;
+    // The hash of an incomplete export would make an intact backup look damaged.
+    if lines.iter().any(|line| line == Slice::SHORT)
+        && !ranges::has_expired_rows(database, range, run.context.world.now())
+    {
+        return Err(short_export(database, member));
+    }
     add_staged(run, member, database, rows).await
+}
+
+pub(super) fn short_export(database: &DatabaseDefinition, member: &MemberHandle) -> RowError {
+    RowError::Unprocessed(format!(
+        "the export of {} on {} lacks rows. Check the member's log and its free space",
+        database.name, member.pod.name
+    ))
 }
 
 /// Adds the hashes from the slice that the member has just exported.
