@@ -53,7 +53,8 @@ fn run<T>(
     panic!("the read needs more than four rounds of queries");
 }
 
-const CATALOG: [(&str, &str); 16] = [
+const CATALOG: [(&str, &str); 17] = [
+    ("pg_database EXCEPT", "datname\ndefaultdb"),
     (".schemata", "catalog_name|schema_name|engine_type|retentions|partition_interval
         defaultdb|public|RELATIONAL|0|0
         shop|public|RELATIONAL|0|0
@@ -128,6 +129,20 @@ fn export(name: &str) -> Vec<Instruction> {
 fn sql(instructions: Vec<Instruction>) -> Vec<String> {
     let text = |it| if let Instruction::Sql(statement) = it { Some(statement.text) } else { None };
     instructions.into_iter().filter_map(text).collect()
+}
+
+#[test]
+fn slow_catalog_queries_run_only_if_they_can_have_rows() {
+    let mut queries = Vec::new();
+    let respond = |query: &str| {
+        queries.push(query.to_owned());
+        catalog(query)
+    };
+    run(|answers| backups().definitions(answers), respond).unwrap();
+    let slow = queries.iter().filter(|query| query.contains(".create_statements"));
+    assert_eq!(slow.count(), 3);
+    let position = |part| queries.iter().position(|query| query.contains(part)).unwrap();
+    assert!(position("create_nofks FROM \"tsd\"") < position("\"tsd\".information_schema.columns"));
 }
 
 #[test]

@@ -22,6 +22,8 @@ const UNDEFINED_TABLE: &str = "42P01";
 pub(super) struct Database {
     pub(super) name: String,
     pub(super) is_time_series: bool,
+    /// True if the database has no table, view or sequence.
+    is_empty: bool,
     /// In seconds; 0 means forever.
     pub(super) retention: u64,
     /// In seconds.
@@ -101,9 +103,9 @@ pub(super) fn optional_rows<const N: usize>(
     }
 }
 
-/// The queries for the schemas, for the retention of each table, and for the comments on databases
-/// and procedures. The database `""` stands for all databases.
-fn cluster_queries() -> [Statement; 3] {
+/// The queries for the schemas, for the retention of each table, for the comments on databases and
+/// procedures, and for the empty databases. The database `""` stands for all databases.
+fn cluster_queries() -> [Statement; 4] {
     let schemas = format!(
         "SELECT catalog_name, schema_name, engine_type, \"retentions\", partition_interval FROM \
          \"\".information_schema.schemata WHERE catalog_name != 'system' AND schema_name NOT IN \
@@ -113,24 +115,39 @@ fn cluster_queries() -> [Statement; 3] {
     let comments = "SELECT object_id, object_name, \"comment\" FROM system.comments LEFT JOIN \
                     kwdb_internal.kwdb_object_create_statement USING (object_id) WHERE \"type\" IN \
                     (0, 4)";
-    [Statement::read(schemas), Statement::read(retentions), Statement::read(comments)]
+    let empty = "SELECT datname FROM pg_catalog.pg_database EXCEPT SELECT database_name FROM \
+                 \"\".kwdb_internal.tables";
+    [&schemas, retentions, comments, empty].map(Statement::read)
 }
 
-fn database_queries(name: &str) -> [Statement; 7] {
-    let (internal, standard) =
-        (qualify(name, "kwdb_internal"), qualify(name, "information_schema"));
+/// The queries for the `CREATE` statements and for the foreign keys, if the database can have any.
+/// Each takes about a second, because KWDB also renders all of its virtual tables.
+fn statement_queries(database: &Database) -> [Option<Statement>; 2] {
+    if database.is_empty {
+        return [None, None];
+    }
+    let name = &database.name;
+    let internal = qualify(name, "kwdb_internal");
     let objects = format!(
         "{internal}.create_statements WHERE database_name = {} AND schema_name NOT IN \
          {VIRTUAL_SCHEMAS}",
         literal(name)
     );
+    let creations = Statement::read(format!(
+        "SELECT descriptor_id, schema_name, descriptor_name, descriptor_type, create_nofks FROM \
+         {objects} ORDER BY 1"
+    ));
+    let alterations = Statement::read(format!(
+        "SELECT descriptor_id, unnest(alter_statements) AS alteration FROM {objects}"
+    ));
+    [Some(creations), (!database.is_time_series).then_some(alterations)]
+}
+
+fn database_queries(name: &str) -> [Statement; 5] {
+    let (internal, standard) =
+        (qualify(name, "kwdb_internal"), qualify(name, "information_schema"));
     let own = format!("WHERE table_schema NOT IN {VIRTUAL_SCHEMAS}");
     [
-        format!(
-            "SELECT descriptor_id, schema_name, descriptor_name, descriptor_type, create_nofks \
-             FROM {objects} ORDER BY 1"
-        ),
-        format!("SELECT descriptor_id, unnest(alter_statements) AS alteration FROM {objects}"),
         format!(
             "SELECT table_schema, table_name, column_name, kwdb_sql_type, column_default, \
              is_hidden, is_generated FROM {standard}.columns {own} ORDER BY ordinal_position"
@@ -185,7 +202,7 @@ fn detail_queries(name: &str) -> [Statement; 5] {
 /// Reads all databases, or the database `only` if it exists.
 pub(super) fn read(answers: &Answers, only: Option<&str>) -> QueryResult<Vec<Database>> {
     answers.require(cluster_queries())?;
-    let [schemas, retentions, comments] = cluster_queries();
+    let [schemas, retentions, comments, empty] = cluster_queries();
     let (schemas, retentions) = (answers.table(&schemas)?, answers.table(&retentions)?);
     let mut databases = BTreeMap::<String, Database>::new();
     let columns =
@@ -200,8 +217,17 @@ pub(super) fn read(answers: &Answers, only: Option<&str>) -> QueryResult<Vec<Dat
         database.schemas.extend((!schema.starts_with(TEMPORARY_SCHEMA_PREFIX)).then_some(schema));
     }
     databases.retain(|name, _| only.is_none_or(|only| only == name));
-    let queries = |name: &String| database_queries(name).into_iter().chain(detail_queries(name));
-    answers.require(databases.keys().flat_map(queries))?;
+    for [name] in answers.table(&empty)?.texts(["datname"])? {
+        if let Some(database) = databases.get_mut(&name) {
+            database.is_empty = true;
+        }
+    }
+    // The tables come first, so that each has its columns even if a client has just created it.
+    let queries = |database: &Database| {
+        let statements = statement_queries(database).into_iter().flatten();
+        statements.chain(database_queries(&database.name)).chain(detail_queries(&database.name))
+    };
+    answers.require(databases.values().flat_map(queries))?;
     let mut procedure_comments = BTreeMap::new();
     let columns = ["object_id", "object_name", "comment"];
     for [id, name, comment] in answers.table(&comments)?.texts(columns)? {
@@ -236,21 +262,33 @@ pub(super) fn read(answers: &Answers, only: Option<&str>) -> QueryResult<Vec<Dat
     Ok(databases.into_values().collect())
 }
 
+fn rows_of<const N: usize>(
+    query: Option<Statement>,
+    columns: [&str; N],
+    answers: &Answers,
+) -> QueryResult<Vec<[String; N]>> {
+    match query {
+        Some(query) => answers.table(&query)?.texts(columns),
+        None => Ok(Vec::new()),
+    }
+}
+
 fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
-    let [objects, alterations, columns, dependencies, indexes, table_grants, schema_grants] =
+    let [objects, alterations] = statement_queries(database);
+    let [columns, dependencies, indexes, table_grants, schema_grants] =
         database_queries(&database.name).map(|query| answers.table(&query));
     let names =
         ["descriptor_id", "schema_name", "descriptor_name", "descriptor_type", "create_nofks"];
     let (mut by_id, mut by_name) = (BTreeMap::new(), BTreeMap::new());
     let all = &mut database.objects;
-    for [id, schema, name, kind, create] in objects?.texts(names)? {
+    for [id, schema, name, kind, create] in rows_of(objects, names, answers)? {
         if database.schemas.contains(&schema) && name != SCRATCH_TABLE {
             by_id.insert(id.clone(), all.len());
             by_name.insert([schema.clone(), name.clone()], all.len());
             all.push(Object { id, schema, name, kind, create, ..Object::default() });
         }
     }
-    for [id, text] in alterations?.texts(["descriptor_id", "alteration"])? {
+    for [id, text] in rows_of(alterations, ["descriptor_id", "alteration"], answers)? {
         if let Some(&at) = by_id.get(&id) {
             all[at].alterations.push(text);
         }
