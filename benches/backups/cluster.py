@@ -23,6 +23,11 @@ class Cluster:
     options: Namespace
     name: str
     directory: Path
+    apply_seconds: float = 0
+
+    @property
+    def repository(self) -> str:
+        return f"{self.options.repository}/{self.name}/tsinfra"
 
     def command(self, *arguments: str) -> list[str]:
         return ["kubectl", "--context", self.options.context, "--namespace", self.name, *arguments]
@@ -47,7 +52,7 @@ class Cluster:
             raise SystemExit(f"`tsinfra {command}` failed in namespace {self.name}. See {log.name}")
         return Cost(time.monotonic() - started, usage.ru_maxrss / 1024)
 
-    def create(self, more: str) -> Cost:
+    def create(self, more: str) -> None:
         """`more` continues the cluster's table."""
         options = self.options
         repository, tag = options.image.rsplit(":", 1)
@@ -69,9 +74,8 @@ class Cluster:
         self.kubectl("create", "namespace", self.name)
         keys = ["RESTIC_PASSWORD=benchmark", *options.login]
         self.kubectl("create", "secret", "generic", "login", *(f"--from-literal={key}" for key in keys))
-        cost = self.tsinfra("apply")
+        self.apply_seconds = self.tsinfra("apply").seconds
         self.start_restic()
-        return cost
 
     def start_restic(self) -> None:
         for member in MEMBERS:

@@ -31,8 +31,8 @@ class Engine(ABC):
         self.cluster = cluster
         self.rows = round(self.rows * scale)
         self.devices = max(1, round(self.devices * scale))
-        # Two batches of new rows follow the history.
-        steps = self.rows * 1.011 / self.devices + self.run
+        # Each later backup adds 1% of the rows.
+        steps = self.rows * (1 + cluster.options.rounds / 100) / self.devices + self.run
         self.step_ms = int(HISTORY_MS / steps)
         self.start_ms = int(time.time() - 7200) * 1000 - HISTORY_MS
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from itertools import pairwise
 from pathlib import Path
+from statistics import median
 
 from cluster import Cluster
 from engines import Engine, Kaiwudb, Tdengine
@@ -30,6 +31,7 @@ def read_options() -> Namespace:
     parser.add_argument("--login", nargs="*", default=[], metavar="KEY=VALUE", help="the keys of the object store")
     parser.add_argument("--tsinfra", type=os.path.abspath, default="target/release/tsinfra")
     parser.add_argument("--scale", type=float, default=1.0, help="a factor for the rows and the devices")
+    parser.add_argument("--rounds", type=int, default=3, help="the number of later backups at each size")
     return parser.parse_args()
 
 
@@ -60,50 +62,64 @@ def writing(engine: Engine) -> Iterator[None]:
     print(f"Longest time between {len(times)} writes: {max(later - first for first, later in pairwise(times))} ms")
 
 
+def create(options: Namespace, directory: Path) -> Engine:
+    cluster = Cluster(options, f"bench-{os.urandom(4).hex()}", directory)
+    engine = ENGINES[options.engine](cluster, options.scale)
+    cluster.create(f'[backup.all]\ncluster = "db"\nrepository = "{cluster.repository}"\nsecret = "login"\n{engine.backup_keys}')
+    engine.define()
+    return engine
+
+
+def later_backup(engine: Engine, batch_rows: int, batch: int) -> float:
+    first = engine.rows + batch * batch_rows
+    with writing(engine):
+        load(engine, first, first + batch_rows)
+        return engine.cluster.tsinfra("backup", "all").seconds
+
+
 def main() -> None:
     options = read_options()
     directory = Path(tempfile.mkdtemp(prefix="tsinfra-benchmark-"))
     print(f"The stacks and tsinfra's output are in {directory}")
-    source = Cluster(options, f"bench-{os.urandom(4).hex()}", directory)
-    engine = ENGINES[options.engine](source, options.scale)
+    engine = create(options, directory)
+    source = engine.cluster
     is_tdengine = isinstance(engine, Tdengine)
-    repository = f"{options.repository}/{source.name}"
-    tables = (
-        f'[backup.{size}]\ncluster = "db"\nrepository = "{repository}/{size}"\nsecret = "login"\n{engine.backup_keys}\n'
-        for size in ("small", "large")
-    )
-    start = source.create("".join(tables))
-    engine.define()
-
-    # The small database is the newest tenth of the large one.
-    older = engine.rows * 9 // 10
-    small_end = engine.rows + engine.rows // 1000
-    large_end = small_end + engine.rows // 100
-    load(engine, older, engine.rows)
-    time.sleep(SETTLE_SECONDS)
-    with writing(engine):
-        small_first = source.tsinfra("backup", "small")
-        load(engine, engine.rows, small_end)
-        small_later = source.tsinfra("backup", "small")
-    load(engine, 0, older)
+    load(engine, 0, engine.rows)
     time.sleep(SETTLE_SECONDS)
     with writing(engine):
         plain = engine.plain_backup()
-        first = source.tsinfra("backup", "large")
-        load(engine, small_end, large_end)
-        later = source.tsinfra("backup", "large")
+        first = source.tsinfra("backup", "all")
     report("First backup", first.seconds, plain, 1.5 * plain + (20 if is_tdengine else 0))
-    report("Backup after 1% new rows", later.seconds, small_later.seconds, small_later.seconds * (1.5 if is_tdengine else 2))
+
+    # The small database is the newest tenth of the large one.
+    small = create(options, directory)
+    load(small, small.rows * 9 // 10, small.rows)
+    time.sleep(SETTLE_SECONDS)
+    with writing(small):
+        small_first = small.cluster.tsinfra("backup", "all")
     report("Peak memory", first.peak_mib, small_first.peak_mib, 1.5 * small_first.peak_mib, "MiB")
+
+    # The clusters alternate, so that a change in the host's speed affects both.
+    small_times: list[float] = []
+    large_times: list[float] = []
+    for batch in range(options.rounds):
+        small_times.append(later_backup(small, small.rows // 1000, batch))
+        large_times.append(later_backup(engine, engine.rows // 100, batch))
+        print(f"Round {batch + 1}: {large_times[-1]:.1f} s, and {small_times[-1]:.1f} s with a tenth of the rows")
+    baseline = median(small_times)
+    report("Backup after 1% new rows", median(large_times), baseline, baseline * (1.5 if is_tdengine else 2))
+    small.cluster.delete()
 
     plain = engine.plain_restore()
     source.delete()
     engine.cluster = Cluster(options, f"{source.name}-copy", directory)
-    restore = engine.cluster.create(f'restore = {{ repository = "{repository}/large", secret = "login" }}')
-    report(f"Restore, beyond a new cluster's start of {start.seconds:.1f} s", restore.seconds - start.seconds, plain, 1.5 * plain)
+    engine.cluster.create(f'restore = {{ repository = "{source.repository}", secret = "login" }}')
+    start = min(source.apply_seconds, small.cluster.apply_seconds)
+    report(f"Restore, beyond a new cluster's start of {start:.1f} s", engine.cluster.apply_seconds - start, plain, 1.5 * plain)
+    rows = engine.rows + options.rounds * (engine.rows // 100)
     found = engine.numbers("SELECT count(*) FROM m.s") + engine.numbers("SELECT sum(n) FROM m.s")
-    if found != [large_end, sum(range(large_end))]:
-        raise SystemExit(f"The copy does not have the {large_end} rows: their count and sum are {found}.")
+    if found != [rows, sum(range(rows))]:
+        raise SystemExit(f"The copy does not have the {rows} rows: their count and sum are {found}.")
     engine.cluster.delete()
 
 
