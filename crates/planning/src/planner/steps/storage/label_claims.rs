@@ -10,6 +10,7 @@ use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 use tsinfra_model::wording::count;
 
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, join_id};
 use crate::planner::facts::databases::database;
@@ -29,7 +30,10 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         let mut by_pool: BTreeMap<&str, (&PoolModel<'_>, ClaimOwners)> = BTreeMap::new();
         for pool in &cluster.pools {
             let step_pool = if joins(&pool) { pool } else { last.unwrap_or(pool) };
-            let claims = unidentified_claims(input, pool, last.is_some());
+            let mut claims = unidentified_claims(input, pool, last.is_some());
+            for member in pool.members.iter().filter(|member| may_be_empty(plan, pool, member)) {
+                claims.retain(|_, address| address != member.address);
+            }
             by_pool
                 .entry(&step_pool.name)
                 .or_insert_with(|| (step_pool, ClaimOwners::new()))
@@ -49,6 +53,17 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     }
 }
 
+/// True if IDs on a member's new PVCs could hide that it has lost its data. IoTDB lists an empty seed
+/// node as running, so the step itself cannot detect that.
+fn may_be_empty(plan: &PlanDraft, pool: &PoolModel<'_>, member: &MemberModel<'_>) -> bool {
+    if pool.topology.is_some() {
+        return member.has_lost_volumes() && plan.replaces.as_ref() != Some(&member.key.name);
+    }
+    // The next plan has a member list.
+    member.has_replaced_volumes()
+        && pool.members.iter().any(|peer| peer.claim_with_member_id().is_some())
+}
+
 fn all_claims(pool: &PoolModel<'_>) -> ClaimOwners {
     let claims = pool.members.iter().flat_map(|member| {
         member.storage.iter().map(|volume| (volume.key.clone(), member.address.clone()))
@@ -65,14 +80,6 @@ fn unidentified_claims(
 ) -> ClaimOwners {
     let topology = pool.topology;
     let mut claims = all_claims(pool);
-    // The IDs would hide that a seed node has lost its data. The next plan has a member list.
-    if topology.is_none()
-        && pool.members.iter().any(|member| member.claim_with_member_id().is_some())
-    {
-        for member in pool.members.iter().filter(|member| member.has_replaced_volumes()) {
-            claims.retain(|_, address| address != member.address);
-        }
-    }
     claims.retain(|claim, address| {
         let Some(live) = input.observed.objects.get(claim) else { return include_future };
         if dead_member::is_force_removed(input, claim) {
