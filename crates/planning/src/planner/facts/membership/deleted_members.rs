@@ -9,12 +9,13 @@ use tsinfra_model::plan::step::{Action, Expect, Step};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 
 use crate::model::cluster::ClusterModel;
+use crate::planner::draft::delete_id;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 
 /// Returns, by cluster, the members whose data a plan deletes. Includes only deleted clusters in
-/// which some data is kept.
+/// which some PVC is kept.
 pub fn deleted_by_plan<'a>(
     input: &PlanInput<'a>,
     plan: &Plan,
@@ -23,20 +24,26 @@ pub fn deleted_by_plan<'a>(
         plan.purpose == PlanPurpose::Destroy || !input.desired.clusters.contains_key(cluster)
     };
     let purged: BTreeSet<&ObjectKey> = plan.steps.values().filter_map(purged_claim).collect();
-    let mut members: BTreeMap<&str, [BTreeSet<String>; 2]> = BTreeMap::new();
-    for (claim, live) in ownership::owned(input) {
+    let mut deleted: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    let mut remaining = BTreeSet::new();
+    for (claim, live) in
+        ownership::owned(input).filter(|(key, _)| key.kind == Kind::PersistentVolumeClaim)
+    {
         let cluster = live.label(LABEL_CLUSTER).filter(|cluster| is_deleted(cluster));
-        let member =
-            input.stack.names.member_of_claim(claim).filter(|_| holds_needed_data(input, claim));
-        if let (Some(cluster), Some(member), Some(_)) =
-            (cluster, member, claims::volume_of(input, live))
-        {
-            let side = usize::from(purged.contains(claim));
-            members.entry(cluster).or_default()[side].insert(member.to_owned());
+        let Some((cluster, member)) = cluster.zip(input.stack.names.member_of_claim(claim)) else {
+            continue;
+        };
+        let has_needed_data =
+            holds_needed_data(input, claim) && claims::volume_of(input, live).is_some();
+        if has_needed_data && purged.contains(claim) {
+            deleted.entry(cluster).or_default().insert(member.to_owned());
+        } else if has_needed_data || !plan.steps.contains_key(&delete_id(claim)) {
+            // Even a compute member's PVC keeps the old cluster ID in the state.
+            remaining.insert(cluster);
         }
     }
-    let partly_deleted = members.into_iter().filter(|(_, [kept, _])| !kept.is_empty());
-    partly_deleted.map(|(cluster, [_, deleted])| (cluster, deleted)).collect()
+    deleted.retain(|cluster, _| remaining.contains(cluster));
+    deleted
 }
 
 fn purged_claim(step: &Step) -> Option<&ObjectKey> {
