@@ -15,8 +15,7 @@ use tsinfra_model::world::World;
 use super::event::StepEventKind;
 use super::outcome::StepOutcome;
 
-/// Each heartbeat starts a process in every Job, through the API server.
-const INTERVAL: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(5);
 /// How long restic may report errors without making progress, or a Job may not respond. restic
 /// alone would retry for 15 minutes.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
