@@ -1,5 +1,7 @@
 //! Drift detection, `--refresh-only` and partial plans on the command line.
 
+mod shared_tiers;
+
 use std::fs;
 use std::path::Path;
 

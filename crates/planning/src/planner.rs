@@ -230,7 +230,7 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) ->
     let note_objects = std::mem::take(&mut draft.findings.note_objects);
     draft.findings.deferred.retain(|key| scope.omitted_cluster(key).is_none());
     let whole = stopped_clusters::hold_back(input, build(input, draft));
-    let shared_tiers = partial_plans::refuse_shared_tiers(&whole, scope);
+    let shared_tiers = partial_plans::refuse_shared_tiers(input, &whole, scope);
     let mut plan = select(input, whole, scope, &note_objects);
     plan.refusals.extend(shared_tiers.refusals);
     if plan.purpose == PlanPurpose::Apply {

@@ -1,6 +1,7 @@
 //! `tsinfra apply`: applies a stack file or a saved plan.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -16,6 +17,8 @@ use crate::cli::terminal::GapWatch;
 use crate::cli::terminal::{Reconciled, Terminal};
 use crate::cli::worlds::AccessMode;
 use crate::cli::{planning, worlds};
+use crate::desired::services;
+use crate::observed::ReadScope;
 use crate::plan::Plan;
 use crate::plan::operation::Operation;
 use crate::plan::policy::StepKind;
@@ -23,6 +26,7 @@ use crate::reconcile::{
     ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits, SavedApplyError,
 };
 use crate::render::{self, plan::PlanDetail};
+use crate::stack::Stack;
 use crate::world::World;
 
 pub(crate) const EXAMPLES: &str = "\
@@ -113,7 +117,10 @@ fn apply_stack(
     let request = ReconcileRequest { selection: options.selection.to_selection(), ..request };
     let print_summary = async |world: &dyn World, plan: &Plan| {
         if !options.json && !options.refresh_only {
-            let stack = source.stack.with_original_names(&plan.names);
+            let mut stack = source.stack.with_original_names(&plan.names);
+            if !request.selection.is_all() {
+                omit_undeployed_clusters(world, &mut stack).await;
+            }
             // The apply has succeeded, so a failed read only omits the assigned ports.
             let observed = world.observe(&render::clients::scope(&stack)).await.unwrap_or_default();
             let summary = render::clients::summary(&stack, &observed, &source.invocation);
@@ -137,6 +144,17 @@ fn apply_stack(
         Ok((plan, end))
     })?;
     Ok(if exit == Exit::Success && plan.steps.is_empty() { idle_exit_code(&plan) } else { exit })
+}
+
+/// Removes the clusters that have no client Service, as after a partial apply.
+async fn omit_undeployed_clusters(world: &dyn World, stack: &mut Stack) {
+    let clusters = stack.clusters.iter();
+    let keys = BTreeMap::from_iter(
+        clusters.map(|(name, cluster)| (name.clone(), services::client_key(stack, cluster))),
+    );
+    let scope = ReadScope { gets: keys.values().cloned().collect(), ..ReadScope::default() };
+    let observed = world.observe(&scope).await.unwrap_or_default();
+    stack.clusters.retain(|name, _| observed.objects.contains_key(&keys[name]));
 }
 
 /// An apply without steps succeeds only if all members are running.

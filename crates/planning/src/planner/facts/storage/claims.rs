@@ -52,6 +52,8 @@ pub enum DeletionEffect<'a> {
 #[derive(Clone, Copy)]
 pub enum KeepReason {
     TierRetains,
+    /// The tier declares `delete`, but its StorageClass does not have that policy.
+    ClassRetains,
     VolumeRetains,
     /// Another PVC of the member belongs to a different database.
     ForeignSibling,
@@ -81,7 +83,11 @@ pub fn deletion_effect<'a>(input: &PlanInput<'a>, claim: &LiveObject) -> Deletio
     // policy.
     let is_scratch = input.operation.is_drill() && !is_local(input, claim);
     if reclaim_policy(input, claim) == Reclaim::Retain && !is_scratch {
-        return DeletionEffect::Kept(KeepReason::TierRetains);
+        let tier = claim.label(LABEL_TIER).and_then(|tier| input.stack.storage.get(tier));
+        return DeletionEffect::Kept(match tier.map(|tier| tier.reclaim) {
+            Some(Reclaim::Delete) => KeepReason::ClassRetains,
+            Some(Reclaim::Retain) | None => KeepReason::TierRetains,
+        });
     }
     match volume_of(input, claim) {
         Some((key, volume)) if volume.as_volume().claim_uid() == Some(claim.uid()) => {

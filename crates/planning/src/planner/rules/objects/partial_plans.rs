@@ -115,8 +115,12 @@ pub fn refuse_deferred_scale_in(
 
 /// Refuses a selection that needs a tier's new reclaim policy, which also changes the volumes of an
 /// omitted cluster. `whole` is the plan of the whole stack.
-pub fn refuse_shared_tiers(whole: &Plan, scope: &PlanScope<'_>) -> Findings {
+pub fn refuse_shared_tiers(input: &PlanInput<'_>, whole: &Plan, scope: &PlanScope<'_>) -> Findings {
     let mut found = Findings::default();
+    // A restart is refused for any unapplied change.
+    if input.operation.is_restart() {
+        return found;
+    }
     for (class, owner) in scope.owners.iter().filter(|(key, _)| key.kind == Kind::StorageClass) {
         let Some(tier) = &owner.tier else { continue };
         let Some(deletion) = whole.steps.get(&delete_id(class)) else { continue };

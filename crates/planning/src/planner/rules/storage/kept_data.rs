@@ -22,6 +22,7 @@ use crate::planner::facts::membership::{deleted_members, orphans};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::facts::storage::claims::KeepReason;
+use crate::planner::facts::storage::retained_data::is_lost_claim;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::fixed_settings::check_fixed_settings;
@@ -38,6 +39,7 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
         let kept: Vec<RetainedClaims<'_>> =
             model.pools.iter().filter_map(|pool| RetainedClaims::for_pool(input, pool)).collect();
         kept.iter().for_each(|pool| pool.report(&mut found));
+        kept.iter().for_each(|pool| pool.warn_lost_members(input, &mut found));
         refuse_undeclared_pools(input, &mut found, model);
         let (cluster, Some(entry)) = (model.declared, model.state) else { continue };
         if refuse_engine_change(input, &mut found, cluster, entry, model) || kept.is_empty() {
@@ -287,6 +289,26 @@ impl<'a> RetainedClaims<'a> {
         (members > 0).then_some(Self { pool, members })
     }
 
+    /// A refusal would leave no fix, because only a running database can replace such a member.
+    fn warn_lost_members(&self, input: &PlanInput<'_>, found: &mut Findings) {
+        let is_lost = |claim: &ObjectKey| {
+            !input.observed.objects.contains_key(claim)
+                && input.observed.objects.volumes_for(claim).next().is_none()
+                && input.state_item(claim).is_some_and(|item| is_lost_claim(input, claim, item))
+        };
+        for member in &self.pool.members {
+            if member.storage.iter().any(|volume| is_lost(&volume.key)) {
+                let name = &member.key.name;
+                let text = format!(
+                    "Warning: possible data loss. The volume of {name} was deleted, so the member \
+                     starts empty, and the apply may time out. Once the other members run, \
+                     interrupt the apply and run `tsinfra status STACK`."
+                );
+                found.note_for([&self.pool.stateful_set], text);
+            }
+        }
+    }
+
     fn report(&self, found: &mut Findings) {
         let members = count(self.members, self.pool.title);
         let set = &self.pool.stateful_set.name;
@@ -307,6 +329,7 @@ impl fmt::Display for KeepReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::TierRetains => "its tier's reclaim policy is Retain",
+            Self::ClassRetains => "its StorageClass has the reclaim policy Retain, unlike its tier",
             Self::VolumeRetains => {
                 "the volume's reclaim policy is Retain, which overrides the tier's policy of Delete"
             }

@@ -22,8 +22,8 @@ pub fn check_change_to_delete(input: &PlanInput<'_>, tier: &str) -> Findings {
     );
     if found.require_consent(input, tier, tier, Rule::Consent, refusal) {
         found.note(format!(
-            "Warning: possible data loss. From now on, `destroy` and scale-in delete the data on \
-             the volumes of {tier}."
+            "Warning: possible data loss. Once all of {tier} has the new policy, `destroy` and \
+             scale-in delete the data on its volumes."
         ));
     }
     found
@@ -39,16 +39,9 @@ pub fn check_kept_volume(
 ) -> Findings {
     let mut found = Findings::default();
     let Some((volume, volume_live)) = claims::volume_of(input, live) else { return found };
-    // In an apply, `reclaim_policy` sets the volumes of such a tier to `Retain` first.
-    let tier = live.label(LABEL_TIER).and_then(|tier| input.stack.storage.get(tier));
-    let is_patched = input.purpose() == PlanPurpose::Apply
-        && held_claim_uid(&volume_live.value).is_none()
-        && tier.is_some_and(|tier| {
-            (tier.reclaim == Reclaim::Retain || is_volume_discarded(input, claim))
-                && !tier.is_local()
-                && live.as_volume().class_name() == Some(&input.stack.storage_class(tier))
-        });
-    if volume_live.as_volume().reclaim_policy() == Some("Delete") && !is_patched {
+    if volume_live.as_volume().reclaim_policy() == Some("Delete")
+        && !is_set_to_retain(input, claim, live)
+    {
         let reason = format!(
             "data loss: deleting this PVC would also delete volume {}, and {why}",
             volume.name
@@ -70,5 +63,28 @@ pub fn check_vacated_volume(key: &ObjectKey, volume: &LiveObject) -> Findings {
             format!("set persistentVolumeReclaimPolicy: Retain on {key}, then repeat this command");
         found.block(key, Rule::Reclaim, reason, help);
     }
+    found
+}
+
+/// True if this plan sets the volume of a PVC to `Retain`, unless the volume has that policy.
+pub fn is_set_to_retain(input: &PlanInput<'_>, claim: &ObjectKey, live: &LiveObject) -> bool {
+    let Some((_, volume_live)) = claims::volume_of(input, live) else { return false };
+    let tier = live.label(LABEL_TIER).and_then(|tier| input.stack.storage.get(tier));
+    input.purpose() == PlanPurpose::Apply
+        && held_claim_uid(&volume_live.value).is_none()
+        && tier.is_some_and(|tier| {
+            (tier.reclaim == Reclaim::Retain || is_volume_discarded(input, claim))
+                && !tier.is_local()
+                && live.as_volume().class_name() == Some(&input.stack.storage_class(tier))
+        })
+}
+
+/// Warns that the volume of a kept PVC has the policy `Delete`.
+pub fn warn_unprotected_volume(claim: &ObjectKey) -> Findings {
+    let mut found = Findings::default();
+    let text = "Warning: possible data loss. Some kept volumes have the reclaim policy Delete, so \
+                deleting their PVCs or the namespace deletes their data. To protect them, set \
+                persistentVolumeReclaimPolicy: Retain on each.";
+    found.note_for([claim], text.to_owned());
     found
 }

@@ -1,5 +1,8 @@
 //! Refuses to create an empty cluster while the volumes of its deleted PVCs remain (safety rule 8).
 
+use std::collections::BTreeSet;
+
+use db_engine::cluster::Role;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::{count, summarize_names};
@@ -125,6 +128,10 @@ pub fn refuse(cluster: &StrandedCluster<'_>) -> Findings {
         let rebind = consent(model, REBIND);
         let help = format!("to bind the volumes again, confirm with --consent {rebind}{empty}");
         RefusalDraft::new(problem, help).with_consents([rebind])
+    } else if has_only_compute_volumes(cluster) {
+        let reason = "the cluster's PVCs were deleted, and only the volumes of compute members \
+                      remain. The old database cannot start from those";
+        RefusalDraft::new(reason, format!("restore the volumes of the other members{empty}"))
     } else {
         let (reasons, fixes): (Vec<String>, Vec<String>) =
             describe_gaps(cluster).into_iter().unzip();
@@ -155,6 +162,14 @@ pub fn refuse(cluster: &StrandedCluster<'_>) -> Findings {
         );
     }
     found
+}
+
+fn has_only_compute_volumes(cluster: &StrandedCluster<'_>) -> bool {
+    let pools = cluster.model.pools.iter().filter(|pool| pool.role == Role::Compute);
+    let storage = pools.flat_map(|pool| &pool.members).flat_map(|member| &member.storage);
+    let claims = BTreeSet::from_iter(storage.map(|storage| &storage.key));
+    let mut volumes = cluster.current.iter().chain(&cluster.others);
+    !cluster.is_partly_rebound && volumes.all(|volume| claims.contains(&volume.claim))
 }
 
 /// Returns the reason and the fix for each type of gap.

@@ -74,6 +74,10 @@ pub fn delete_departed_claim(
     if let (DeletionEffect::Kept(why), Some((volume, volume_live))) = (&fate, volume)
         && volume_live.as_volume().reclaim_policy() == Some("Delete")
     {
+        if reclaim::is_set_to_retain(input, claim, live) {
+            let text = format!("The next plan deletes {claim}, once its volume is set to Retain.");
+            plan.findings.defer_for([claim], text);
+        }
         let why = format!("{why}, but deleting the PVC would also delete the volume");
         keep(plan, claim, live, &why);
         keep(plan, volume, volume_live, &why);
@@ -158,9 +162,16 @@ pub fn delete_claims(
         {
             DeletionEffect::Kept(why) => {
                 keep(plan, key, live, &why.to_string());
-                if let Some((volume, live)) = claims::volume_of(input, live) {
-                    keep(plan, volume, live, &format!("{why}, and the volume is bound to a PVC"));
-                }
+                let Some((volume, volume_live)) = claims::volume_of(input, live) else { continue };
+                let is_unprotected = volume_live.as_volume().reclaim_policy() == Some("Delete")
+                    && !reclaim::is_set_to_retain(input, key, live);
+                let why = if is_unprotected {
+                    plan.findings.merge(reclaim::warn_unprotected_volume(key));
+                    "its PVC is kept, but deleting the PVC would also delete the volume".to_owned()
+                } else {
+                    format!("{why}, and the volume is bound to a PVC")
+                };
+                keep(plan, volume, volume_live, &why);
             }
             DeletionEffect::NoData => delete(plan, key, live, NO_VOLUME, stopped.clone()),
             DeletionEffect::Purged(volume, volume_live) => {
