@@ -96,6 +96,9 @@ const USER_ID: i64 = 1000;
 /// data.
 const GRACE_SECONDS: i64 = 180;
 
+/// Longer than the `cache 30` in the Corefile of kubeadm 1.31.
+const DNS_CACHE_SECONDS: u32 = 35;
+
 pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
     let kind = if pool.role == Role::Control { CONFIG_NODE } else { DATA_NODE };
     let memory = memory::split(pool.memory_bytes);
@@ -137,7 +140,7 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         persistent_dirs: persistent_dirs(pool),
         scratch_dirs: vec![("conf", "/iotdb/conf"), ("logs", LOG_DIR), ("tmp", "/tmp")],
         certificates: serves_tls.then_some(tls::DIRECTORY),
-        init_container: Some(prepare(&kind, memory, records_stops)),
+        init_container: Some(prepare(&kind, pool, memory, records_stops)),
         // The start script execs the JVM, which receives the signal directly.
         pre_stop: None,
         needs_reaper: false,
@@ -201,14 +204,25 @@ fn tcp(port: u16, period_seconds: u32, failure_threshold: u32) -> Probe {
 
 /// Returns the init container that copies the image's `conf` directory to a writable volume and
 /// sets the memory size there. No user input reaches the shell, only the computed size.
-fn prepare(kind: &NodeType, memory: JvmMemory, records_stops: bool) -> InitContainer {
+fn prepare(
+    kind: &NodeType,
+    pool: &PoolSpec,
+    memory: JvmMemory,
+    records_stops: bool,
+) -> InitContainer {
     let (script, size) = (kind.env_script, memory.size_mib());
     let line = format!(
         "set -e; cp -R /iotdb/conf/. /prepared/; sed -i 's/^MEMORY_SIZE=.*/MEMORY_SIZE={size}M/' \
          /prepared/{script}"
     );
-    let line =
+    let mut line =
         if records_stops { format!("{line}; {}", unclean_stop::report_command()) } else { line };
+    // IoTDB binds its ports to its own name. /etc/hosts has only the pod's full name, so the short
+    // name of an imported member can still resolve to the old pod, and the process would crash.
+    let is_full_name = pool.domain.split('.').count() > 3;
+    if !is_full_name {
+        line = format!("{line}; sleep {DNS_CACHE_SECONDS}");
+    }
     InitContainer {
         input_dir: records_stops.then_some(DATA_DIR),
         container: "conf",

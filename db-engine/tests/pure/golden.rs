@@ -282,3 +282,15 @@ fn engine_title(role: Role) -> &'static str {
     let roles = driver(EngineKind::Iotdb).info().roles;
     roles.iter().find(|it| it.role == role).unwrap().title
 }
+
+#[test]
+fn only_a_member_with_a_short_name_waits_for_dns_caches() {
+    for (domain, waits) in [("db.iot", true), ("db.iot.svc", true), ("db.iot.svc.local", false)] {
+        for role in [Role::Control, Role::Mixed] {
+            let pool = PoolSpec { domain: domain.to_owned(), ..pool(role) };
+            let workload = driver(EngineKind::Iotdb).workload(&cluster(), &pool);
+            let command = workload.init_container.unwrap().command.concat();
+            assert_eq!(command.ends_with("; sleep 35"), waits, "{domain}");
+        }
+    }
+}
