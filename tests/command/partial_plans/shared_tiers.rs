@@ -23,7 +23,7 @@ pool.data = { role = "mixed", nodes = 4, storage = { tier = "disk", size = "20Gi
 "#;
 
 fn declare(folder: &Path, policy: &str) {
-    fs::write(folder.join("stack.toml"), STACK.replace("POLICY", policy)).unwrap();
+    fs::write(folder.join("stack.toml"), STACK.replace("POLICY", policy)).expect("written");
 }
 
 /// Checks a command's exit code and some of its words. Returns its output as one line.
