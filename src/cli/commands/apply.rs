@@ -18,7 +18,7 @@ use crate::cli::terminal::{Reconciled, Terminal};
 use crate::cli::worlds::AccessMode;
 use crate::cli::{planning, worlds};
 use crate::desired::services;
-use crate::observed::ReadScope;
+use crate::observed::Observed;
 use crate::plan::Plan;
 use crate::plan::operation::Operation;
 use crate::plan::policy::StepKind;
@@ -118,11 +118,15 @@ fn apply_stack(
     let print_summary = async |world: &dyn World, plan: &Plan| {
         if !options.json && !options.refresh_only {
             let mut stack = source.stack.with_original_names(&plan.names);
-            if !request.selection.is_all() {
-                omit_undeployed_clusters(world, &mut stack).await;
-            }
             // The apply has succeeded, so a failed read only omits the assigned ports.
-            let observed = world.observe(&render::clients::scope(&stack)).await.unwrap_or_default();
+            let scope = render::clients::scope(&stack, &request.selection);
+            let observed = world.observe(&scope).await;
+            if !request.selection.is_all()
+                && let Ok(observed) = &observed
+            {
+                omit_undeployed_clusters(observed, &mut stack);
+            }
+            let observed = observed.unwrap_or_default();
             let summary = render::clients::summary(&stack, &observed, &source.invocation);
             terminal.env.screen.print(&summary);
         }
@@ -147,13 +151,11 @@ fn apply_stack(
 }
 
 /// Removes the clusters that have no client Service, as after a partial apply.
-async fn omit_undeployed_clusters(world: &dyn World, stack: &mut Stack) {
+fn omit_undeployed_clusters(observed: &Observed, stack: &mut Stack) {
     let clusters = stack.clusters.iter();
     let keys = BTreeMap::from_iter(
         clusters.map(|(name, cluster)| (name.clone(), services::client_key(stack, cluster))),
     );
-    let scope = ReadScope { gets: keys.values().cloned().collect(), ..ReadScope::default() };
-    let observed = world.observe(&scope).await.unwrap_or_default();
     stack.clusters.retain(|name, _| observed.objects.contains_key(&keys[name]));
 }
 

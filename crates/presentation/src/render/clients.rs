@@ -20,6 +20,7 @@ use tsinfra_planning::desired::{certificates, members, services};
 use tsinfra_planning::survey::connection;
 
 use super::text::{escape_untrusted, paragraph};
+use tsinfra_model::plan::selection::Selection;
 
 /// The directory in which the printed commands keep certificates.
 const CERTIFICATES: &str = "certs";
@@ -31,12 +32,13 @@ type Row = (&'static str, String);
 type Ports = Vec<(ClientProtocol, u16)>;
 
 /// Returns the Services to read for [`summary`], because Kubernetes assigns their node ports and
-/// addresses.
-pub fn scope(stack: &Stack) -> ReadScope {
-    let exposed =
-        stack.clusters.values().filter(|cluster| cluster.expose.kind != ExposeKind::ClusterIp);
+/// addresses. After a partial apply, the Services also show which clusters exist.
+pub fn scope(stack: &Stack, selection: &Selection) -> ReadScope {
+    let is_needed =
+        |cluster: &&Cluster| cluster.expose.kind != ExposeKind::ClusterIp || !selection.is_all();
+    let clusters = stack.clusters.values().filter(is_needed);
     ReadScope {
-        gets: exposed.map(|cluster| services::client_key(stack, cluster)).collect(),
+        gets: clusters.map(|cluster| services::client_key(stack, cluster)).collect(),
         ..ReadScope::default()
     }
 }
