@@ -257,6 +257,21 @@ impl<'a> PoolLayout<'a> {
         })
     }
 
+    /// Schedules the members that have volumes but no node. Like the scheduler, it retries a member
+    /// after another has filled an emptier zone.
+    pub fn schedule_waiting_members(&mut self) {
+        let is_waiting = |member: &PlacedMember<'_>| member.node.is_none() && !member.is_new();
+        let mut waiting = Vec::from_iter(0..self.members.len());
+        waiting.retain(|index| is_waiting(&self.members[*index]));
+        for _ in 0..waiting.len() {
+            let before = waiting.len();
+            waiting.retain(|index| !self.restart(*index));
+            if waiting.len() == before {
+                break;
+            }
+        }
+    }
+
     /// Restarts a member, and returns false if it would stay Pending. The member keeps its node if
     /// that is allowed.
     pub fn restart(&mut self, index: usize) -> bool {

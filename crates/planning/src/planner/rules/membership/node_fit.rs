@@ -26,12 +26,8 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let changes = input.desired.objects.get(set).zip(pool.live).is_some_and(|(wanted, live)| {
         wanted.changed_fields(live).iter().any(|path| path.starts_with(".spec.template"))
     });
-    // The members that were scaled away return first, and take their nodes.
-    for (index, member) in pool.members.iter().enumerate() {
-        if member.pod.is_none() && !layout.members[index].is_new() {
-            layout.restart(index);
-        }
-    }
+    // The members that were scaled away or are Pending start first, and take their nodes.
+    layout.schedule_waiting_members();
     for (index, member) in pool.members.iter().enumerate().rev() {
         let restarts = member.pod.is_some_and(|pod| has_old_template(input, pool, pod, changes));
         // A member without volumes has not run yet, or is being replaced.
