@@ -63,7 +63,10 @@ fn cluster_problems(
         );
         return vec![HealthProblem::lasting(None, why)];
     }
-    let mut found: Vec<HealthProblem> = cluster.members().filter_map(member_problem).collect();
+    // A member that the stack has only just added is not the cause of another member's problem.
+    let mut members = Vec::from_iter(cluster.members());
+    members.sort_by_key(|member| member.pod.is_none() && member.claims.is_empty());
+    let mut found = Vec::from_iter(members.into_iter().filter_map(member_problem));
     let exists = |pool: &PoolModel<'_>| {
         pool.live.is_some() || observed.pods_of(&pool.stateful_set).next().is_some()
     };
