@@ -6,8 +6,11 @@ use serde_json::{Value, json};
 use super::choices::StoredHistory;
 use super::stacks::{NAMESPACE, plain, pool, versions};
 
+fn on(kind: &str, member: &str) -> Value {
+    json!({ "kind": kind, "pod": format!("Pod/{NAMESPACE}/east-{member}") })
+}
+
 fn failure_lists() -> Vec<Vec<Value>> {
-    let on = |kind: &str, member: &str| json!({ "kind": kind, "pod": format!("Pod/{NAMESPACE}/east-{member}") });
     vec![
         vec![],
         vec![on("SetDeleted", "data-0")],
@@ -58,6 +61,33 @@ pub(super) fn histories() -> Vec<StoredHistory> {
                     json!({ "cluster": { "east": edit } }),
                 ]);
                 choices.extend([json!(0), json!(90), json!("Apply"), json!(0)]);
+                all.push(StoredHistory { seed: all.len() as u64, choices });
+            }
+        }
+    }
+    all
+}
+
+/// An edit is pending when IoTDB's seed node fails. A backup accepts the edit without applying it.
+pub(super) fn seed_node_histories() -> Vec<StoredHistory> {
+    let mut stack = plain("iotdb", &["east"]);
+    stack["cluster"]["east"]["pool"]["config"] = pool("control", 3, "temporary");
+    let edits = [
+        json!({ "config": { "nodes": 5 } }),
+        json!({ "config": { "nodes": 1 } }),
+        json!({ "config": { "resources": { "memory": "5Gi" } } }),
+        json!({ "config": null, "renamed": pool("control", 3, "kept") }),
+        json!({ "data": { "nodes": 4 } }),
+        json!({ "cold": pool("storage", 2, "kept") }),
+    ];
+    let mut all = Vec::new();
+    for edit in edits {
+        let edit = json!({ "cluster": { "east": { "pool": edit } } });
+        for failure in ["ClaimDeleted", "NodeDown", "CrashLoop"] {
+            for command in [json!({ "Replace": "east-config-0" }), json!("Apply")] {
+                let mut choices = vec![stack.clone(), json!(2), json!(0), json!(90)];
+                choices.extend([json!({ "Backup": "east" }), json!(1), edit.clone()]);
+                choices.extend([json!(1), on(failure, "config-0"), json!(400), command, json!(0)]);
                 all.push(StoredHistory { seed: all.len() as u64, choices });
             }
         }

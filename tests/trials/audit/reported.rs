@@ -239,6 +239,7 @@ fn seed_config_node_on_an_empty_volume_is_replaced_before_others_join_it() {
     let mut larger = site.copy();
     larger.document["cluster"]["east"]["pool"]["data"]["nodes"] = json!(4);
     assert!(!larger.attempt(Command::Apply, &[]).has_applied);
+    assert!(!larger.attempt(Command::Apply, &["Pod/mill/east-config-0"]).has_applied);
     site.follow_advice();
 }
 
@@ -568,4 +569,14 @@ fn replicas_that_move_back_do_not_delay_the_restart_of_a_stuck_member() {
         policy.unapproved(plan).is_empty()
     };
     assert!(allows("restart-stuck") && !allows("restarts-member"));
+}
+
+#[test]
+fn next_step_names_a_failed_member_before_one_that_was_never_created() {
+    let mut site = Site::loaded(plain("kaiwudb", &["east"]));
+    site.crash("east-data-1");
+    site.crash("east-data-2");
+    site.document["cluster"]["east"]["pool"]["added"] = pool("storage", 2, "kept");
+    let why = site.checkup().next.unwrap().why;
+    assert!(why.starts_with("east-data-1"), "{why}");
 }

@@ -7,9 +7,10 @@ use db_engine::engine::host;
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::fix::{StackChange, Subcommand};
+use tsinfra_model::plan::fix::{Fix, StackChange, Subcommand};
 use tsinfra_model::plan::rule::Rule;
 
+use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::copies;
 use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementError};
@@ -159,6 +160,37 @@ pub fn refuse_new_seed_image(failed: &DeadMember<'_>, live: &LiveObject) -> Find
         format!("{}: its replacement would run a different image than its peers", failed.pod.name),
         "revert `version` and `image`, replace the member, then apply the change again",
     )
+}
+
+/// Refuses to add members in the plan that replaces the seed node. They would wait for the seed
+/// node, or join the second cluster that it has bootstrapped on an empty volume.
+pub fn refuse_members_without_seed(input: &PlanInput<'_>, seed: &DeadMember<'_>) -> Findings {
+    let mut found = Findings::default();
+    let is_new = |member: &&MemberModel<'_>| member.pod.is_none() && member.entry.is_none();
+    for pool in &seed.cluster.pools {
+        // `tsinfra replace` changes only the pool of its member.
+        if input.operation.replaced_pod().is_some() && pool.address != seed.pool.address {
+            continue;
+        }
+        let mut added =
+            pool.members.iter().filter(|member| i64::from(member.ordinal) >= pool.live_replicas());
+        let Some(new) = added.find(is_new) else { continue };
+        let reason = format!(
+            "the new member {} must join through the seed node {}, which has yet to be replaced",
+            new.key.name, seed.pod.name
+        );
+        let replace = Subcommand::Replace(seed.pod.name.clone());
+        let refusal = if pool.address == seed.pool.address {
+            let nodes = new.ordinal;
+            let help = format!("set nodes = {nodes}, run `{replace}`, then increase `nodes`");
+            let edit = StackChange::SetNodes { pool: pool.address.clone(), nodes };
+            RefusalDraft::new(reason, help).with_fixes([Fix::Edit(edit), replace.into()])
+        } else {
+            RefusalDraft::new(reason, format!("first run `{replace}`")).with_fixes([replace])
+        };
+        found.refuse(&pool.address, Rule::Replace, refusal);
+    }
+    found
 }
 
 /// Returns the address of a running member through which an empty seed node can join.

@@ -128,8 +128,9 @@ fn restore_members(
         cluster.sets(),
         format!(
             "The database of {address} {problem}. `{}` was scaled down outside tsinfra, and the \
-         remaining members may be waiting for the missing ones. This plan starts the missing \
-         members with their existing PVCs. The next plan makes any other changes to the cluster.",
+             remaining members may be waiting for the missing ones. This plan starts the missing \
+             members with their existing PVCs. The next plan makes any other changes to the \
+             cluster.",
             pool.stateful_set.name
         ),
     );
@@ -184,10 +185,10 @@ fn restart_suspects(
         cluster.sets(),
         format!(
             "The database of {address} does not respond, although most of its pods are ready. The \
-         database can stop responding when a leader is elected while another member's DNS name \
-         does not resolve. The leader then hangs until its process restarts. The next plan makes \
-         any other changes. If one of those changes is the fix, apply it now with \
-         --consent {}.",
+             database can stop responding when a leader is elected while another member's DNS name \
+             does not resolve. The leader then hangs until its process restarts. The next plan makes \
+             any other changes. If one of those changes is the fix, apply it now with \
+             --consent {}.",
             degraded_consent(address)
         ),
     );

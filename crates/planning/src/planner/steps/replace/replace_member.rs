@@ -92,6 +92,9 @@ impl<'a> MemberReplacement<'a> {
             failed,
         ));
         plan.findings.merge(replacements::check_seed(input, failed));
+        if self.seeds_from_peer {
+            plan.findings.merge(replacements::refuse_members_without_seed(input, failed));
+        }
         let repair = repairs::of_replacement(input, plan, &failed.pod);
         plan.as_repair(repair, |plan| self.removal_steps(input, plan))
     }
