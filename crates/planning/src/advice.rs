@@ -345,8 +345,7 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
             if pod.pod_state() == PodState::Unschedulable
                 && unbound_claim(&member.key, pod, &survey.observed).is_none() =>
         {
-            let volumes =
-                || member.storage.iter().filter_map(|storage| Some(&*storage.volume?.value));
+            let volumes = || member.volumes_for_scheduling().map(|volume| &*volume.value);
             let tied_node = volumes().find_map(|volume| node_of_volume(&survey.observed, volume));
             let mut fixes = Vec::new();
             let mut why = match tied_node {

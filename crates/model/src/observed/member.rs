@@ -52,6 +52,17 @@ impl<'a> Member<'a> {
         self.claims.iter().find_map(|(_, live)| live.annotation(ANNOTATION_MEMBER)?.parse().ok())
     }
 
+    /// Returns the volumes that restrict the member's node. They include a volume that is reserved
+    /// for a PVC, because the PVC binds it only after the pod is scheduled.
+    pub fn volumes_for_scheduling(&self) -> impl Iterator<Item = &'a LiveObject> {
+        let unbound =
+            self.claims.iter().filter(|(_, claim)| claim.as_claim().volume_name().is_none());
+        let reserved = unbound
+            .flat_map(|(key, _)| self.observed.objects.volumes_for(key))
+            .filter(|(_, volume)| volume.as_volume().claim_uid().is_none());
+        self.volumes().chain(reserved).map(|(_, volume)| volume)
+    }
+
     /// Returns the observed volumes that the member's PVCs are bound to.
     pub fn volumes(&self) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> {
         let observed = self.observed;

@@ -104,7 +104,7 @@ impl<'a> MemberModel<'a> {
 
     /// Returns the zone to which the member's volumes are tied, if they were read.
     pub fn volume_zone(&self) -> Option<&'a str> {
-        self.storage.iter().find_map(|storage| zone_of_volume(&storage.volume?.value))
+        self.volumes_for_scheduling().find_map(|volume| zone_of_volume(&volume.value))
     }
 
     /// Returns the member's existing PVC for this content.

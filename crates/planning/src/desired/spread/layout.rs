@@ -127,15 +127,7 @@ impl<'a> PoolLayout<'a> {
             let member = observed.member(cluster, set, ordinal);
             let running = member.pod.filter(|pod| !pod.is_terminating());
             let node = running.and_then(|pod| observed.node(pod.as_pod().node_name()?)?);
-            // A PVC binds its reserved volume only after its pod is scheduled.
-            let unbound =
-                member.claims.iter().filter(|(_, claim)| claim.as_claim().volume_name().is_none());
-            let reserved = unbound
-                .flat_map(|(key, _)| observed.objects.volumes_for(key))
-                .map(|(_, volume)| volume)
-                .filter(|volume| volume.as_volume().claim_uid().is_none());
-            let bound = member.volumes().map(|(_, volume)| volume);
-            let volumes = bound.chain(reserved).map(|volume| &*volume.value).collect();
+            let volumes = member.volumes_for_scheduling().map(|volume| &*volume.value).collect();
             PlacedMember { key: member.key, pod: member.pod, node, volumes, observed }
         };
         let mut layout = Self {
