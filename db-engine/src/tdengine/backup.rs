@@ -8,6 +8,7 @@ pub(super) mod sql;
 mod schema;
 mod children;
 mod tables;
+mod time_bounds;
 mod databases;
 mod global;
 mod digest;
@@ -86,7 +87,7 @@ impl Backups for TdengineBackups {
         database: &DatabaseDefinition,
         answers: &Answers,
     ) -> QueryResult<Option<TimeRange>> {
-        digest::time_bounds(database, answers)
+        time_bounds::read(database, answers)
     }
 
     fn fingerprint(

@@ -158,8 +158,25 @@ fn a_full_page_is_followed_by_a_query_for_the_next_page() {
 }
 
 #[test]
+fn a_stale_cache_does_not_change_the_time_bounds() {
+    let last = ROWS.end - 1;
+    // The cache lacks the newest row, has a deleted row, or is empty.
+    for cached in [json!(ROWS.start), json!(last + 5), Value::Null] {
+        let mut answers = recorded();
+        set(&mut answers, "CAST(LAST(", "edge", cached);
+        assert_eq!(backups().time_bounds(&shop(), &answers), Ok(Some(ROWS)));
+    }
+}
+
+#[test]
+fn the_time_bounds_do_not_sort_a_whole_supertable() {
+    let mut answers = recorded();
+    answers.0.retain(|query, _| !query.text.contains("`m` ORDER BY"));
+    assert_eq!(backups().time_bounds(&shop(), &answers), Ok(Some(ROWS)));
+}
+
+#[test]
 fn the_fingerprint_covers_every_column_and_tag_in_one_round() {
-    assert_eq!(backups().time_bounds(&shop(), &recorded()), Ok(Some(ROWS)));
     assert_eq!(
         requested(backups().fingerprint(Values, &shop(), ROWS, &Answers::default())).len(),
         2

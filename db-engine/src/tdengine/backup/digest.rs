@@ -1,5 +1,5 @@
-//! The queries that find the time range of a database's rows, and that fingerprint single columns:
-//! tags, rounded values, and every column of manifest formats 1 and 2.
+//! The queries that fingerprint single columns: tags, rounded values, and every column of manifest
+//! formats 1 and 2.
 //!
 //! Each column gets a checksum: a sum of integers, which is exact in any order of the rows. One
 //! changed value among millions therefore changes the fingerprint. `STDDEV` is not used, because
@@ -37,28 +37,6 @@ enum DigestSum {
     Exact(String),
     /// The sum of an expression that is never negative.
     Magnitude(String),
-}
-
-/// Reads only the first and the last row. `FIRST` and `LAST` can read a stale cache.
-pub(super) fn time_bounds(
-    database: &DatabaseDefinition,
-    answers: &Answers,
-) -> QueryResult<Option<TimeRange>> {
-    let edge = |table: &TaosTable, order: &str| {
-        let (time, from) = (sql::identifier(&table.time), sql::path(&database.name, &table.name));
-        let response = answers.table(&Statement::read(format!(
-            "SELECT CAST({time} AS BIGINT) AS edge FROM {from} ORDER BY {time} {order} LIMIT 1"
-        )))?;
-        let times = response.values(["edge"])?.into_iter();
-        times.map(|[time]| time.as_i64().ok_or_else(|| response.invalid("edge"))).collect()
-    };
-    let tables = schema::tables(database);
-    let edges = tables.iter().flat_map(|table| ["ASC", "DESC"].map(|order| edge(table, order)));
-    let times: Vec<Vec<i64>> = gather(edges)?;
-    let (first, last) = (times.iter().flatten().min(), times.iter().flatten().max());
-    Ok(first
-        .zip(last)
-        .map(|(first, last)| TimeRange { start: *first, end: last.saturating_add(1) }))
 }
 
 /// Returns a digest of the names and the tags of each supertable's child tables.
