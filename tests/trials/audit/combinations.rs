@@ -94,3 +94,28 @@ pub(super) fn seed_node_histories() -> Vec<StoredHistory> {
     }
     all
 }
+
+/// A partial apply selects one pool of a cluster that was destroyed or stopped.
+pub(super) fn single_pool_histories() -> Vec<StoredHistory> {
+    let added =
+        json!({ "cluster": { "east": { "pool": { "added": pool("storage", 1, "kept") } } } });
+    let mut all = Vec::new();
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        for (command, tier) in [("Destroy", "temporary"), ("Destroy", "kept"), ("Stop", "kept")] {
+            let mut stack = plain(engine, &["east"]);
+            let pools = &mut stack["cluster"]["east"]["pool"];
+            pools["cold"] = pool("storage", 1, tier);
+            for pool in pools.as_object_mut().unwrap().values_mut() {
+                pool["storage"]["tier"] = json!(tier);
+            }
+            for target in ["data", "cold", "added"] {
+                let mut choices = vec![stack.clone(), json!(2), json!(0), json!(90)];
+                choices.extend([json!({ command: "cluster.east" }), json!(0), json!(0), json!(90)]);
+                let apply = json!({ "Target": format!("cluster.east.pool.{target}") });
+                choices.extend([apply, json!(1), added.clone()]);
+                all.push(StoredHistory { seed: all.len() as u64, choices });
+            }
+        }
+    }
+    all
+}

@@ -1,5 +1,7 @@
 //! Histories in which tsinfra has made a false statement. The auditor supplies the assertions.
 
+mod seed_pool;
+
 use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::effect::Protection;

@@ -422,10 +422,13 @@ fn is_touched(input: &PlanInput<'_>, plan: &PlanDraft, pool: &PoolModel<'_>) -> 
 fn bootstrap(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     let Some(seeds) = cluster.seed_pool() else { return };
 
-    // New pools of a stopped cluster join through the seed pool. `--target` then includes that
-    // pool.
-    if cluster.engine.info().joins_through_seed_pool && seed::seeds_are_stopped(input, cluster) {
-        let new = cluster.sets().filter(|set| input.observed.claims_of(set).next().is_none());
+    // New pools of a new or stopped cluster join through the seed pool. `--target` then includes
+    // that pool.
+    let is_new = |set: &&ObjectKey| input.observed.claims_of(set).next().is_none();
+    let is_stopped =
+        cluster.engine.info().joins_through_seed_pool && seed::seeds_are_stopped(input, cluster);
+    if is_stopped || seed::bootstraps_at_first_start(input, cluster) {
+        let new = cluster.sets().filter(is_new).filter(|set| **set != seeds.stateful_set);
         plan.steps.order_after(new.map(create_id), [create_id(&seeds.stateful_set).if_planned()]);
     }
     let Some(done) = bootstrap_cluster::steps(input, plan, cluster, seeds) else { return };

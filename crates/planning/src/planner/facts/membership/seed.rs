@@ -11,6 +11,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::retained_data::has_reserved_volume;
 use crate::planner::input::PlanInput;
 
 /// Returns whether a pool temporarily uses a different seed address, because the database does not
@@ -72,6 +73,14 @@ pub fn bootstrap_statement(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
         || cluster.topology.is_some();
     let is_bootstrapped = has_data || remains && database::known_id(input, cluster.name).is_some();
     (!is_bootstrapped).then_some(statement)
+}
+
+/// True if a cluster is new, and its seed node bootstraps it without a statement. The members of an
+/// old cluster can need each other to start, even before their volumes have PVCs again.
+pub fn bootstraps_at_first_start(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+    let mut volumes = cluster.members().flat_map(|member| &member.storage);
+    cluster.engine.info().fixed_seed_variable.is_some()
+        && volumes.all(|volume| volume.claim.is_none() && !has_reserved_volume(input, &volume.key))
 }
 
 /// True if the pool that bootstrapped a cluster still has its data but has no pods. New members

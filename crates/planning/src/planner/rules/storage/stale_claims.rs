@@ -231,6 +231,10 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
             [restore],
         );
     } else {
+        // Kubernetes keeps a PVC that a pod uses, and a StatefulSet creates its PVCs again.
+        let running = storing.iter().filter(|pool| pool.live.is_some());
+        let sets = Vec::from_iter(running.map(|pool| &pool.stateful_set));
+        let remains = if sets.is_empty() { "PVCs" } else { "StatefulSets and PVCs" };
         found.block_with_fixes(
             &cluster.address,
             Rule::StaleClaim,
@@ -240,10 +244,10 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
                 lost_claims::join_names(&old)
             ),
             format!(
-                "restore the PVCs of the {title}s, or delete the old cluster's remaining PVCs if \
-                 you do not need their data (no other copy is known)"
+                "restore the PVCs of the {title}s, or delete the old cluster's remaining {remains} \
+                 if you do not need their data (no other copy is known)"
             ),
-            old.iter().map(Fix::delete),
+            sets.into_iter().chain(&old).map(Fix::delete),
         );
     }
 }

@@ -1,0 +1,32 @@
+//! A pool cannot start without the pool that bootstraps its cluster.
+
+use serde_json::Value;
+use tsinfra::k8s::object::{Kind, ObjectKey};
+
+use crate::audit::site::{Command, Site};
+use crate::audit::stacks::{NAMESPACE, plain, pool};
+
+fn with_two_pools(engine: &str) -> Value {
+    let mut document = plain(engine, &["east"]);
+    document["cluster"]["east"]["pool"]["data"] = pool("mixed", 3, "temporary");
+    document["cluster"]["east"]["pool"]["cold"] = pool("storage", 1, "temporary");
+    document
+}
+
+#[test]
+fn first_apply_of_one_pool_includes_the_seed_pool() {
+    let mut site = Site::new(with_two_pools("tdengine"));
+    site.succeed(Command::Target("cluster.east.pool.cold".to_owned()));
+    site.succeed(Command::Apply);
+}
+
+#[test]
+fn advice_to_start_again_also_stops_the_pods_that_use_the_claims() {
+    let mut site = Site::loaded(with_two_pools("tdengine"));
+    let seeds = ObjectKey::namespaced(Kind::StatefulSet, NAMESPACE, "east-data");
+    site.sandbox.modify_cluster(|world| world.delete(&seeds));
+    for ordinal in 0..3 {
+        site.lose_claim(&format!("east-data-{ordinal}"));
+    }
+    site.follow_advice();
+}
