@@ -97,8 +97,17 @@ pub(super) fn seed_node_histories() -> Vec<StoredHistory> {
 
 /// A partial apply selects one pool of a cluster that was destroyed or stopped.
 pub(super) fn single_pool_histories() -> Vec<StoredHistory> {
-    let added =
-        json!({ "cluster": { "east": { "pool": { "added": pool("storage", 1, "kept") } } } });
+    let added = json!({ "added": pool("storage", 1, "kept") });
+    let renamed = json!({ "data": null, "renamed": pool("mixed", 3, "kept") });
+    let removed = json!({ "cold": null });
+    let requests = [
+        (&added, "data"),
+        (&added, "cold"),
+        (&added, "added"),
+        (&renamed, "renamed"),
+        (&renamed, "cold"),
+        (&removed, "data"),
+    ];
     let mut all = Vec::new();
     for engine in ["iotdb", "tdengine", "kaiwudb"] {
         for (command, tier) in [("Destroy", "temporary"), ("Destroy", "kept"), ("Stop", "kept")] {
@@ -108,11 +117,15 @@ pub(super) fn single_pool_histories() -> Vec<StoredHistory> {
             for pool in pools.as_object_mut().unwrap().values_mut() {
                 pool["storage"]["tier"] = json!(tier);
             }
-            for target in ["data", "cold", "added"] {
+            for (edit, target) in requests {
                 let mut choices = vec![stack.clone(), json!(2), json!(0), json!(90)];
                 choices.extend([json!({ command: "cluster.east" }), json!(0), json!(0), json!(90)]);
                 let apply = json!({ "Target": format!("cluster.east.pool.{target}") });
-                choices.extend([apply, json!(1), added.clone()]);
+                choices.extend([
+                    apply,
+                    json!(1),
+                    json!({ "cluster": { "east": { "pool": edit } } }),
+                ]);
                 all.push(StoredHistory { seed: all.len() as u64, choices });
             }
         }

@@ -9,6 +9,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::fix::{Fix, StackChange};
 use super::graph::StepGraph;
 use super::rule::Rule;
 use super::step::{Action, Step, StepId, StepName, Until};
@@ -371,7 +372,19 @@ pub fn refusal_subject(entry: &Refusal, owners: &ObjectOwners) -> Option<Address
             }
         }
         Address::ObjectOwner(ResourceAddress::Tier(_)) | Address::Module(_) => None,
+        Address::ObjectOwner(ResourceAddress::Pool(cluster, _)) if concerns_all_pools(entry) => {
+            Some(Address::ObjectOwner(ResourceAddress::cluster(&cluster)))
+        }
         Address::ObjectOwner(cluster_part) => Some(Address::ObjectOwner(cluster_part)),
+    }
+}
+
+/// True if the other pools would start without the seed nodes or the data of the refused pool.
+fn concerns_all_pools(entry: &Refusal) -> bool {
+    match entry.rule {
+        Rule::Founder => true,
+        Rule::KeptClaims => matches!(entry.fixes[..], [Fix::Edit(StackChange::RestorePool(_))]),
+        _ => false,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use tsinfra::k8s::object::{Kind, ObjectKey};
+use tsinfra::plan::rule::Rule;
 
 use crate::audit::site::{Command, Site};
 use crate::audit::stacks::{NAMESPACE, plain, pool};
@@ -29,4 +30,21 @@ fn advice_to_start_again_also_stops_the_pods_that_use_the_claims() {
         site.lose_claim(&format!("east-data-{ordinal}"));
     }
     site.follow_advice();
+}
+
+#[test]
+fn partial_apply_does_not_start_a_cluster_without_a_retained_pool() {
+    let mut document = plain("kaiwudb", &["east"]);
+    let without_cold = document.clone();
+    document["cluster"]["east"]["pool"]["cold"] = pool("storage", 2, "kept");
+    let mut site = Site::loaded(document);
+    site.succeed(Command::Destroy("cluster.east".to_owned()));
+    site.document = without_cold;
+    for command in [
+        Command::Target("cluster.east.pool.data".to_owned()),
+        Command::Exclude("cluster.east.pool.cold".to_owned()),
+    ] {
+        let refusals = site.attempt(command, &[]).refusals;
+        assert!(refusals.iter().any(|refusal| refusal.rule == Rule::KeptClaims), "{refusals:?}");
+    }
 }
