@@ -96,9 +96,8 @@ pub fn refuse_unsafe_restart(
     {
         return found;
     }
-    if ClusterStage::of(input, desired) == ClusterStage::Restore
-        || is_restart_forced(input, cluster)
-    {
+    let stage = ClusterStage::of(input, desired);
+    if stage == ClusterStage::Restore || is_restart_forced(input, cluster) {
         return found;
     }
     let mut down = quorum::not_ready(input, pool, live);
@@ -110,6 +109,13 @@ pub fn refuse_unsafe_restart(
              still waits until the previous member is ready.",
             desired.address.name()
         ));
+    }
+    // Only this plan can start the members of a deleted StatefulSet. It stops all others anyway.
+    if stage == ClusterStage::FullRestart {
+        let deleted = desired.pools.iter().filter(|pool| pool.live.is_none());
+        for member in deleted.flat_map(|pool| &pool.members) {
+            down.remove(&member.key.name);
+        }
     }
     let blocked = !down.is_empty()
         && !quorum::all_in_pool(pool, &down)
