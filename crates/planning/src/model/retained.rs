@@ -1,10 +1,10 @@
 //! Finds the released volumes that still hold the data of members whose PVCs were deleted.
 
-use tsinfra_model::diagnosis::member::may_hold_data;
+use tsinfra_model::diagnosis::member::{MemberCondition, may_hold_data};
 use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::observed::Observed;
+use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::Connection;
 use tsinfra_model::plan::fix::{Fix, KubectlCall};
 
@@ -13,7 +13,7 @@ use super::member::MemberModel;
 
 pub struct RetainedVolume {
     pub pod: ObjectKey,
-    /// The new, empty PVC.
+    /// The member's new PVC.
     pub claim: ObjectKey,
     pub volume: ObjectKey,
     new_volume: NewVolume,
@@ -27,10 +27,14 @@ enum NewVolume {
     Empty,
     /// A second database runs on the volume, and clients may have written to it.
     OtherDatabase,
+    /// The member has joined its database as a new node, and may have received replicas.
+    Rejoined {
+        is_retained: bool,
+    },
 }
 
 impl RetainedVolume {
-    /// Omits the members that work with their new volumes.
+    /// Omits the members that work with their new volumes, unless the quorum may depend on one.
     pub fn find(observed: &Observed, cluster: &ClusterModel<'_>) -> Vec<Self> {
         let mut found = Vec::new();
         let ids = cluster.topology.zip(observed.stored_cluster_id(cluster.name));
@@ -54,17 +58,10 @@ impl RetainedVolume {
                 continue;
             }
             for storage in &member.storage {
-                let released = observed.objects.volumes_for(&storage.key).filter(|(key, live)| {
-                    may_hold_data(observed, &storage.key, live)
-                        && matches!(
-                            VolumeCondition::new(observed, key, live),
-                            VolumeCondition::ReleasedWithData
-                        )
-                });
+                let released = released_volumes(observed, &storage.key)
+                    .filter(|(_, live)| may_hold_data(observed, &storage.key, live));
                 // An older volume belongs to a member that was replaced before.
-                if let Some((volume, _)) =
-                    released.max_by_key(|(_, live)| live.metadata().created_at())
-                {
+                if let Some((volume, _)) = released.max_by_key(|(_, live)| created_at(live)) {
                     found.push(Self {
                         pod: member.key.clone(),
                         claim: storage.key.clone(),
@@ -74,7 +71,40 @@ impl RetainedVolume {
                 }
             }
         }
+        if found.is_empty() && has_unexplained_outage(cluster) {
+            found.extend(Self::of_last_rejoined(observed, cluster));
+        }
         found
+    }
+
+    /// Returns the previous volume of the member that has most recently joined as a new node.
+    fn of_last_rejoined(observed: &Observed, cluster: &ClusterModel<'_>) -> Option<Self> {
+        let mut candidates = Vec::new();
+        for member in cluster.members().filter(|member| member.has_ready_pod()) {
+            let Some(data) = member.storage.first() else { continue };
+            let Some(current) = data.volume else { continue };
+            // A newer volume remains after the user has followed this advice.
+            let earlier = released_volumes(observed, &data.key)
+                .filter(|(_, live)| created_at(live) <= created_at(current));
+            let Some((volume, _)) = earlier.max_by_key(|(_, live)| created_at(live)) else {
+                continue;
+            };
+            let is_retained = current.as_volume().reclaim_policy() == Some("Retain");
+            let retained = Self {
+                pod: member.key.clone(),
+                claim: data.key.clone(),
+                volume: volume.clone(),
+                new_volume: NewVolume::Rejoined { is_retained },
+            };
+            candidates.push((data.claim.and_then(created_at), retained));
+        }
+        let (_, last) = candidates.into_iter().max_by_key(|(joined_at, _)| *joined_at)?;
+        Some(last)
+    }
+
+    /// False if the member's new volume may have replicas that the released volume lacks.
+    pub fn has_all_data(&self) -> bool {
+        !matches!(self.new_volume, NewVolume::Rejoined { .. })
     }
 
     /// Returns the steps that start the member on its old volume again.
@@ -90,21 +120,63 @@ impl RetainedVolume {
         let namespace = self.pod.namespace.as_deref().unwrap_or_default();
         let commands =
             Vec::from_iter(self.fixes().iter().map(|fix| fix.render(connection, namespace)));
-        let rebind = format!(
-            "The released {} still holds the data of {}. To start the member on that volume \
-             again, run `{}`.",
-            self.volume, self.pod.name, commands[0]
-        );
-        let [_, claim, pod] = commands.as_slice() else { return rebind };
-        let warning = if self.new_volume == NewVolume::OtherDatabase {
-            "Warning: data loss of the rows written to the new volume, which have no other copy. "
+        let volume = &self.volume;
+        let name = &self.pod.name;
+        let contents = if self.has_all_data() {
+            format!("The released {volume} still holds the data of {name}.")
         } else {
-            ""
+            format!(
+                "The released {volume} holds the data that {name} had before it joined as a new \
+                 node. If the database had not rebuilt that data yet, the volume can restore the \
+                 quorum."
+            )
+        };
+        let rebind =
+            format!("{contents} To start the member on that volume again, run `{}`.", commands[0]);
+        let [_, claim, pod] = commands.as_slice() else { return rebind };
+        let warning = match self.new_volume {
+            NewVolume::Unbound | NewVolume::Empty => "",
+            NewVolume::OtherDatabase => {
+                "Warning: data loss of the rows written to the new volume, which have no other \
+                 copy. "
+            }
+            NewVolume::Rejoined { is_retained: true } => {
+                "The new volume is retained. Keep it, because it may hold replicas. "
+            }
+            NewVolume::Rejoined { is_retained: false } => {
+                "Warning: data loss of any replicas on the new volume, of which no other copy is \
+                 known. Set the reclaim policy of that volume to Retain first. "
+            }
         };
         format!(
             "{rebind} {warning}Then delete its new PVC and its pod: `{claim} --wait=false` and `{pod}`."
         )
     }
+}
+
+fn released_volumes<'a>(
+    observed: &'a Observed,
+    claim: &ObjectKey,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    observed.objects.volumes_for(claim).filter(|(key, live)| {
+        VolumeCondition::new(observed, key, live) == VolumeCondition::ReleasedWithData
+    })
+}
+
+fn created_at(live: &LiveObject) -> Option<&str> {
+    live.metadata().created_at()
+}
+
+/// True if a database admits no member on an empty volume, although all other members run. One lost
+/// member cannot cost the quorum, so the database still misses a node that was lost earlier.
+fn has_unexplained_outage(cluster: &ClusterModel<'_>) -> bool {
+    if cluster.topology.is_some() || !cluster.engine.info().rebalances_automatically {
+        return false;
+    }
+    let created = cluster.members().filter(|member| !member.claims.is_empty());
+    let down = Vec::from_iter(created.filter(|member| !member.has_ready_pod()));
+    let [lost] = down.as_slice() else { return false };
+    lost.has_replaced_volumes() && matches!(lost.condition(), MemberCondition::Failing { .. })
 }
 
 /// True if all PVCs of a member that the database may expect were re-created, and none has a

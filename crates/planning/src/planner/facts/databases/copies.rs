@@ -17,7 +17,8 @@ pub fn describe(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, address: &str
     if let Some(peers) = other_holders(input, cluster, address) {
         return format!("Each of its replicas has a running peer, on {}", summarize_names(&peers));
     }
-    let mut retained = RetainedVolume::find(input.observed, cluster).into_iter();
+    let retained = RetainedVolume::find(input.observed, cluster);
+    let mut retained = retained.into_iter().filter(RetainedVolume::has_all_data);
     if let Some(retained) = retained.find(|retained| retained.pod.name == host(address)) {
         return format!(
             "The released {} still holds its data, so bind that volume again instead",
