@@ -118,8 +118,10 @@ async fn observe_inventory(
         Some(live) if item.released => live.label(LABEL_STACK) == Some(&plan.stack),
         Some(live) => item.uid == live.uid() || live.label(LABEL_STACK) == Some(&plan.stack),
         None => {
-            let was_deleted_by_others =
-                key.kind == Kind::PersistentVolumeClaim && item.is_expected();
+            // The planner has decided which earlier deletions the state must remember.
+            let was_missing = !plan.basis.objects.contains_key(key);
+            let is_remembered = was_missing || key.kind == Kind::PersistentVolumeClaim;
+            let was_deleted_by_others = is_remembered && item.is_expected();
             unconfirmed.contains(key) || was_deleted_by_others
         }
     });

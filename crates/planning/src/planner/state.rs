@@ -90,17 +90,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     let is_targeted = |name: &str| {
         plan.selection.is_none() || targeted.contains(input.stack.cluster_address(name).name())
     };
-    // The destroy of one cluster must not hide that a member of another cluster has lost its data.
-    let stored = input.observed.inventory.iter().flat_map(|stored| &stored.items);
-    for (key, item) in stored.filter(|(key, _)| !input.observed.objects.contains_key(key)) {
-        let set = input.stack.names.set_of_claim(key);
-        if let Some((cluster, ..)) = set.and_then(|set| input.desired.pool_of(&set))
-            && !is_targeted(cluster)
-            && retained_data::is_lost_claim(input, key, item)
-        {
-            inventory.items.insert(key.clone(), item.clone());
-        }
-    }
+    keep_deletions(input, parts, is_targeted, &mut inventory);
     for (cluster, members) in deleted_members::deleted_by_plan(input, plan) {
         inventory.clusters.entry(cluster.to_owned()).or_default().deleted_members.extend(members);
     }
@@ -137,6 +127,35 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
         item.opens_repository |= input.stack.opens_repository(&key.name);
     }
     inventory
+}
+
+/// Keeps the records of what was deleted outside tsinfra in the clusters that a plan does not change.
+/// Only these records distinguish a lost member or cluster from a new one.
+fn keep_deletions(
+    input: &PlanInput<'_>,
+    parts: &ObjectOwners,
+    is_targeted: impl Fn(&str) -> bool,
+    inventory: &mut Inventory,
+) {
+    let Some(stored) = &input.observed.inventory else { return };
+    let mut omitted = BTreeMap::new();
+    for cluster in input.model.clusters.iter().filter(|cluster| !is_targeted(cluster.name)) {
+        omitted.insert(cluster.address.name(), cluster.name);
+    }
+    for (key, item) in &stored.items {
+        if !item.is_expected() || input.observed.objects.contains_key(key) {
+            continue;
+        }
+        let set = input.stack.names.set_of_claim(key);
+        let owner = parts.get(set.as_ref().unwrap_or(key));
+        let Some(&name) = owner.and_then(|owner| omitted.get(owner.cluster.as_deref()?)) else {
+            continue;
+        };
+        inventory.items.insert(key.clone(), item.clone());
+        if let Some(state) = stored.clusters.get(name) {
+            inventory.clusters.entry(name.to_owned()).or_insert_with(|| state.clone());
+        }
+    }
 }
 
 /// Marks the new PVCs of compute members that start again in a retained cluster. A destroy may
