@@ -186,9 +186,9 @@ fn restart_suspects(
         format!(
             "The database of {address} does not respond, although most of its pods are ready. The \
              database can stop responding when a leader is elected while another member's DNS name \
-             does not resolve. The leader then hangs until its process restarts. The next plan makes \
-             any other changes. If one of those changes is the fix, apply it now with \
-             --consent {}.",
+             does not resolve. The leader then hangs until its process restarts. The next plan \
+             continues with your request. If a change in the stack is the fix, run `tsinfra apply \
+             STACK --consent {}` instead.",
             degraded_consent(address)
         ),
     );

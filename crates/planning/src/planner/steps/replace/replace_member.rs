@@ -160,10 +160,17 @@ impl<'a> MemberReplacement<'a> {
         let outcome = if has_replicas { format!(" {outcome}.") } else { String::new() };
         plan.findings.note(format!("{} will rejoin as an empty member.{outcome}", failed.pod.name));
         if has_replicas && engine.replication.is_some() {
+            let has_old_volume =
+                !failed.member.claims.is_empty() && !failed.member.has_replaced_volumes();
+            let alternative = if has_old_volume {
+                " The member's volume is kept. If the member can recover, wait for it instead of \
+                 replacing it."
+            } else {
+                ""
+            };
             plan.findings.note(format!(
                 "Warning: possible data loss. Rows that {} acknowledged but had not yet \
-                 replicated are lost, and tsinfra cannot count them. The member's volume is kept. \
-                 If the member can recover, wait for it instead of replacing it.",
+                 replicated are lost, and tsinfra cannot count them.{alternative}",
                 failed.pod.name
             ));
         }
