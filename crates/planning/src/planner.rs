@@ -12,6 +12,8 @@ pub mod state;
 pub mod steps;
 pub mod phases;
 
+use std::collections::BTreeSet;
+
 use facts::databases::versions::planned_upgrade;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -28,7 +30,7 @@ use crate::planner::facts::databases::database::has_cluster_id_mismatch;
 use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::facts::objects::{differences, parts};
-use crate::planner::findings::NoteObjects;
+use crate::planner::findings::{NoteObjects, NoteOrigin, NoteOrigins};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{
     backup_changes, database_consents, releases, replication, running_backups, setting_changes,
@@ -228,10 +230,12 @@ fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
 /// steps need.
 fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) -> Plan {
     let note_objects = std::mem::take(&mut draft.findings.note_objects);
+    let note_origins = std::mem::take(&mut draft.findings.note_origins);
     draft.findings.deferred.retain(|key| scope.omitted_cluster(key).is_none());
     let whole = stopped_clusters::hold_back(input, build(input, draft));
     let shared_tiers = partial_plans::refuse_shared_tiers(input, &whole, scope);
     let mut plan = select(input, whole, scope, &note_objects);
+    omit_notes_of_other_clusters(&mut plan, scope, &note_origins);
     plan.refusals.extend(shared_tiers.refusals);
     if plan.purpose == PlanPurpose::Apply {
         plan.expiring_backups = backup_changes::expiring_later(input, &plan.changes);
@@ -254,6 +258,18 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) ->
         plan.selection = None;
     }
     failed_members::refuse_running_member(input, plan)
+}
+
+/// Removes the notes of the clusters that a partial plan neither selects nor changes.
+fn omit_notes_of_other_clusters(plan: &mut Plan, scope: &PlanScope<'_>, origins: &NoteOrigins) {
+    let objects = plan.steps.values().filter_map(|step| step.action.object());
+    let owners = objects.filter_map(|key| scope.owners.get(key));
+    let changed = BTreeSet::from_iter(owners.filter_map(|owner| owner.cluster.as_deref()));
+    let is_involved = |origin: &NoteOrigin| match origin {
+        NoteOrigin::Stack => true,
+        NoteOrigin::Cluster(name) => scope.includes(name) || changed.contains(name.as_str()),
+    };
+    plan.notes.retain(|note| origins.get(note).is_none_or(|all| all.iter().any(is_involved)));
 }
 
 /// Reduces the plan of a whole stack to a selection.

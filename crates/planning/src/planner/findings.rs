@@ -18,6 +18,17 @@ pub type Changes = BTreeMap<ObjectKey, Change>;
 /// The objects that each note concerns, by note text.
 pub type NoteObjects = BTreeMap<String, BTreeSet<ObjectKey>>;
 
+/// The part of the stack whose planning has added a note.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NoteOrigin {
+    Stack,
+    /// The current name of a cluster.
+    Cluster(String),
+}
+
+/// The origins of each note, by note text. Several clusters can add the same text.
+pub type NoteOrigins = BTreeMap<String, BTreeSet<NoteOrigin>>;
+
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct Findings {
@@ -26,6 +37,8 @@ pub struct Findings {
     pub notes: Vec<String>,
     /// A partial plan omits a note if it includes none of its objects.
     pub note_objects: NoteObjects,
+    /// A partial plan also omits a note that only omitted clusters have added.
+    pub note_origins: NoteOrigins,
     /// The fixes that notes suggest for failed members, by pod name. The first note about a member
     /// wins.
     noted_remedies: BTreeMap<String, Remedy>,
@@ -140,8 +153,29 @@ impl Findings {
 
     /// Adds a note, unless it is a duplicate.
     pub fn note(&mut self, text: String) {
+        self.note_origins.entry(text.clone()).or_default().insert(NoteOrigin::Stack);
+        self.append_note(text);
+    }
+
+    fn append_note(&mut self, text: String) {
         if !self.notes.contains(&text) {
             self.notes.push(text);
+        }
+    }
+
+    /// Attributes all notes to the cluster with this current name.
+    pub fn about_cluster(mut self, cluster: &str) -> Self {
+        self.attribute_notes_since(NoteOrigins::new(), cluster);
+        self
+    }
+
+    /// Attributes to a cluster the notes that were added since `earlier` was taken from
+    /// [`Self::note_origins`], and puts `earlier` back.
+    pub fn attribute_notes_since(&mut self, earlier: NoteOrigins, cluster: &str) {
+        let added = std::mem::replace(&mut self.note_origins, earlier);
+        for text in added.into_keys() {
+            let origin = NoteOrigin::Cluster(cluster.to_owned());
+            self.note_origins.entry(text).or_default().insert(origin);
         }
     }
 
@@ -183,7 +217,10 @@ impl Findings {
     /// directly.
     pub fn merge(&mut self, later: Self) {
         self.refusals.extend(later.refusals);
-        later.notes.into_iter().for_each(|text| self.note(text));
+        later.notes.into_iter().for_each(|text| self.append_note(text));
+        for (text, origins) in later.note_origins {
+            self.note_origins.entry(text).or_default().extend(origins);
+        }
         for (text, objects) in later.note_objects {
             self.note_objects.entry(text).or_default().extend(objects);
         }

@@ -66,9 +66,12 @@ fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     // already stopped.
     let kept_members = leftover_claims::clean_up(input, plan);
     let replacement = MemberReplacement::find(input);
-    let evacuations: Vec<Option<EvacuationForecast>> = clusters()
-        .map(|cluster| change_cluster(input, plan, cluster, replacement.as_ref()))
-        .collect();
+    let mut evacuations = Vec::new();
+    for cluster in clusters() {
+        evacuations.push(in_cluster(plan, cluster, |plan| {
+            change_cluster(input, plan, cluster, replacement.as_ref())
+        }));
+    }
     for (cluster, closed) in clusters().zip(closed) {
         plan.steps.order_after(cluster.sets().flat_map(reconcile_ids), closed);
     }
@@ -97,10 +100,22 @@ fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     // Regions move after all other changes to their cluster, except that a member is emptied before
     // it is removed.
     for (cluster, evacuation) in clusters().zip(evacuations) {
-        move_regions(input, plan, cluster, evacuation);
+        in_cluster(plan, cluster, |plan| move_regions(input, plan, cluster, evacuation));
     }
     await_rebalance::steps(input, plan);
     clusters().for_each(|cluster| change_settings_temporarily(input, plan, cluster));
+}
+
+/// Runs a phase for one cluster, whose notes a plan without that cluster then omits.
+fn in_cluster<T>(
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    phase: impl FnOnce(&mut PlanDraft) -> T,
+) -> T {
+    let earlier = std::mem::take(&mut plan.findings.note_origins);
+    let result = phase(plan);
+    plan.findings.attribute_notes_since(earlier, cluster.address.name());
+    result
 }
 
 /// Adds the steps that protect those of any operation, and orders them first.
@@ -111,7 +126,7 @@ pub fn safeguards(input: &PlanInput<'_>, plan: &mut PlanDraft, scope: &PlanScope
     }
     // A backup waits for the replicas too, so stalls are cleared even before the backup.
     for cluster in &input.model.clusters {
-        clear_stall(input, plan, cluster);
+        in_cluster(plan, cluster, |plan| clear_stall(input, plan, cluster));
     }
     store_stack_first(input, plan);
 }

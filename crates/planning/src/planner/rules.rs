@@ -76,6 +76,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(storage::lost_claims::note_retained_volumes),
     Check::Pool(missing_volumes::check),
     Check::AfterFindings(kept_data::check),
+    Check::Cluster(kept_data::warn_lost_cluster),
     Check::Stack(kept_data::warn_dropped_clusters),
     Check::Stack(kept_data::report_deferred_scale_in),
     Check::Pool(terminating_claims::warn_terminating),
@@ -102,10 +103,10 @@ pub fn before_steps(input: &PlanInput<'_>) -> (Changes, Findings) {
     for check in BEFORE_STEPS {
         found.merge(match check {
             Check::Stack(rule) => rule(input),
-            Check::Cluster(rule) => {
-                input.model.clusters.iter().map(|cluster| rule(input, cluster)).collect()
-            }
-            Check::Pool(rule) => input.model.pools().map(|pool| rule(input, pool)).collect(),
+            Check::Cluster(rule) => for_each_cluster(input, |cluster| rule(input, cluster)),
+            Check::Pool(rule) => for_each_cluster(input, |cluster| {
+                cluster.pools.iter().map(|pool| rule(input, pool)).collect()
+            }),
             Check::AfterFindings(rule) => rule(input, &found),
             Check::AfterChanges(rule) => rule(input, &changes),
             Check::Diff(rule) => {
@@ -119,4 +120,12 @@ pub fn before_steps(input: &PlanInput<'_>) -> (Changes, Findings) {
     objects::stored_stack::explain(input, &mut changes);
     found.merge(drifted);
     (changes, found)
+}
+
+fn for_each_cluster(
+    input: &PlanInput<'_>,
+    rule: impl Fn(&ClusterModel<'_>) -> Findings,
+) -> Findings {
+    let clusters = input.model.clusters.iter();
+    clusters.map(|cluster| rule(cluster).about_cluster(cluster.address.name())).collect()
 }

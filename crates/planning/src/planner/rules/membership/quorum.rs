@@ -104,7 +104,7 @@ pub fn refuse_unsafe_restart(
     if let Some(not_running) = quorum::not_running(input, desired, pool) {
         down.extend(not_running);
     } else if !is_down_after_expiry(input, cluster) && live.stopped_replicas().is_none() {
-        found.note(format!(
+        found.note_for([key], format!(
             "The database of cluster `{}` did not report which members are running. Each restart \
              still waits until the previous member is ready.",
             desired.address.name()

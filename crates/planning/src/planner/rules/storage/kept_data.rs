@@ -22,7 +22,7 @@ use crate::planner::facts::membership::{deleted_members, orphans};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::facts::storage::claims::KeepReason;
-use crate::planner::facts::storage::retained_data::is_lost_claim;
+use crate::planner::facts::storage::retained_data::{is_lost_claim, previous_volume};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::fixed_settings::check_fixed_settings;
@@ -220,6 +220,31 @@ pub fn warn_dropped_clusters(input: &PlanInput<'_>) -> Findings {
              empty. If you renamed the cluster, add a [[moved]] block from {old} to {new}."
         ));
     }
+    found
+}
+
+/// Warns that a cluster starts empty, because all of its volumes were deleted outside tsinfra.
+pub fn warn_lost_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let observed = input.observed;
+    let has_remains = |pool: &PoolModel<'_>| {
+        pool.live.is_some() || observed.claims_of(&pool.stateful_set).next().is_some()
+    };
+    if cluster.declared.restore.is_some() || cluster.pools.iter().any(has_remains) {
+        return found;
+    }
+    let lost = Vec::from_iter(cluster.sets().flat_map(|set| observed.lost_claims_of(set)));
+    // The plan is refused if a volume still has the data.
+    let has_volume = |claim: &&ObjectKey| previous_volume(input, claim).is_some();
+    if lost.is_empty() || lost.iter().any(has_volume) {
+        return found;
+    }
+    let address = &cluster.address;
+    found.note(format!(
+        "Warning: data loss. The volumes of {address} were deleted outside tsinfra, so this plan \
+         creates a new, empty database. To start from a backup instead, set `restore` in \
+         [{address}]."
+    ));
     found
 }
 
