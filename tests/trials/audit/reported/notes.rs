@@ -50,6 +50,26 @@ fn lost_cluster_is_still_reported_after_a_command_for_another_cluster() {
 }
 
 #[test]
+fn volume_that_is_being_deleted_does_not_hide_a_lost_cluster() {
+    let site = with_temporary_volumes("tdengine");
+    let set = ObjectKey::namespaced(Kind::StatefulSet, NAMESPACE, "west-data");
+    let claim = ObjectKey::namespaced(Kind::PersistentVolumeClaim, NAMESPACE, "data-west-data-0");
+    let volume = site.sandbox.modify_cluster(|world| {
+        let name = world.get(&claim).unwrap()["spec"]["volumeName"].as_str().unwrap().to_owned();
+        let volume = ObjectKey::cluster_scoped(Kind::PersistentVolume, name);
+        world.block_volume_deletion(&volume, None, WEEK);
+        world.delete(&volume);
+        world.delete(&set);
+        volume
+    });
+    for ordinal in 0..3 {
+        site.lose_claim(&format!("west-data-{ordinal}"));
+    }
+    assert!(site.sandbox.modify_cluster(|world| world.get(&volume).is_some()));
+    assert!(has_note(&first_plan(&site, Command::Apply), "new, empty database"));
+}
+
+#[test]
 fn destroyed_cluster_starts_again_without_a_warning() {
     let mut site = with_temporary_volumes("tdengine");
     let destroy = Command::Destroy("cluster.west".to_owned());

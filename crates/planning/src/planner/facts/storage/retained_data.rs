@@ -25,13 +25,17 @@ pub fn has_leftover_data(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32
     {
         return false;
     }
-    let Some(inventory) = &input.observed.inventory else { return false };
     pool.claims_of(ordinal).any(|claim| {
-        let exists = input.observed.objects.contains_key(&claim);
-        let item = inventory.items.get(&claim).filter(|_| !exists);
-        let volume = item.and_then(|item| leftover_volume(input, &claim, item));
-        volume.is_some_and(|volume| !input.has_consent(volume))
+        volume_of_lost_claim(input, &claim).is_some_and(|volume| !input.has_consent(volume))
     })
+}
+
+/// Returns the volume that still holds a PVC's data, if the PVC was deleted outside tsinfra.
+pub fn volume_of_lost_claim<'a>(input: &PlanInput<'a>, claim: &ObjectKey) -> Option<&'a ObjectKey> {
+    if input.observed.objects.contains_key(claim) {
+        return None;
+    }
+    leftover_volume(input, claim, input.state_item(claim)?)
 }
 
 /// True if a PVC that was deleted outside tsinfra must stay in the state, so that its member does

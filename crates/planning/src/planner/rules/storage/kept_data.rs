@@ -22,7 +22,7 @@ use crate::planner::facts::membership::{deleted_members, orphans};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::facts::storage::claims::KeepReason;
-use crate::planner::facts::storage::retained_data::{is_lost_claim, previous_volume};
+use crate::planner::facts::storage::retained_data::{is_lost_claim, volume_of_lost_claim};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::fixed_settings::check_fixed_settings;
@@ -235,7 +235,7 @@ pub fn warn_lost_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> F
     }
     let lost = Vec::from_iter(cluster.sets().flat_map(|set| observed.lost_claims_of(set)));
     // The plan is refused if a volume still has the data.
-    let has_volume = |claim: &&ObjectKey| previous_volume(input, claim).is_some();
+    let has_volume = |claim: &&ObjectKey| volume_of_lost_claim(input, claim).is_some();
     if lost.is_empty() || lost.iter().any(has_volume) {
         return found;
     }
