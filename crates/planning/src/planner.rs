@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use facts::databases::versions::planned_upgrade;
 use tsinfra_model::inventory::Inventory;
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::selection::{Address, Selection};
 use tsinfra_model::plan::{Plan, PlanPurpose};
@@ -30,7 +30,7 @@ use crate::planner::facts::databases::database::has_cluster_id_mismatch;
 use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::facts::objects::{differences, parts};
-use crate::planner::findings::{NoteObjects, NoteOrigin, NoteOrigins};
+use crate::planner::findings::{NoteSubject, NoteSubjects};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{
     backup_changes, database_consents, releases, replication, running_backups, setting_changes,
@@ -229,13 +229,12 @@ fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
 /// Turns the draft for a whole stack into the plan of the selected steps, with the state that those
 /// steps need.
 fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) -> Plan {
-    let note_objects = std::mem::take(&mut draft.findings.note_objects);
-    let note_origins = std::mem::take(&mut draft.findings.note_origins);
+    let note_subjects = std::mem::take(&mut draft.findings.note_subjects);
     draft.findings.deferred.retain(|key| scope.omitted_cluster(key).is_none());
     let whole = stopped_clusters::hold_back(input, build(input, draft));
     let shared_tiers = partial_plans::refuse_shared_tiers(input, &whole, scope);
-    let mut plan = select(input, whole, scope, &note_objects);
-    omit_notes_of_other_clusters(&mut plan, scope, &note_origins);
+    let mut plan = select(input, whole, scope);
+    omit_unrelated_notes(&mut plan, scope, &note_subjects);
     plan.refusals.extend(shared_tiers.refusals);
     if plan.purpose == PlanPurpose::Apply {
         plan.expiring_backups = backup_changes::expiring_later(input, &plan.changes);
@@ -260,25 +259,29 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) ->
     failed_members::refuse_running_member(input, plan)
 }
 
-/// Removes the notes of the clusters that a partial plan neither selects nor changes.
-fn omit_notes_of_other_clusters(plan: &mut Plan, scope: &PlanScope<'_>, origins: &NoteOrigins) {
+/// Removes the notes whose subjects a partial plan neither selects nor changes.
+fn omit_unrelated_notes(plan: &mut Plan, scope: &PlanScope<'_>, subjects: &NoteSubjects) {
+    if scope.selection.is_all() {
+        return;
+    }
     let objects = plan.steps.values().filter_map(|step| step.action.object());
     let owners = objects.filter_map(|key| scope.owners.get(key));
     let changed = BTreeSet::from_iter(owners.filter_map(|owner| owner.cluster.as_deref()));
-    let is_involved = |origin: &NoteOrigin| match origin {
-        NoteOrigin::Stack => true,
-        NoteOrigin::Cluster(name) => scope.includes(name) || changed.contains(name.as_str()),
+    let is_involved = |subject: &NoteSubject| match subject {
+        NoteSubject::Stack => true,
+        NoteSubject::Cluster(name) => scope.includes(name) || changed.contains(name.as_str()),
+        NoteSubject::Object(key) if plan.changes.contains_key(key) => true,
+        // A replacement that leaves nothing out covers its whole cluster.
+        NoteSubject::Object(key) if plan.selection.is_none() => {
+            scope.omitted_cluster(key).is_none()
+        }
+        NoteSubject::Object(key) => scope.selection.selects(key, &scope.owners),
     };
-    plan.notes.retain(|note| origins.get(note).is_none_or(|all| all.iter().any(is_involved)));
+    plan.notes.retain(|note| subjects.get(note).is_none_or(|all| all.iter().any(is_involved)));
 }
 
 /// Reduces the plan of a whole stack to a selection.
-fn select(
-    input: &PlanInput<'_>,
-    full_plan: Plan,
-    scope: &PlanScope<'_>,
-    note_objects: &NoteObjects,
-) -> Plan {
+fn select(input: &PlanInput<'_>, full_plan: Plan, scope: &PlanScope<'_>) -> Plan {
     let PlanScope { selection, owners: parts, .. } = scope;
     let moves = regions::partial::moves(&full_plan);
     // A replacement that leaves nothing out is a full plan.
@@ -301,11 +304,6 @@ fn select(
                 || selected.iter().any(|cluster| cluster.name == database.cluster)
         });
         regions::partial::restrict_impacts(input, &mut plan, &moves);
-        let is_selected =
-            |key: &ObjectKey| plan.changes.contains_key(key) || selection.selects(key, parts);
-        plan.notes.retain(|note| {
-            note_objects.get(note).is_none_or(|objects| objects.iter().any(is_selected))
-        });
     }
     if plan.purpose == PlanPurpose::Apply {
         plan.missing = down_members::find(input, &plan, selection, parts);

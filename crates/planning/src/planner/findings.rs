@@ -15,19 +15,18 @@ use crate::planner::input::PlanInput;
 
 pub type Changes = BTreeMap<ObjectKey, Change>;
 
-/// The objects that each note concerns, by note text.
-pub type NoteObjects = BTreeMap<String, BTreeSet<ObjectKey>>;
-
-/// The part of the stack whose planning has added a note.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum NoteOrigin {
+/// The part of the stack that a note concerns.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NoteSubject {
+    #[default]
     Stack,
     /// The current name of a cluster.
     Cluster(String),
+    Object(ObjectKey),
 }
 
-/// The origins of each note, by note text. Several clusters can add the same text.
-pub type NoteOrigins = BTreeMap<String, BTreeSet<NoteOrigin>>;
+/// The subjects of each note, by note text. Several clusters can add the same text.
+pub type NoteSubjects = BTreeMap<String, BTreeSet<NoteSubject>>;
 
 #[derive(Clone, Debug, Default)]
 #[must_use]
@@ -35,10 +34,10 @@ pub struct Findings {
     pub refusals: BTreeSet<Refusal>,
     /// Notes in the order in which they were first added.
     pub notes: Vec<String>,
-    /// A partial plan omits a note if it includes none of its objects.
-    pub note_objects: NoteObjects,
-    /// A partial plan also omits a note that only omitted clusters have added.
-    pub note_origins: NoteOrigins,
+    /// A partial plan omits a note if it includes none of its subjects.
+    pub note_subjects: NoteSubjects,
+    /// The subject of the next notes that name no objects.
+    pub current_subject: NoteSubject,
     /// The fixes that notes suggest for failed members, by pod name. The first note about a member
     /// wins.
     noted_remedies: BTreeMap<String, Remedy>,
@@ -153,29 +152,17 @@ impl Findings {
 
     /// Adds a note, unless it is a duplicate.
     pub fn note(&mut self, text: String) {
-        self.note_origins.entry(text.clone()).or_default().insert(NoteOrigin::Stack);
-        self.append_note(text);
+        self.note_about([NoteSubject::Stack], text);
     }
 
-    fn append_note(&mut self, text: String) {
+    fn note_about(&mut self, subjects: impl IntoIterator<Item = NoteSubject>, text: String) {
+        let narrowed = subjects.into_iter().map(|subject| match subject {
+            NoteSubject::Stack => self.current_subject.clone(),
+            specific => specific,
+        });
+        self.note_subjects.entry(text.clone()).or_default().extend(narrowed);
         if !self.notes.contains(&text) {
             self.notes.push(text);
-        }
-    }
-
-    /// Attributes all notes to the cluster with this current name.
-    pub fn about_cluster(mut self, cluster: &str) -> Self {
-        self.attribute_notes_since(NoteOrigins::new(), cluster);
-        self
-    }
-
-    /// Attributes to a cluster the notes that were added since `earlier` was taken from
-    /// [`Self::note_origins`], and puts `earlier` back.
-    pub fn attribute_notes_since(&mut self, earlier: NoteOrigins, cluster: &str) {
-        let added = std::mem::replace(&mut self.note_origins, earlier);
-        for text in added.into_keys() {
-            let origin = NoteOrigin::Cluster(cluster.to_owned());
-            self.note_origins.entry(text).or_default().insert(origin);
         }
     }
 
@@ -187,8 +174,7 @@ impl Findings {
 
     /// Adds a note that concerns specific objects.
     pub fn note_for<'a>(&mut self, objects: impl IntoIterator<Item = &'a ObjectKey>, text: String) {
-        self.note_objects.entry(text.clone()).or_default().extend(objects.into_iter().cloned());
-        self.note(text);
+        self.note_about(objects.into_iter().cloned().map(NoteSubject::Object), text);
     }
 
     /// Adds a note about work that is left to a follow-up plan.
@@ -215,14 +201,11 @@ impl Findings {
 
     /// Appends the refusals, notes and fixes of a later check, as if each had been added to `self`
     /// directly.
-    pub fn merge(&mut self, later: Self) {
+    pub fn merge(&mut self, mut later: Self) {
         self.refusals.extend(later.refusals);
-        later.notes.into_iter().for_each(|text| self.append_note(text));
-        for (text, origins) in later.note_origins {
-            self.note_origins.entry(text).or_default().extend(origins);
-        }
-        for (text, objects) in later.note_objects {
-            self.note_objects.entry(text).or_default().extend(objects);
+        for text in later.notes {
+            let subjects = later.note_subjects.remove(&text);
+            self.note_about(subjects.unwrap_or_else(|| [NoteSubject::Stack].into()), text);
         }
         for (member, remedy) in later.noted_remedies {
             self.noted_remedies.entry(member).or_insert(remedy);

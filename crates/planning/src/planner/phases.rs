@@ -30,6 +30,7 @@ use crate::planner::facts::membership::stage::{ClusterStage, lacks_members};
 use crate::planner::facts::membership::{members, retired_pools, seed};
 use crate::planner::facts::objects::nodes;
 use crate::planner::facts::objects::scope::PlanScope;
+use crate::planner::findings::NoteSubject;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{replication, versions};
 use crate::planner::rules::membership::rollout;
@@ -112,9 +113,9 @@ fn in_cluster<T>(
     cluster: &ClusterModel<'_>,
     phase: impl FnOnce(&mut PlanDraft) -> T,
 ) -> T {
-    let earlier = std::mem::take(&mut plan.findings.note_origins);
+    plan.findings.current_subject = NoteSubject::Cluster(cluster.address.name().to_owned());
     let result = phase(plan);
-    plan.findings.attribute_notes_since(earlier, cluster.address.name());
+    plan.findings.current_subject = NoteSubject::Stack;
     result
 }
 

@@ -10,7 +10,7 @@ pub mod maintenance;
 use self::objects::takeover;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::findings::{Changes, Findings, NoteSubject};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{certificates, clients, database_identity, login, versions};
 use crate::planner::rules::membership::{failed_members, node_volumes, quorum, removals, shape};
@@ -126,6 +126,11 @@ fn for_each_cluster(
     input: &PlanInput<'_>,
     rule: impl Fn(&ClusterModel<'_>) -> Findings,
 ) -> Findings {
-    let clusters = input.model.clusters.iter();
-    clusters.map(|cluster| rule(cluster).about_cluster(cluster.address.name())).collect()
+    let mut found = Findings::default();
+    for cluster in &input.model.clusters {
+        found.current_subject = NoteSubject::Cluster(cluster.address.name().to_owned());
+        found.merge(rule(cluster));
+    }
+    found.current_subject = NoteSubject::Stack;
+    found
 }
