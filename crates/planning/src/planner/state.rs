@@ -48,7 +48,14 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             inventory.node_zones = zones;
         }
     }
-    inventory.items = refresh_items(input, inventory.items);
+    let objects = plan.steps.values().filter_map(|step| step.action.object());
+    let targeted: BTreeSet<&str> =
+        objects.filter_map(|key| parts.get(key)?.cluster.as_deref()).collect();
+    let is_targeted = |name: &str| {
+        plan.selection.is_none() || targeted.contains(input.stack.cluster_address(name).name())
+    };
+    let remembered = RememberedDeletions::find(input, parts, is_targeted);
+    inventory.items = refresh_items(input, inventory.items, &remembered);
     for step in plan.steps.values() {
         // Changing the reclaim policy of a provisioned volume does not make the stack its owner.
         let is_policy = matches!(step.action, Action::SetReclaim { .. });
@@ -83,14 +90,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             | Action::Await => {}
         }
     }
-    prune_deleted(input, &mut inventory);
-    let objects = plan.steps.values().filter_map(|step| step.action.object());
-    let targeted: BTreeSet<&str> =
-        objects.filter_map(|key| parts.get(key)?.cluster.as_deref()).collect();
-    let is_targeted = |name: &str| {
-        plan.selection.is_none() || targeted.contains(input.stack.cluster_address(name).name())
-    };
-    keep_deletions(input, parts, is_targeted, &mut inventory);
+    prune_deleted(input, &mut inventory, &remembered);
     for (cluster, members) in deleted_members::deleted_by_plan(input, plan) {
         inventory.clusters.entry(cluster.to_owned()).or_default().deleted_members.extend(members);
     }
@@ -129,32 +129,37 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     inventory
 }
 
-/// Keeps the records of what was deleted outside tsinfra in the clusters that a plan does not change.
-/// Only these records distinguish a lost member or cluster from a new one.
-fn keep_deletions(
-    input: &PlanInput<'_>,
-    parts: &ObjectOwners,
-    is_targeted: impl Fn(&str) -> bool,
-    inventory: &mut Inventory,
-) {
-    let Some(stored) = &input.observed.inventory else { return };
-    let mut omitted = BTreeMap::new();
-    for cluster in input.model.clusters.iter().filter(|cluster| !is_targeted(cluster.name)) {
-        omitted.insert(cluster.address.name(), cluster.name);
-    }
-    for (key, item) in &stored.items {
-        if !item.is_expected() || input.observed.objects.contains_key(key) {
-            continue;
+/// What was deleted outside tsinfra in the clusters that a plan does not change. The state keeps
+/// these records, because only they distinguish a lost member or cluster from a new one.
+#[derive(Default)]
+struct RememberedDeletions<'a> {
+    objects: BTreeSet<&'a ObjectKey>,
+    clusters: BTreeSet<&'a str>,
+}
+
+impl<'a> RememberedDeletions<'a> {
+    fn find(
+        input: &PlanInput<'a>,
+        parts: &ObjectOwners,
+        is_targeted: impl Fn(&str) -> bool,
+    ) -> Self {
+        let mut omitted = BTreeMap::new();
+        for cluster in input.model.clusters.iter().filter(|cluster| !is_targeted(cluster.name)) {
+            omitted.insert(cluster.address.name(), cluster.name);
         }
-        let set = input.stack.names.set_of_claim(key);
-        let owner = parts.get(set.as_ref().unwrap_or(key));
-        let Some(&name) = owner.and_then(|owner| omitted.get(owner.cluster.as_deref()?)) else {
-            continue;
-        };
-        inventory.items.insert(key.clone(), item.clone());
-        if let Some(state) = stored.clusters.get(name) {
-            inventory.clusters.entry(name.to_owned()).or_insert_with(|| state.clone());
+        let mut remembered = Self::default();
+        for (key, item) in input.observed.inventory.iter().flat_map(|stored| &stored.items) {
+            if !item.is_expected() || input.observed.objects.contains_key(key) {
+                continue;
+            }
+            let set = input.stack.names.set_of_claim(key);
+            let owner = parts.get(set.as_ref().unwrap_or(key));
+            if let Some(&name) = owner.and_then(|owner| omitted.get(owner.cluster.as_deref()?)) {
+                remembered.objects.insert(key);
+                remembered.clusters.insert(name);
+            }
         }
+        remembered
     }
 }
 
@@ -331,11 +336,12 @@ fn note_deletions(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
 /// Deleted objects are removed, and existing objects are listed by UID.
 pub fn refreshed(input: &PlanInput<'_>) -> Inventory {
     let mut inventory = current(input);
-    inventory.items = refresh_items(input, inventory.items);
+    let remembered = RememberedDeletions::default();
+    inventory.items = refresh_items(input, inventory.items, &remembered);
     inventory.items.retain(|key, item| {
         input.observed.objects.get(key).is_none_or(|live| live.uid() == item.uid)
     });
-    prune_deleted(input, &mut inventory);
+    prune_deleted(input, &mut inventory, &remembered);
     store_database_ids(input, &mut inventory);
     note_unclean_stops(input, &mut inventory);
     inventory
@@ -360,9 +366,11 @@ pub fn current(input: &PlanInput<'_>) -> Inventory {
 fn refresh_items(
     input: &PlanInput<'_>,
     mut entries: BTreeMap<ObjectKey, InventoryItem>,
+    remembered: &RememberedDeletions<'_>,
 ) -> BTreeMap<ObjectKey, InventoryItem> {
     entries.retain(|key, item| match input.observed.objects.get(key) {
         Some(live) => !item.released || still_has_stack_label(input, live, item),
+        None if remembered.objects.contains(key) => true,
         None if input.purpose() == PlanPurpose::Apply => {
             retained_data::is_lost_claim(input, key, item)
         }
@@ -414,8 +422,13 @@ fn note_unclean_stops(input: &PlanInput<'_>, inventory: &mut Inventory) {
 
 /// Removes clusters that have neither a StatefulSet nor a PVC, so that a new cluster of that name
 /// can have a new ID. Also removes the recorded names of deleted clusters, pools and tiers.
-fn prune_deleted(input: &PlanInput<'_>, inventory: &mut Inventory) {
-    let remaining: BTreeSet<&str> = ownership::remaining_clusters(input).collect();
+fn prune_deleted(
+    input: &PlanInput<'_>,
+    inventory: &mut Inventory,
+    remembered: &RememberedDeletions<'_>,
+) {
+    let mut remaining: BTreeSet<&str> = ownership::remaining_clusters(input).collect();
+    remaining.extend(&remembered.clusters);
     inventory.clusters.retain(|name, _| remaining.contains(name.as_str()));
     let tiers: BTreeSet<&str> =
         ownership::owned(input).filter_map(|(_, live)| live.label(LABEL_TIER)).collect();
