@@ -161,6 +161,7 @@ fn cut_skips_nothing_that_it_does_not_know() {
         ("vnode/vnode2/bse/1", "", "does not know vnode/vnode2/bse"),
         ("vnode/vnode2/tsdb/v2f1ver1.blob", "", "does not know"),
         ("vnode/vnode2/vnode_tmp.json", "", "it is committing"),
+        ("vnode/vnode2/tsdb/current.c.json", FILES, "it is committing"),
         ("vnode/vnode2/vnode.json", &CONFIG.replace(r#"Rsma":"0"#, r#"Rsma":"1"#), "sets `isRsma`"),
         ("vnode/vnode2/tsdb/current.json", &FILES.replace("v\":1", "v\":2"), "different format"),
         (

@@ -136,6 +136,11 @@ link_files() {
   done
 }
 
+# is_committing VNODE. A commit replaces vnode.json first, and only then the list of files.
+is_committing() {
+  [ -e "$1/vnode_tmp.json" ] || [ -e "$1/tsdb/current.c.json" ]
+}
+
 # try_vnode VGROUP INDEX fails if a commit was due or has interfered.
 try_vnode() {
   local vnode=$data/vnode/vnode$1 to=files/$1 config before entry="\"vgId\":$1,[^}]*" list
@@ -146,7 +151,7 @@ try_vnode() {
   check_layout "$vnode" "$config"
   field "$config" 'commit version'
   [ "$value" -gt "$2" ] || { echo "its files end at log index $value, which is not beyond $2"; return 1; }
-  [ ! -e "$vnode/vnode_tmp.json" ] || { echo 'it is committing'; return 1; }
+  ! is_committing "$vnode" || { echo 'it is committing'; return 1; }
   rm -rf "$to" && mkdir -p "$to"/{meta,tq,tsdb} || exit
   for path in "${copied[@]}"; do
     cp -R "$path" "$to/${path#"$vnode"/}" || return
