@@ -2,6 +2,7 @@
 //! progress of restic.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -26,6 +27,8 @@ pub(super) struct Heartbeats {
     pub(super) pods: RefCell<Vec<ObjectKey>>,
     sent_at: Cell<Option<Duration>>,
     stall: Cell<Option<TransferStall>>,
+    /// The size of each pod's latest transfer, while any pod still has one.
+    sizes: RefCell<BTreeMap<ObjectKey, u64>>,
 }
 
 /// Transfers that report errors, and have stayed at `bytes_done` since the time `since`.
@@ -58,8 +61,10 @@ impl Heartbeats {
         let rate: u64 = jobs.iter().map(|job| job.bytes_done / job.seconds_elapsed.max(1)).sum();
         let left = total.saturating_sub(bytes_done).checked_div(rate);
         let left = left.map(|left| format!(", {} left", seconds(left))).unwrap_or_default();
+        let finished = self.finished_bytes(&pods, &jobs);
         let transfer = (total > 0).then(|| {
-            format!("{} of {} at {}/s{left}", bytes(bytes_done), bytes(total), bytes(rate))
+            let (done, total) = (bytes(finished + bytes_done), bytes(finished + total));
+            format!("{done} of {total} at {}/s{left}", bytes(rate))
         });
         let error = jobs.iter().find(|job| !job.error.is_empty()).map(|job| cause(&job.error));
         let why = [Some(activity.to_owned()), transfer, error.clone()].into_iter().flatten();
@@ -79,6 +84,24 @@ impl Heartbeats {
         }
         let timeout = seconds(STALL_TIMEOUT.as_secs());
         Err(StepOutcome::Refused(format!("no progress for {timeout}: {error}")))
+    }
+
+    /// Returns the size of the transfers that have ended before the others. A Job no longer reports
+    /// those, so the total would shrink.
+    fn finished_bytes(&self, pods: &[ObjectKey], jobs: &[TransferProgress]) -> u64 {
+        let mut sizes = self.sizes.borrow_mut();
+        if jobs.iter().all(|job| job.total_bytes == 0) {
+            sizes.clear();
+        }
+        let mut finished = 0;
+        for (pod, job) in pods.iter().zip(jobs) {
+            if job.total_bytes > 0 {
+                sizes.insert(pod.clone(), job.total_bytes);
+            } else if job.error.is_empty() {
+                finished += sizes.get(pod).copied().unwrap_or(0);
+            }
+        }
+        finished
     }
 }
 
