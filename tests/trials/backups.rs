@@ -5,6 +5,7 @@ mod export_hashes;
 mod files;
 mod gaps;
 mod rejections;
+mod row_counts;
 mod running;
 mod slices;
 mod unchanged;

@@ -13,6 +13,7 @@ pub mod cache;
 pub mod manifest;
 pub mod slices;
 pub mod stamps;
+pub mod counted_files;
 pub mod batches;
 pub mod choice;
 pub mod contents;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Answers, DatabaseDefinition, Definitions, ExportUnit, Instruction, QueryResult, Slice,
-    Unexportable,
+    TimeRange, Unexportable,
 };
 use crate::topology::Topology;
 
@@ -24,6 +24,15 @@ pub trait ClusterFiles: Sync {
 
     /// Reads only the definitions that the fingerprints need. The files contain all others.
     fn definitions(&self, answers: &Answers) -> QueryResult<Definitions>;
+
+    /// Identifies the tables of a database that were created until a time, or else all its tables.
+    /// Returns `None` if there are none.
+    fn table_census(
+        &self,
+        database: &str,
+        created_until: Option<i64>,
+        answers: &Answers,
+    ) -> QueryResult<Option<TableCensus>>;
 
     /// Returns each member with the units that it holds.
     ///
@@ -53,6 +62,37 @@ pub struct RecordedMember {
     pub components: BTreeSet<String>,
 }
 
+/// The tables that existed at one time. A later census for the same time is equal, unless one of
+/// those tables was dropped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableCensus {
+    /// When the newest table was created, in Unix milliseconds by the database's clock.
+    pub created_until: i64,
+    pub count: u64,
+    pub id_sum: u64,
+}
+
+/// A file with rows or deletions.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct DataFile {
+    /// The directory of the file's unit.
+    pub unit: String,
+    /// The timestamps that the file can contain, in Unix seconds.
+    pub seconds: TimeRange,
+    /// Changes whenever the file's content does.
+    pub identity: String,
+}
+
+impl DataFile {
+    /// Reads a line that [`FileTask::ListFiles`] or [`FileTask::Cut`] has printed.
+    pub fn parse(line: &str) -> Option<Self> {
+        let [unit, start, end, identity] = Vec::from_iter(line.split(' '))[..] else { return None };
+        let seconds = TimeRange { start: start.parse().ok()?, end: end.parse().ok()? };
+        let file = Self { unit: unit.to_owned(), seconds, identity: identity.to_owned() };
+        (seconds.start < seconds.end).then_some(file)
+    }
+}
+
 /// The last log index of each region group, by the directory of its unit.
 pub type LogPositions = BTreeMap<String, i64>;
 
@@ -68,7 +108,10 @@ pub enum FileTask<'a> {
     ReadPositions(&'a [&'a str]),
     /// Starts to write the rows of these databases from memory to their files.
     Flush(&'a BTreeSet<&'a str>),
-    /// Writes units to the staging directory, once their files are beyond the positions.
+    /// Prints each [`DataFile`] of these units, once their files are beyond the positions.
+    ListFiles(&'a [ExportUnit], &'a LogPositions),
+    /// Writes units to the staging directory, once their files are beyond the positions. Prints each
+    /// [`DataFile`] of the copy.
     Cut(&'a [ExportUnit], &'a LogPositions),
     /// Moves a downloaded unit aside, and prints all units that the member has received from this
     /// backup. Fails if the member's volume has other data.

@@ -13,6 +13,10 @@ use super::DatabaseDefinition;
 /// days and a year.
 const STEPS: [i64; 5] = [60, 3_600, 86_400, 2_592_000, 31_536_000];
 
+/// Like [`STEPS`], in the time that one data file covers. A range is then at most a few times as
+/// long as it is old, which limits the rows that a late write causes to be counted again.
+const FILES_PER_STEP: [i64; 4] = [1, 4, 16, 64];
+
 /// Each range costs IoTDB about 1 ms per series, even without rows. With more series than this,
 /// a database gets only a few of the boundaries.
 const SERIES_MAX: usize = 2_000;
@@ -86,18 +90,39 @@ pub fn safe_horizon(database: &DatabaseDefinition, now: i64) -> Option<i64> {
 
 /// Divides `bounds` into ascending, adjacent ranges. They end at the cut-off time, which is `now`
 /// or the newest row if that is older. They start after the rows that expire soon.
-pub fn divide(database: &DatabaseDefinition, bounds: TimeRange, now: i64) -> Vec<TimeRange> {
+///
+/// `file_seconds` is the time that each data file covers. With it, the boundaries that are more than
+/// a day from either end lie between files, and most of them stay the same in the next backup.
+pub fn divide(
+    database: &DatabaseDefinition,
+    bounds: TimeRange,
+    now: i64,
+    file_seconds: Option<i64>,
+) -> Vec<TimeRange> {
     let horizon = safe_horizon(database, now);
     let start = bounds.start.max(horizon.unwrap_or(i64::MIN));
     let end = bounds.end.min(database.ticks(now.saturating_add(1)));
     let series: usize = database.tables.iter().map(|table| table.columns.len()).sum();
-    let (newest, oldest) = if series > SERIES_MAX {
-        let [_, hour, day, month, _] = STEPS;
-        (vec![database.ticks(now.saturating_sub(hour))], vec![day, month])
+    let has_many_series = series > SERIES_MAX;
+    let [_, hour, day, month, _] = STEPS;
+    let mut steps = if has_many_series { vec![day, month] } else { STEPS.into() };
+    let mut cuts = Vec::new();
+    if let Some(file_seconds) = file_seconds {
+        steps.retain(|step| *step <= day);
+        for files in FILES_PER_STEP {
+            let length = database.ticks(file_seconds.saturating_mul(files)).max(1);
+            let round_down = |time: i64| time.saturating_sub(time.rem_euclid(length));
+            cuts.push(round_down(end.saturating_sub(length)));
+            cuts.extend(horizon.map(|horizon| round_down(horizon).saturating_add(length)));
+        }
+    }
+    if has_many_series {
+        cuts.push(database.ticks(now.saturating_sub(hour)));
     } else {
-        (STEPS.map(|step| end.saturating_sub(database.ticks(step))).into(), STEPS.into())
-    };
-    let oldest =
-        oldest.into_iter().filter_map(|step| Some(horizon?.saturating_add(database.ticks(step))));
-    TimeRange { start, end }.cut(newest.into_iter().chain(oldest))
+        cuts.extend(steps.iter().map(|step| end.saturating_sub(database.ticks(*step))));
+    }
+    if let Some(horizon) = horizon {
+        cuts.extend(steps.iter().map(|step| horizon.saturating_add(database.ticks(*step))));
+    }
+    TimeRange { start, end }.cut(cuts)
 }

@@ -96,11 +96,13 @@ proptest! {
         start in prop_oneof![Just(i64::MIN), -NOW * 1000..NOW * 1001],
         length in prop_oneof![Just(i64::MAX), 1..NOW * 1000],
         retention_seconds in prop::option::of(prop_oneof![Just(u64::MAX), 1..400_000_000_u64]),
+        file_seconds in prop::option::of(prop_oneof![Just(i64::MAX), 3_600..300_000_000_i64]),
     ) {
         let database = DatabaseDefinition { ticks_per_second: 1000, retention_seconds, ..Default::default() };
         let bounds = TimeRange { start, end: start.saturating_add(length) };
-        let all = ranges::divide(&database, bounds, NOW);
-        prop_assert!(all.len() <= 11 && all.windows(2).all(|it| it[0].end == it[1].start));
+        let all = ranges::divide(&database, bounds, NOW, file_seconds);
+        let most = if file_seconds.is_some() { 15 } else { 11 };
+        prop_assert!(all.len() <= most && all.windows(2).all(|it| it[0].end == it[1].start));
         prop_assert!(all.iter().all(|it| it.start < it.end && !ranges::has_expired_rows(&database, *it, NOW)));
         let safe = retention_seconds.and_then(|it| i64::try_from(it).ok()).map_or(i64::MIN, |it| (NOW - it + 3600) * 1000);
         let (first, last) = (start.max(safe), bounds.end.min(NOW * 1000));
@@ -108,6 +110,28 @@ proptest! {
             prop_assert!(all[0].start <= first && all[all.len() - 1].end >= last, "{all:?}");
         }
         prop_assert!(all.last().is_none_or(|it| it.end <= (NOW + 1) * 1000));
+    }
+}
+
+#[test]
+fn daily_backups_of_files_keep_most_of_their_ranges() {
+    const DAY: i64 = 86_400;
+    for days in [30, 400, 3_000] {
+        let retention_seconds = Some((days * DAY).unsigned_abs());
+        let database =
+            DatabaseDefinition { ticks_per_second: 1, retention_seconds, ..Default::default() };
+        let on_day = |day: i64| {
+            let now = NOW + day * DAY;
+            ranges::divide(&database, TimeRange { start: 0, end: now }, now, Some(DAY))
+        };
+        let mut new_seconds = 0;
+        for day in 1..=640 {
+            let earlier = on_day(day - 1);
+            let new = on_day(day).into_iter().filter(|range| !earlier.contains(range));
+            new_seconds += new.map(|range| range.end - range.start).sum::<i64>();
+        }
+        let days_per_backup = new_seconds / DAY / 640;
+        assert!(days_per_backup <= 20 + days / 20, "{days_per_backup} of {days} days");
     }
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use db_engine::backup::cluster_files::{FileTask, MemberInstall, RecordedMember};
+use db_engine::backup::cluster_files::{DataFile, FileTask, MemberInstall, RecordedMember};
 use db_engine::backup::{ExportUnit, Instruction};
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use crate::{err, folder, out};
 
 const CONFIG: &str = r#"{"config":{"isRsma":"0","keep0":"9","keep1":"9","keep2":"9","tsdbPageSize":"8",
+"daysPerFile":	"60",
 "tsdb.encryptAlgorithm":"0","tdbEncryptAlgorithm":"0","syncCfg.myIndex":	"0",
 "syncCfg.nodeInfo":[{"nodeId":"1"},{"nodeId":"41"},{"nodeId":"4"}]},"state":{"commit version":"6"}}"#;
 
@@ -20,7 +21,7 @@ const CONFIG: &str = r#"{"config":{"isRsma":"0","keep0":"9","keep1":"9","keep2":
 const FILES: &str = concat!(
     r#"{"fmtv":1,"fset":[{"fid":-3,"data":{"did.level":0,"did.id":0,"lcn":-1,"fid":-3,"cid":1,"size":6},"#,
     r#""stt lvl":[{"level":0,"files":[{"did.level":0,"did.id":0,"lcn":0,"fid":-3,"cid":2,"size":4},"#,
-    r#"{"did.level":0,"did.id":0,"lcn":0,"fid":-3,"cid":3,"size":4}]}]}]}"#
+    r#"{"did.level":0,"did.id":0,"lcn":0,"fid":-3,"cid":3,"size":4,"minVer":5,"maxVer":6,"level":0}]}]}]}"#
 );
 
 const DATA: &str = "vnode/vnode2/tsdb/v2f-3ver1.data";
@@ -152,6 +153,22 @@ fn cut_waits_for_a_commit_beyond_the_log() {
     let volume = Volume::with_vnode();
     assert_eq!(volume.run(FileTask::ReadPositions(&["2"])).as_deref(), Ok("2 9\n"));
     assert!(volume.cut(6).expect_err("no commit").contains("not beyond 6"));
+}
+
+#[test]
+fn list_and_cut_print_the_same_committed_files() {
+    let volume = Volume::with_vnode();
+    let list = |position: i64| {
+        let unit = ExportUnit { directory: "2".to_owned(), ..ExportUnit::default() };
+        volume.run(FileTask::ListFiles(&[unit], &[("2".to_owned(), position)].into()))
+    };
+    let lines = "2 -10800 -7200 1.6.\n2 -10800 -7200 2.4.\n2 -10800 -7200 3.4.6\n";
+    assert_eq!(list(5).as_deref(), Ok(lines));
+    assert_eq!(volume.cut(5).as_deref(), Ok(lines));
+    assert!(lines.lines().all(|line| DataFile::parse(line).is_some()));
+    assert!(list(6).expect_err("no commit").contains("not beyond 6"));
+    volume.write("vnode/vnode2/tsdb/current.c.json", FILES);
+    assert!(list(5).expect_err("an unfinished commit").contains("it is committing"));
 }
 
 #[test]

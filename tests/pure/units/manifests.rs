@@ -88,14 +88,18 @@ fn manifest_with_export_hashes_opens_whole() {
     assert_eq!(manifest.required_format(), Format { major: 6, minor: 0 });
 }
 
-/// The file is from a real TDengine with four dnodes.
+/// The files are from real TDengine clusters.
 #[test]
 fn manifest_with_data_files_opens_whole() {
-    let text = include_str!("../../released/backup/manifest-5.0.json");
-    let manifest = reopen(&serde_json::from_str(text).expect("format 5.0 is readable"));
-    let manifest = manifest.expect("a valid manifest");
-    assert_eq!(json!(manifest), serde_json::from_str::<Value>(text).expect("JSON"));
-    assert_eq!((manifest.layout.len(), manifest.required_format()), (4, manifest.format));
+    for (text, members) in [
+        (include_str!("../../released/backup/manifest-5.0.json"), 4),
+        (include_str!("../../released/backup/manifest-5.1.json"), 3),
+    ] {
+        let manifest = reopen(&serde_json::from_str(text).expect("format 5 is readable"));
+        let manifest = manifest.expect("a valid manifest");
+        assert_eq!(json!(manifest), serde_json::from_str::<Value>(text).expect("JSON"));
+        assert_eq!((manifest.layout.len(), manifest.required_format()), (members, manifest.format));
+    }
 }
 
 #[test]

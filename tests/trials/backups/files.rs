@@ -6,14 +6,14 @@ use super::rejections::admits_clients;
 use super::slices::{RESTORE, back_up, loaded};
 use super::*;
 
-fn read(more: &str) -> Stack {
+pub(super) fn read(more: &str) -> Stack {
     let mut stack = slices::read("engine = \"tdengine\"\nversion = \"3.3.6.13\"", more);
     stack.backups.get_mut("nightly").unwrap().method = Some(BackupMethod::Files);
     stack
 }
 
 /// The repository is read before the members are created, so its Secret needs the namespace.
-fn with_namespace(source: &SimCluster) -> SimCluster {
+pub(super) fn with_namespace(source: &SimCluster) -> SimCluster {
     let mut stack = read("");
     stack.clusters.clear();
     stack.backups.clear();

@@ -16,6 +16,8 @@ mod export_hashes;
 mod stamps;
 mod unchanged;
 mod slices;
+mod replica_files;
+mod row_counts;
 mod cut_directories;
 mod cut;
 mod create;

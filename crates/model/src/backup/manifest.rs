@@ -17,6 +17,7 @@ use flate2::Compression;
 use flate2::read::{GzDecoder, GzEncoder};
 use serde::{Deserialize, Serialize};
 
+use super::counted_files::CountedFiles;
 use super::stamps::StampedSlice;
 use super::summary::BackupSummary;
 use crate::sealed::Format;
@@ -86,9 +87,16 @@ pub struct RangeFingerprint {
     /// Only the next backup reads this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<StampedSlice>,
+    /// Like `source`, in a backup of data directories.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub counted: Option<CountedFiles>,
 }
 
 impl RangeFingerprint {
+    pub fn new(range: TimeRange, stable: StableFingerprint) -> Self {
+        Self { range, stable, source: None, counted: None }
+    }
+
     pub fn values(&self) -> u64 {
         let (stable, changed) = self.stable.counts();
         stable.saturating_add(changed)
@@ -117,6 +125,8 @@ impl BackupManifest {
             Format { major: 6, minor: 0 }
         } else if self.layout.is_empty() {
             Format { major: 4, minor: 1 }
+        } else if self.fingerprints.values().flatten().any(|part| part.counted.is_some()) {
+            Format { major: 5, minor: 1 }
         } else {
             Format { major: 5, minor: 0 }
         }

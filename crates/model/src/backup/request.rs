@@ -1,7 +1,7 @@
 //! The requests through which a backup, a restore or a comparison of replicas accesses a database,
 //! and the pods of Jobs.
 
-use db_engine::backup::cluster_files::FileTask;
+use db_engine::backup::cluster_files::{FileTask, TableCensus};
 use db_engine::backup::partitions::WindowSummaries;
 use db_engine::backup::windows::WindowRequest;
 use db_engine::backup::{
@@ -30,6 +30,8 @@ pub enum DataRequest<'a> {
     TimeBounds(&'a DatabaseScope, &'a DatabaseDefinition),
     Windows(&'a DatabaseScope, &'a WindowRequest<'a>),
     Summaries(&'a DatabaseScope, &'a DatabaseDefinition, &'a [TimeRange]),
+    /// Identifies a database's tables that were created until a time, or else all its tables.
+    TableCensus(&'a DatabaseScope, &'a str, Option<i64>),
     Fingerprint(&'a DatabaseScope, &'a DatabaseDefinition, TimeRange, FingerprintMethod),
     /// Runs an operation on one member.
     Operate(&'a DatabaseScope, &'a MemberHandle, DataOperation<'a>),
@@ -48,6 +50,7 @@ pub enum DataResponse {
     TimeBounds(Option<TimeRange>),
     Windows(Vec<TimeRange>),
     Summaries(WindowSummaries),
+    TableCensus(Option<TableCensus>),
     Fingerprint(Fingerprint),
     /// The lines that the operation's scripts have printed.
     Operate(Vec<String>),

@@ -18,6 +18,10 @@ const SKIPPED_VALUES_MIN: u64 = 50_000_000;
 pub struct Stamp(String);
 
 impl Stamp {
+    pub(super) fn of(content: &serde_json::Value) -> Self {
+        Self(hash(&content.to_string()))
+    }
+
     /// `members` is keyed by the ID and the version of each member. Returns `None` if no member has
     /// files for the window.
     pub fn new(
@@ -32,7 +36,7 @@ impl Stamp {
         if files.values().all(Vec::is_empty) {
             return None;
         }
-        Some(Self(hash(&serde_json::json!([summary, files]).to_string())))
+        Some(Self::of(&serde_json::json!([summary, files])))
     }
 }
 

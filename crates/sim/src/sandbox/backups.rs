@@ -75,6 +75,7 @@ impl Sandbox {
             | DataRequest::TimeBounds(scope, _)
             | DataRequest::Windows(scope, _)
             | DataRequest::Summaries(scope, ..)
+            | DataRequest::TableCensus(scope, ..)
             | DataRequest::Fingerprint(scope, ..)
             | DataRequest::Operate(scope, ..) => {
                 let view = self.views.view(&cluster, scope);

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::digest::COLUMNS_PER_QUERY;
 use super::schema::{self, TaosColumn, TaosTable, TaosType};
 use super::sql;
+use crate::backup::cluster_files::TableCensus;
 use crate::backup::{
     Answers, DatabaseDefinition, Fingerprint, FingerprintMethod, QueryResult, SeriesDigest,
     TableWidth, TimeRange, gather,
@@ -64,6 +65,31 @@ fn count(source: &str, decoded: &[TaosColumn], answers: &Answers) -> QueryResult
     // With `countAlwaysReturnValue` off, a range without rows gives no result row.
     let Some(row) = response.table.rows.first() else { return Ok(0) };
     row.first().and_then(Value::as_u64).ok_or_else(|| response.invalid("COUNT(*)"))
+}
+
+/// A dropped table leaves its rows in the files, so only the list of tables shows the change.
+pub(super) fn table_census(
+    database: &str,
+    created_until: Option<i64>,
+    answers: &Answers,
+) -> QueryResult<Option<TableCensus>> {
+    let created = "CAST(create_time AS BIGINT)";
+    let limit = created_until.map(|time| format!(" AND {created} <= {time}")).unwrap_or_default();
+    // The sum of whole IDs would overflow.
+    let response = answers.table(&Statement::read(format!(
+        "SELECT COUNT(*), SUM(uid & 4294967295), MAX({created}) \
+         FROM information_schema.ins_tables WHERE db_name = {}{limit}",
+        sql::literal(database)
+    )))?;
+    let Some(row) = response.table.rows.first() else { return Ok(None) };
+    let number = |column: usize| {
+        row.get(column).and_then(Value::as_u64).ok_or_else(|| response.invalid("ins_tables"))
+    };
+    let count = number(0)?;
+    if count == 0 {
+        return Ok(None);
+    }
+    Ok(Some(TableCensus { created_until: number(2)?.cast_signed(), count, id_sum: number(1)? }))
 }
 
 /// Returns an expression that a block's statistics cannot answer.

@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::tables::Detail;
 use super::{counts, databases, global, sql, transfer};
-use crate::backup::cluster_files::{ClusterFiles, FileTask, MemberInstall, RecordedMember};
-use crate::backup::{Answers, Definitions, Instruction, QueryResult, Unexportable};
+use crate::backup::cluster_files::{
+    ClusterFiles, FileTask, LogPositions, MemberInstall, RecordedMember, TableCensus,
+};
+use crate::backup::{Answers, Definitions, ExportUnit, Instruction, QueryResult, Unexportable};
 use crate::statement::Statement;
 use crate::topology::Topology;
 
@@ -35,6 +37,15 @@ impl ClusterFiles for TdengineFiles {
             database.widths = counts::widths(database);
         }
         Ok(Definitions { databases, omitted: global::streams(answers)?, ..Definitions::default() })
+    }
+
+    fn table_census(
+        &self,
+        database: &str,
+        created_until: Option<i64>,
+        answers: &Answers,
+    ) -> QueryResult<Option<TableCensus>> {
+        counts::table_census(database, created_until, answers)
     }
 
     fn members(&self, topology: &Topology) -> Result<Vec<RecordedMember>, Unexportable> {
@@ -97,14 +108,11 @@ impl ClusterFiles for TdengineFiles {
                 };
                 databases.iter().map(flush).map(Instruction::Sql).collect()
             }
+            FileTask::ListFiles(units, positions) => {
+                script(CUT, "list", with_positions(units, positions))
+            }
             FileTask::Cut(units, positions) => {
-                let mut arguments = Vec::new();
-                for unit in units {
-                    // No file reaches an unknown position.
-                    let position = positions.get(&unit.directory).unwrap_or(&i64::MAX);
-                    arguments.extend([unit.directory.clone(), position.to_string()]);
-                }
-                script(CUT, "vnodes", arguments)
+                script(CUT, "vnodes", with_positions(units, positions))
             }
             FileTask::Receive { backup } => script(INSTALL, "receive", vec![backup.to_owned()]),
             FileTask::Install(installation) => {
@@ -117,6 +125,16 @@ impl ClusterFiles for TdengineFiles {
             }
         }
     }
+}
+
+fn with_positions(units: &[ExportUnit], positions: &LogPositions) -> Vec<String> {
+    let mut arguments = Vec::new();
+    for unit in units {
+        // No file reaches an unknown position.
+        let position = positions.get(&unit.directory).unwrap_or(&i64::MAX);
+        arguments.extend([unit.directory.clone(), position.to_string()]);
+    }
+    arguments
 }
 
 fn install_arguments(

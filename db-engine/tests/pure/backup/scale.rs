@@ -221,6 +221,7 @@ fn many_series_are_fingerprinted_in_few_ranges() {
             &database,
             TimeRange { start: 0, end: i64::MAX },
             super::NOW,
+            None,
         )
     };
     assert_eq!(divide(2_000, None).len(), 6);

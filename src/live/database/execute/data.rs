@@ -193,6 +193,14 @@ async fn serve(
                 |_: &dyn Backups, answers: &Answers| files.summarize(database, windows, answers);
             DataResponse::Summaries(read(api, scope, SESSIONS_MAX, summarize).await?)
         }
+        DataRequest::TableCensus(scope, database, created_until) => {
+            let files =
+                engine(scope)?.cluster_files().ok_or(DataAccessError::UnsupportedOperation)?;
+            let census = |_: &dyn Backups, answers: &Answers| {
+                files.table_census(database, created_until, answers)
+            };
+            DataResponse::TableCensus(read(api, scope, 1, census).await?)
+        }
         DataRequest::Fingerprint(scope, database, range, method) => {
             // A query that reads values is heavy enough alone.
             let sessions = if method == FingerprintMethod::Statistics { SESSIONS_MAX } else { 1 };

@@ -10,6 +10,7 @@ use db_engine::backup::{DatabaseDefinition, Definitions, FingerprintMethod, Time
 use db_engine::engine::host;
 use futures_util::future::{try_join, try_join_all};
 use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
+use tsinfra_model::backup::counted_files::CountBaseline;
 use tsinfra_model::backup::manifest::{
     BackupManifest, MANIFEST_FORMAT, MemberFiles, RangeFingerprint,
 };
@@ -20,12 +21,12 @@ use tsinfra_model::backup::{database_names, retention};
 use tsinfra_model::inventory::history::CommandKind;
 
 use super::task_run::{CopyMethod, PendingBackup, TaskRun, failed, out_of_order};
-use super::{databases, repository, slices, unreadable};
+use super::{databases, repository, row_counts, slices, unreadable};
 use crate::apply::outcome::StepOutcome;
 
 pub(super) async fn survey(
     run: TaskRun<'_>,
-    catalog: &Catalog,
+    catalog: &mut Catalog,
     site: &str,
     name: &str,
     is_safety_backup: bool,
@@ -49,6 +50,12 @@ pub(super) async fn survey(
         _ => (run.engine()?.omissions(), run.engine()?.fingerprint_method()),
     };
     definitions.omitted.extend(omissions.iter().map(|omission| (*omission).to_owned()));
+    let baselines = match &copy {
+        CopyMethod::DataDirectories(sources) => {
+            row_counts::read_baselines(run, catalog, &series, &topology, sources).await?
+        }
+        _ => BTreeMap::new(),
+    };
     let (mut before, mut extents) = (BTreeMap::new(), BTreeMap::new());
     for database in &mut definitions.databases {
         let omitted = &mut definitions.omitted_rows;
@@ -57,14 +64,22 @@ pub(super) async fn survey(
                 omitted.push(unreadable::omit(database, &table, &why.to_string()));
             }
         }
+        let baseline = baselines.get(&database.name);
+        let file_seconds = baseline.and_then(|baseline| baseline.files.file_seconds());
         let read = async |database: &DatabaseDefinition| {
             let bounds = databases::time_bounds(run, database).await?;
             let mut all = Vec::new();
             // A slice is fingerprinted when it is exported.
             let timed = if let CopyMethod::Slices { .. } = copy { None } else { bounds };
-            let timed = timed.into_iter().flat_map(|bounds| ranges::divide(database, bounds, time));
-            for range in [TimeRange::TIMELESS].into_iter().chain(timed) {
-                all.push((range, databases::fingerprint_by(run, method, database, range).await?));
+            let divide = |bounds| ranges::divide(database, bounds, time, file_seconds);
+            for range in [TimeRange::TIMELESS].into_iter().chain(timed.into_iter().flat_map(divide))
+            {
+                let known = baseline.and_then(|baseline| baseline.known_counts(database, range));
+                let fingerprint = match known {
+                    Some(known) => known.clone(),
+                    None => databases::fingerprint_by(run, method, database, range).await?,
+                };
+                all.push((range, fingerprint));
             }
             Ok((bounds, all))
         };
@@ -98,6 +113,8 @@ pub(super) async fn survey(
     Ok(PendingBackup {
         manifest,
         before,
+        baselines,
+        cut_files: BTreeMap::new(),
         windows: BTreeMap::new(),
         slices: BTreeSet::new(),
         method: copy,
@@ -218,14 +235,35 @@ async fn compare_with_before(
 ) -> Result<BTreeMap<String, Vec<RangeFingerprint>>, StepOutcome> {
     let mut all = BTreeMap::new();
     for database in &backup.manifest.definitions.databases {
+        let baseline = backup.baselines.get(&database.name);
+        let later_tables = match baseline {
+            Some(CountBaseline { tables, .. }) => {
+                row_counts::census(run, &database.name, Some(tables.created_until)).await?
+            }
+            None => None,
+        };
+        let confirm = |range| {
+            let cut = backup.cut_files.get(&database.name)?;
+            baseline?.confirm(database, range, cut, later_tables.as_ref()?)
+        };
         let mut stable = Vec::new();
         for (range, before) in backup.before.get(&database.name).into_iter().flatten() {
-            let after =
-                databases::fingerprint_by(run, backup.manifest.method, database, *range).await?;
+            let counted = confirm(*range);
+            let after = match counted {
+                Some(_) => before.clone(),
+                None => {
+                    databases::fingerprint_by(run, backup.manifest.method, database, *range).await?
+                }
+            };
             // Queries hide expired rows, but the files may still have them.
             if !ranges::has_expired_rows(database, *range, run.context.world.now()) {
                 let between = StableFingerprint::between(before, &after);
-                stable.push(RangeFingerprint { range: *range, stable: between, source: None });
+                stable.push(RangeFingerprint {
+                    range: *range,
+                    stable: between,
+                    source: None,
+                    counted,
+                });
             }
         }
         all.insert(database.name.clone(), stable);

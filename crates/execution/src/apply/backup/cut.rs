@@ -33,7 +33,8 @@ pub(super) async fn run(
     let engine = match backup.method {
         CopyMethod::RegionFiles(engine) => engine,
         CopyMethod::DataDirectories(ref sources) => {
-            run.locked(async |run| cut_directories::run(run, manifest, sources).await).await?;
+            let cut = async |run: TaskRun<'_>| cut_directories::run(run, manifest, sources).await;
+            backup.cut_files = run.locked(cut).await?;
             return Ok(backup);
         }
         CopyMethod::Slices { engine, .. } => {

@@ -161,10 +161,8 @@ impl<'a> SliceUploader<'a> {
             stored.files.units = vec![slice.into_unit(&database.name)];
         }
         let pairs = before.iter().zip(after.as_ref().unwrap_or(&before));
-        let parts = parts.into_iter().zip(pairs).map(|(range, (before, after))| RangeFingerprint {
-            range,
-            stable: StableFingerprint::between(before, after),
-            source: None,
+        let parts = parts.into_iter().zip(pairs).map(|(range, (before, after))| {
+            RangeFingerprint::new(range, StableFingerprint::between(before, after))
         });
         Ok(Exported { slice: stored, parts: parts.collect(), omitted })
     }

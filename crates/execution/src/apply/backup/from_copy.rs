@@ -66,11 +66,8 @@ pub(super) async fn survey(
             .await?;
         if !rows.is_empty() {
             slices.push(Slice { range, tables: rows.keys().cloned().collect(), is_reused: false });
-            fingerprints.push(RangeFingerprint {
-                range,
-                stable: StableFingerprint::between(&rows, &rows),
-                source: None,
-            });
+            fingerprints
+                .push(RangeFingerprint::new(range, StableFingerprint::between(&rows, &rows)));
         }
     }
     manifest.definitions = definitions;

@@ -7,6 +7,7 @@ use db_engine::backup::cluster_files::ClusterFiles;
 use db_engine::backup::{Backups, DatabaseDefinition, Fingerprint, TimeRange};
 use db_engine::backup::{ExportMethod, FileExport, SliceExport};
 use db_engine::drivers::driver;
+use tsinfra_model::backup::counted_files::{CountBaseline, FileListing};
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::job::OUTAGE_TIMEOUT;
 use tsinfra_model::backup::manifest::BackupManifest;
@@ -39,11 +40,17 @@ pub(super) struct MemberProcess {
     pub(super) started_at: String,
 }
 
+/// The data files of each database that has any, by the database's name.
+pub(super) type FileListings = BTreeMap<String, FileListing>;
+
 /// A backup whose manifest is not written yet.
 pub(super) struct PendingBackup {
     pub(super) manifest: BackupManifest,
     /// The fingerprints from before the cut, by database.
     pub(super) before: BTreeMap<String, Vec<(TimeRange, Fingerprint)>>,
+    /// The state of each database's data directories when `before` was read, if it is known.
+    pub(super) baselines: BTreeMap<String, CountBaseline>,
+    pub(super) cut_files: FileListings,
     /// The time windows to export as slices, by database.
     pub(super) windows: BTreeMap<String, Vec<TimeRange>>,
     /// The numbers of the manifest's slices.

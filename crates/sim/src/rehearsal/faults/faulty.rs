@@ -525,6 +525,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
         | DataRequest::TimeBounds(..)
         | DataRequest::Windows(..)
         | DataRequest::Summaries(..)
+        | DataRequest::TableCensus(..)
         | DataRequest::Fingerprint(..) => None,
         DataRequest::Definitions(scope, _) | DataRequest::FileDefinitions(scope) => {
             Some(format!("read the definitions of {}", scope.cluster))

@@ -55,8 +55,13 @@ pub(super) fn run(
             return Ok(units.iter().map(|unit| format!("{unit} 0")).collect());
         }
         FileTask::Flush(_) => {}
+        FileTask::ListFiles(units, _) => {
+            return Ok(rows::list_files(cluster, scope, topology()?, units));
+        }
         FileTask::Cut(units, _) => {
             rows::operate(cluster, scope, topology()?, member, DataOperation::Export(units))?;
+            cluster.backups.clean(None);
+            return Ok(rows::list_files(cluster, scope, topology()?, units));
         }
         FileTask::Receive { .. } => {
             directory.received.append(&mut directory.files);

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::backup::cluster_files::TableCensus;
 use db_engine::backup::partitions::WindowSummaries;
 use db_engine::backup::windows::RangeSize;
 use db_engine::backup::{
@@ -37,6 +38,9 @@ const HISTORY_SECONDS: i64 = 52 * 7 * 86_400;
 
 /// The simulated cost of an export limits a database to about this many windows.
 const WINDOWS: u64 = 2;
+
+/// The time that each data file of TDengine covers by default.
+const FILE_SECONDS: i64 = 10 * 86_400;
 
 /// The size of a TDengine vgroup without rows.
 const EMPTY_VGROUP_BYTES: u64 = 7 * 1024;
@@ -108,6 +112,12 @@ pub(super) fn serve(
                 database_id: 0,
                 windows: windows.iter().filter_map(summary).collect(),
             })
+        }
+        // Each series is a table, and all were created at the same time.
+        DataRequest::TableCensus(_, database, _) => {
+            let count = rows(database).count() as u64;
+            let census = TableCensus { created_until: 0, count, id_sum: 0 };
+            DataResponse::TableCensus((count > 0).then_some(census))
         }
         // All databases share one partition, with a file for each series.
         DataRequest::Operate(_, _, DataOperation::ListPartitions(_)) => {
@@ -400,6 +410,30 @@ fn share(rows: &SimRows, unit: &ExportUnit, topology: &Topology) -> SimRows {
         .position(|region| *region == unit.directory)
         .map_or((0, 1), |at| (at, regions.len()));
     rows.clone().into_iter().skip(first).step_by(step).collect()
+}
+
+/// Returns the lines of [`FileTask::ListFiles`]: a file for each series and each [`FILE_SECONDS`].
+///
+/// [`FileTask::ListFiles`]: db_engine::backup::cluster_files::FileTask::ListFiles
+pub(super) fn list_files(
+    cluster: &SimCluster,
+    scope: &DatabaseScope,
+    topology: &Topology,
+    units: &[ExportUnit],
+) -> Vec<String> {
+    let stored = cluster.backups.rows.get(&rows_key(scope, topology));
+    let mut lines = Vec::new();
+    for unit in units {
+        let Some(rows) = stored.and_then(|all| all.get(&unit.database)) else { continue };
+        for SimSeries { start, end, value, .. } in share(rows, unit, topology).into_values() {
+            for number in start.div_euclid(FILE_SECONDS)..=(end - 1).div_euclid(FILE_SECONDS) {
+                let (from, to) = (number * FILE_SECONDS, (number + 1) * FILE_SECONDS);
+                let identity = format!("{}.{}.{value}", start.max(from), end.min(to));
+                lines.push(format!("{} {from} {to} {identity}", unit.directory));
+            }
+        }
+    }
+    lines
 }
 
 /// Deletes a range at either end of a series, and returns true if rows remain.

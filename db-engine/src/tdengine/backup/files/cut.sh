@@ -2,7 +2,8 @@
 #   digest                     print a digest of the schemas and of the vnodes' placement, or `busy` during a transaction
 #   metadata                   copy the mnode, which must be the leader, and print like `digest`
 #   positions VGROUP...        print the last log index of each vnode
-#   vnodes (VGROUP INDEX)...   copy each vnode, once its files have the entry after that index
+#   list (VGROUP INDEX)...     print the data files of each vnode, once they have the entry after that index
+#   vnodes (VGROUP INDEX)...   copy each vnode from that moment on, and print the copy like `list`
 # shellcheck shell=bash
 
 shopt -s nullglob dotglob extglob
@@ -141,17 +142,38 @@ is_committing() {
   [ -e "$1/vnode_tmp.json" ] || [ -e "$1/tsdb/current.c.json" ]
 }
 
-# try_vnode VGROUP INDEX fails if a commit was due or has interfered.
-try_vnode() {
-  local vnode=$data/vnode/vnode$1 to=files/$1 config before entry="\"vgId\":$1,[^}]*" list
-  # The journal only undoes a commit, which vnode_tmp.json marks. The log and the cache are not needed after a commit.
-  local copied=("$vnode"/{vnode.json,sync,meta/main.tdb} "$vnode"/meta/@(invert) "$vnode"/tq/@(subscribe))
-  before=$(stamp "${copied[@]}")
+# has_committed VGROUP INDEX sets "config" to vnode.json, and fails until the files have the entry after INDEX.
+has_committed() {
+  local vnode=$data/vnode/vnode$1
   config=$(< "$vnode/vnode.json") || fail "vgroup $1 has left this dnode"
   check_layout "$vnode" "$config"
   field "$config" 'commit version'
   [ "$value" -gt "$2" ] || { echo "its files end at log index $value, which is not beyond $2"; return 1; }
   ! is_committing "$vnode" || { echo 'it is committing'; return 1; }
+}
+
+# print_files VGROUP VNODE prints a line for each file: the vgroup, the first second of the file's set, the first
+# second after it, and the file's identity. Each commit or merge gives the files that it writes a new `cid`.
+print_files() {
+  local list object seconds file='"fid":(-?[0-9]+),"cid":([0-9]+),"size":([0-9]+)(,"minVer":[0-9]+,"maxVer":([0-9]+))?'
+  field "$(< "$2/vnode.json")" daysPerFile
+  # Despite its name, this field has minutes.
+  seconds=$((value * 60))
+  list=$(< "$2/tsdb/current.json") || exit
+  while IFS= read -r object; do
+    [[ $object = *'"cid"'* ]] || continue
+    [[ $object =~ $file ]] || unknown "$2 has a file of a different kind"
+    echo "$1 $((BASH_REMATCH[1] * seconds)) $(((BASH_REMATCH[1] + 1) * seconds)) ${BASH_REMATCH[2]}.${BASH_REMATCH[3]}.${BASH_REMATCH[5]}"
+  done < <(tr '{' '\n' <<< "$list")
+}
+
+# try_vnode VGROUP INDEX fails if a commit was due or has interfered.
+try_vnode() {
+  local vnode=$data/vnode/vnode$1 to=files/$1 before entry="\"vgId\":$1,[^}]*" list
+  # The journal only undoes a commit, which vnode_tmp.json marks. The log and the cache are not needed after a commit.
+  local copied=("$vnode"/{vnode.json,sync,meta/main.tdb} "$vnode"/meta/@(invert) "$vnode"/tq/@(subscribe))
+  before=$(stamp "${copied[@]}")
+  has_committed "$@" || return
   rm -rf "$to" && mkdir -p "$to"/{meta,tq,tsdb} || exit
   for path in "${copied[@]}"; do
     cp -R "$path" "$to/${path#"$vnode"/}" || return
@@ -164,11 +186,11 @@ try_vnode() {
   echo "{${BASH_REMATCH[0]}}" > "$to/tsinfra-entry"
 }
 
-# cut_vnode VGROUP INDEX
-cut_vnode() {
+# repeat FUNCTION VGROUP INDEX
+repeat() {
   local deadline=$((SECONDS + patience))
-  until try_vnode "$@" > "$out"; do
-    [ $SECONDS -lt $deadline ] || fail "cannot copy vgroup $1 within $patience seconds: $(< "$out")"
+  until "$@" > "$out"; do
+    [ $SECONDS -lt $deadline ] || fail "cannot copy vgroup $2 within $patience seconds: $(< "$out")"
     sleep 0.1
   done
 }
@@ -180,5 +202,6 @@ case $command in
   digest) digest;;
   metadata) cut_metadata;;
   positions) for vgroup; do position "$vgroup"; done;;
-  vnodes) while [ $# != 0 ]; do cut_vnode "$1" "$2"; shift 2; done;;
+  list) while [ $# != 0 ]; do repeat has_committed "$1" "$2"; print_files "$1" "$data/vnode/vnode$1"; shift 2; done;;
+  vnodes) while [ $# != 0 ]; do repeat try_vnode "$1" "$2"; print_files "$1" "files/$1"; shift 2; done;;
 esac
