@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::{err, folder, out};
 
 const CONFIG: &str = r#"{"config":{"isRsma":"0","keep0":"9","keep1":"9","keep2":"9","tsdbPageSize":"8",
-"daysPerFile":	"60",
+"szPage":"6","daysPerFile":	"60",
 "tsdb.encryptAlgorithm":"0","tdbEncryptAlgorithm":"0","syncCfg.myIndex":	"0",
 "syncCfg.nodeInfo":[{"nodeId":"1"},{"nodeId":"41"},{"nodeId":"4"}]},"state":{"commit version":"6"}}"#;
 
@@ -49,6 +49,7 @@ impl Volume {
                 r#"{"myIndex":0,"nodeInfo":[{"nodeId":"1"},{"nodeId":"4"}]}"#,
             ),
             ("meta/main.tdb", "tables"),
+            ("meta/main.tdb-journal.7", "0001before0002torn"),
             ("tq/stream/main.tdb", "addresses"),
             ("wal/00000000000000000008.idx", &"x".repeat(32)),
             ("tsdb/current.json", FILES),
@@ -123,6 +124,7 @@ fn installed_replica_has_the_pages_of_the_cut_and_its_own_identity() {
             .expect("installed");
     }
     assert_eq!(target.read(DATA), "1111sum122__sum2");
+    assert_eq!(target.read("vnode/vnode2/meta/main.tdb-journal.7"), "0001before");
     assert_eq!(target.read("vnode/vnode2/tsdb/v2f-3ver3.stt"), "third");
     assert_eq!(target.json("vnode/vnode2/vnode.json")["config"]["syncCfg.myIndex"], "2");
     assert_eq!(target.json("vnode/vnode2/sync/raft_config.json")["myIndex"], 1);
@@ -179,6 +181,7 @@ fn cut_skips_nothing_that_it_does_not_know() {
         ("vnode/vnode2/tsdb/v2f1ver1.blob", "", "does not know"),
         ("vnode/vnode2/vnode_tmp.json", "", "it is committing"),
         ("vnode/vnode2/tsdb/current.c.json", FILES, "it is committing"),
+        ("vnode/vnode2/meta/main.tdb-journal.8", "", "it is committing"),
         ("vnode/vnode2/vnode.json", &CONFIG.replace(r#"Rsma":"0"#, r#"Rsma":"1"#), "sets `isRsma`"),
         ("vnode/vnode2/tsdb/current.json", &FILES.replace("v\":1", "v\":2"), "different format"),
         (

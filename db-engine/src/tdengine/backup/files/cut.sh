@@ -137,9 +137,22 @@ link_files() {
   done
 }
 
-# is_committing VNODE. A commit replaces vnode.json first, and only then the list of files.
+# is_committing VNODE. A commit replaces vnode.json, then replaces the list of files, and then deletes its journal.
 is_committing() {
-  [ -e "$1/vnode_tmp.json" ] || [ -e "$1/tsdb/current.c.json" ]
+  local journals=("$1"/meta/main.tdb-journal.*)
+  [ -e "$1/vnode_tmp.json" ] || [ -e "$1/tsdb/current.c.json" ] || [ ${#journals[@]} -gt 1 ]
+}
+
+# copy_journal VNODE COPY PAGE_SIZE. A vnode with a full write buffer writes uncommitted pages to main.tdb. The journal
+# has their committed contents, which the vnode restores when it starts.
+copy_journal() {
+  local journal bytes
+  for journal in "$1"/meta/main.tdb-journal.*; do
+    bytes=$(stat -c %s "$journal") || return
+    # Each entry has a page and its number, and the last entry may be incomplete.
+    bytes=$((bytes - bytes % ($3 + 4)))
+    [ $bytes = 0 ] || head -c $bytes "$journal" > "$2/meta/${journal##*/}" || return
+  done
 }
 
 # has_committed VGROUP INDEX sets "config" to vnode.json, and fails until the files have the entry after INDEX.
@@ -170,7 +183,7 @@ print_files() {
 # try_vnode VGROUP INDEX fails if a commit was due or has interfered.
 try_vnode() {
   local vnode=$data/vnode/vnode$1 to=files/$1 before entry="\"vgId\":$1,[^}]*" list
-  # The journal only undoes a commit, which vnode_tmp.json marks. The log and the cache are not needed after a commit.
+  # The log and the cache are not needed after a commit.
   local copied=("$vnode"/{vnode.json,sync,meta/main.tdb} "$vnode"/meta/@(invert) "$vnode"/tq/@(subscribe))
   before=$(stamp "${copied[@]}")
   has_committed "$@" || return
@@ -178,6 +191,8 @@ try_vnode() {
   for path in "${copied[@]}"; do
     cp -R "$path" "$to/${path#"$vnode"/}" || return
   done
+  field "$config" szPage
+  copy_journal "$vnode" "$to" "$value" || return
   field "$config" tsdbPageSize
   link_files "$1" "$value" || return
   [ ! -e "$vnode/vnode_tmp.json" ] && [ "$before" = "$(stamp "${copied[@]}")" ] || { echo 'it keeps committing'; return 1; }
