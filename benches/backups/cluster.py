@@ -5,7 +5,7 @@ import os
 import subprocess
 import time
 from argparse import Namespace
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 RESTIC_IMAGE = "docker.io/restic/restic:0.18.1"
@@ -16,6 +16,11 @@ MEMBERS = range(3)
 class Cost:
     seconds: float
     peak_mib: float
+    # When each step was done, in seconds from the start, by the step's line of output.
+    steps: dict[str, float]
+
+    def seconds_until(self, step: str) -> float:
+        return next(seconds for line, seconds in self.steps.items() if step in line)
 
 
 @dataclass
@@ -23,7 +28,7 @@ class Cluster:
     options: Namespace
     name: str
     directory: Path
-    apply_seconds: float = 0
+    first_apply: Cost = field(init=False)
 
     @property
     def repository(self) -> str:
@@ -44,13 +49,18 @@ class Cluster:
 
     def tsinfra(self, command: str, *arguments: str) -> Cost:
         line = [self.options.tsinfra, command, f"{self.name}.toml", *arguments, "--auto-approve", "--context", self.options.context]
-        with open(self.directory / "tsinfra.log", "a") as log:
+        steps: dict[str, float] = {}
+        with open(self.directory / "tsinfra.log", "a", buffering=1) as log:
             started = time.monotonic()
-            process = subprocess.Popen(line, cwd=self.directory, stdout=log, stderr=log)
+            process = subprocess.Popen(line, cwd=self.directory, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+            for output in process.stdout or []:
+                log.write(output)
+                if ": done after " in output:
+                    steps[output] = time.monotonic() - started
             _, status, usage = os.wait4(process.pid, 0)
         if status != 0:
             raise SystemExit(f"`tsinfra {command}` failed in namespace {self.name}. See {log.name}")
-        return Cost(time.monotonic() - started, usage.ru_maxrss / 1024)
+        return Cost(time.monotonic() - started, usage.ru_maxrss / 1024, steps)
 
     def create(self, more: str) -> None:
         """`more` continues the cluster's table."""
@@ -74,7 +84,7 @@ class Cluster:
         self.kubectl("create", "namespace", self.name)
         keys = ["RESTIC_PASSWORD=benchmark", *options.login]
         self.kubectl("create", "secret", "generic", "login", *(f"--from-literal={key}" for key in keys))
-        self.apply_seconds = self.tsinfra("apply").seconds
+        self.first_apply = self.tsinfra("apply")
         self.start_restic()
 
     def start_restic(self) -> None:

@@ -114,8 +114,15 @@ def main() -> None:
     source.delete()
     engine.cluster = Cluster(options, f"{source.name}-copy", directory)
     engine.cluster.create(f'restore = {{ repository = "{source.repository}", secret = "login" }}')
-    start = min(source.apply_seconds, small.cluster.apply_seconds)
-    report(f"Restore, beyond a new cluster's start of {start:.1f} s", engine.cluster.apply_seconds - start, plain, 1.5 * plain)
+    start = min(source.first_apply.seconds, small.cluster.first_apply.seconds)
+    restore = engine.cluster.first_apply
+    print(f"A new cluster starts in {start:.1f} s. The whole restore takes {restore.seconds - start:.1f} s more.")
+    if is_tdengine:
+        # This step ends when every replica serves. The comparison of the rows follows it.
+        serving = restore.seconds_until("restore all databases")
+        report("Restore until all replicas serve, beyond that start", serving - start, plain, 1.5 * plain)
+    else:
+        report("Restore, beyond that start", restore.seconds - start, plain, 1.5 * plain)
     rows = engine.rows + options.rounds * (engine.rows // 100)
     found = engine.numbers("SELECT count(*) FROM m.s") + engine.numbers("SELECT sum(n) FROM m.s")
     if found != [rows, sum(range(rows))]:
