@@ -12,8 +12,6 @@ pub mod state;
 pub mod steps;
 pub mod phases;
 
-use std::collections::BTreeSet;
-
 use facts::databases::versions::planned_upgrade;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::Kind;
@@ -28,7 +26,7 @@ use crate::desired::{Desired, interference_warnings};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database::has_cluster_id_mismatch;
 use crate::planner::facts::databases::regions;
-use crate::planner::facts::objects::scope::PlanScope;
+use crate::planner::facts::objects::scope::{PlanScope, changed_clusters};
 use crate::planner::facts::objects::{differences, parts};
 use crate::planner::findings::{NoteSubject, NoteSubjects};
 use crate::planner::input::PlanInput;
@@ -264,9 +262,7 @@ fn omit_unrelated_notes(plan: &mut Plan, scope: &PlanScope<'_>, subjects: &NoteS
     if scope.selection.is_all() {
         return;
     }
-    let objects = plan.steps.values().filter_map(|step| step.action.object());
-    let owners = objects.filter_map(|key| scope.owners.get(key));
-    let changed = BTreeSet::from_iter(owners.filter_map(|owner| owner.cluster.as_deref()));
+    let changed = changed_clusters(plan, &scope.owners);
     let is_involved = |subject: &NoteSubject| match subject {
         NoteSubject::Stack => true,
         NoteSubject::Cluster(name) => scope.includes(name) || changed.contains(name.as_str()),

@@ -51,6 +51,12 @@ pub struct PlanDraft {
     pub databases: Option<Vec<DatabaseScope>>,
 }
 
+impl AsMut<Findings> for PlanDraft {
+    fn as_mut(&mut self) -> &mut Findings {
+        &mut self.findings
+    }
+}
+
 impl PlanDraft {
     pub fn new(input: &PlanInput<'_>) -> Self {
         Self { steps: DraftSteps::new(input.stack.names.clone()), ..Self::default() }

@@ -11,6 +11,7 @@ use tsinfra_model::plan::remedy::{MemberFix, Remedy};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, FieldConflict, Refusal};
 
+use crate::model::cluster::ClusterModel;
 use crate::planner::input::PlanInput;
 
 pub type Changes = BTreeMap<ObjectKey, Change>;
@@ -37,7 +38,7 @@ pub struct Findings {
     /// A partial plan omits a note if it includes none of its subjects.
     pub note_subjects: NoteSubjects,
     /// The subject of the next notes that name no objects.
-    pub current_subject: NoteSubject,
+    current_subject: NoteSubject,
     /// The fixes that notes suggest for failed members, by pod name. The first note about a member
     /// wins.
     noted_remedies: BTreeMap<String, Remedy>,
@@ -53,6 +54,25 @@ pub struct Findings {
     pub has_follow_up: bool,
     /// The objects with work that can be planned only after this plan's steps.
     pub deferred: BTreeSet<ObjectKey>,
+}
+
+impl AsMut<Self> for Findings {
+    fn as_mut(&mut self) -> &mut Self {
+        self
+    }
+}
+
+/// Runs `work` for one cluster. A plan without that cluster omits the notes that `work` adds.
+pub fn in_cluster<Draft: AsMut<Findings>, T>(
+    draft: &mut Draft,
+    cluster: &ClusterModel<'_>,
+    work: impl FnOnce(&mut Draft) -> T,
+) -> T {
+    let subject = NoteSubject::Cluster(cluster.address.name().to_owned());
+    let outer = std::mem::replace(&mut draft.as_mut().current_subject, subject);
+    let result = work(draft);
+    draft.as_mut().current_subject = outer;
+    result
 }
 
 /// The result of a check that also computes a value.

@@ -30,7 +30,7 @@ use crate::planner::facts::membership::stage::{ClusterStage, lacks_members};
 use crate::planner::facts::membership::{members, retired_pools, seed};
 use crate::planner::facts::objects::nodes;
 use crate::planner::facts::objects::scope::PlanScope;
-use crate::planner::findings::NoteSubject;
+use crate::planner::findings::in_cluster;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{replication, versions};
 use crate::planner::rules::membership::rollout;
@@ -105,18 +105,6 @@ fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     }
     await_rebalance::steps(input, plan);
     clusters().for_each(|cluster| change_settings_temporarily(input, plan, cluster));
-}
-
-/// Runs a phase for one cluster, whose notes a plan without that cluster then omits.
-fn in_cluster<T>(
-    plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
-    phase: impl FnOnce(&mut PlanDraft) -> T,
-) -> T {
-    plan.findings.current_subject = NoteSubject::Cluster(cluster.address.name().to_owned());
-    let result = phase(plan);
-    plan.findings.current_subject = NoteSubject::Stack;
-    result
 }
 
 /// Adds the steps that protect those of any operation, and orders them first.

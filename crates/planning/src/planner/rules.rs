@@ -10,7 +10,7 @@ pub mod maintenance;
 use self::objects::takeover;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
-use crate::planner::findings::{Changes, Findings, NoteSubject};
+use crate::planner::findings::{Changes, Findings, in_cluster};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{certificates, clients, database_identity, login, versions};
 use crate::planner::rules::membership::{failed_members, node_volumes, quorum, removals, shape};
@@ -128,9 +128,7 @@ fn for_each_cluster(
 ) -> Findings {
     let mut found = Findings::default();
     for cluster in &input.model.clusters {
-        found.current_subject = NoteSubject::Cluster(cluster.address.name().to_owned());
-        found.merge(rule(cluster));
+        in_cluster(&mut found, cluster, |found| found.merge(rule(cluster)));
     }
-    found.current_subject = NoteSubject::Stack;
     found
 }

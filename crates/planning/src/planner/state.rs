@@ -27,6 +27,7 @@ use crate::planner::facts::databases::{database, versions};
 use crate::planner::facts::membership::deleted_members;
 use crate::planner::facts::membership::members::online_settings;
 use crate::planner::facts::objects::ownership::{self, is_managed_or_labeled};
+use crate::planner::facts::objects::scope::changed_clusters;
 use crate::planner::facts::storage::{retained_data, stranded};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::fixed_settings;
@@ -48,9 +49,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             inventory.node_zones = zones;
         }
     }
-    let objects = plan.steps.values().filter_map(|step| step.action.object());
-    let targeted: BTreeSet<&str> =
-        objects.filter_map(|key| parts.get(key)?.cluster.as_deref()).collect();
+    let targeted = changed_clusters(plan, parts);
     let is_targeted = |name: &str| {
         plan.selection.is_none() || targeted.contains(input.stack.cluster_address(name).name())
     };

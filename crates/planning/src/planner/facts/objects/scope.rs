@@ -96,3 +96,9 @@ pub fn cluster_of(refusal: &Refusal, parts: &ObjectOwners) -> Option<String> {
         Address::ObjectOwner(ResourceAddress::Tier(_)) | Address::Module(_) => None,
     }
 }
+
+/// Returns the current names of the clusters whose objects the steps of `plan` change.
+pub fn changed_clusters<'a>(plan: &Plan, owners: &'a ObjectOwners) -> BTreeSet<&'a str> {
+    let objects = plan.steps.values().filter_map(|step| step.action.object());
+    objects.filter_map(|key| owners.get(key)?.cluster.as_deref()).collect()
+}
