@@ -4,6 +4,7 @@ mod changes;
 mod scripts;
 
 use db_engine::backup::FingerprintMethod::{Checksums, Decoded, Values};
+use db_engine::backup::cluster_files::TableCensus;
 use db_engine::backup::{
     Answers, Backups, DatabaseDefinition, Definition, Definitions, Fingerprint, Instruction,
     QueryResult, RestoreStage, TimeRange, Unanswered,
@@ -344,4 +345,23 @@ fn a_dropped_column_does_not_change_the_fingerprint_of_files() {
     let altered = wide.clone().with_statements_of(&narrow);
     assert_eq!([&wide, &altered, &narrow].map(|it| values(it, ROWS)), [60, 60, 40]);
     assert_eq!([&wide, &altered, &narrow].map(|it| values(it, TimeRange::TIMELESS)), [30, 30, 20]);
+}
+
+#[test]
+fn table_census_has_the_numbers_of_a_real_server() {
+    let files = backups().cluster_files().unwrap();
+    let census = |rows: Value| {
+        let [query] = &requested(files.table_census("shop", None, &Answers::default()))[..] else {
+            panic!("a census takes one query");
+        };
+        let columns = ["count(*)", "sum", "max"].map(|name| json!([name, "BIGINT", 8]));
+        let body = json!({ "code": 0, "column_meta": columns, "data": rows, "rows": 1 });
+        let answer = rest::parse(200, body.to_string().as_bytes()).unwrap();
+        files.table_census("shop", None, &Answers([(query.clone(), answer)].into()))
+    };
+    let found = census(json!([[100_001, 305_297_421_272_671_u64, 1_798_979_748_411_u64]]));
+    let TableCensus { count, id_sum, created_until } = found.unwrap().unwrap();
+    assert_eq!((count, id_sum, created_until), (100_001, 305_297_421_272_671, 1_798_979_748_411));
+    assert_eq!(census(json!([[0, null, null]])).unwrap(), None);
+    assert!(census(json!([[1, null, null]])).is_err());
 }

@@ -427,7 +427,8 @@ pub(super) fn list_files(
         let Some(rows) = stored.and_then(|all| all.get(&unit.database)) else { continue };
         for SimSeries { start, end, value, .. } in share(rows, unit, topology).into_values() {
             for number in start.div_euclid(FILE_SECONDS)..=(end - 1).div_euclid(FILE_SECONDS) {
-                let (from, to) = (number * FILE_SECONDS, (number + 1) * FILE_SECONDS);
+                let from = number * FILE_SECONDS;
+                let to = from + FILE_SECONDS;
                 let identity = format!("{}.{}.{value}", start.max(from), end.min(to));
                 lines.push(format!("{} {from} {to} {identity}", unit.directory));
             }
