@@ -5,6 +5,7 @@ use std::error::Error;
 
 use db_engine::backup::{Definition, RestoreStage};
 use tsinfra::backup::request::{DataOperation, DataRequest, DataResponse};
+use tsinfra::reconcile::ReconcileEvent;
 use tsinfra::sandbox::Sandbox;
 use tsinfra::world::World;
 
@@ -56,6 +57,17 @@ pub(super) fn reconcile(
     consents: &[String],
 ) -> (ReconcileEnd, Vec<String>) {
     let problems = RefCell::new(Vec::new());
+    let on_event = |event: ReconcileEvent<'_>| problems.borrow_mut().extend(event.problems());
+    (reconcile_with(world, stack, operation, consents, &on_event), problems.take())
+}
+
+pub(super) fn reconcile_with(
+    world: &impl World,
+    stack: &Stack,
+    operation: Operation,
+    consents: &[String],
+    on_event: &dyn Fn(ReconcileEvent<'_>),
+) -> ReconcileEnd {
     let reconciler = Reconciler {
         world,
         holder: "anna",
@@ -64,7 +76,7 @@ pub(super) fn reconcile(
         limits: RunLimits::NONE,
         estimator: None,
         approve: &|_| true,
-        on_event: &|event| problems.borrow_mut().extend(event.problems()),
+        on_event,
     };
     let request = ReconcileRequest {
         planning: PlanRequest { stack, digest: "", operation, consents },
@@ -72,7 +84,7 @@ pub(super) fn reconcile(
         invocation: &Default::default(),
         sources: &BTreeMap::new(),
     };
-    (block_on(reconciler.run(&request)).unwrap().1, problems.take())
+    block_on(reconciler.run(&request)).unwrap().1
 }
 
 fn restore(stage: RestoreStage) -> (WithViews, ReconcileEnd, Vec<String>) {

@@ -6,11 +6,13 @@ use std::error::Error;
 use db_engine::backup::TimeRange;
 use db_engine::backup::cluster_files::FileTask;
 use tsinfra::backup::request::{DataOperation, DataRequest, DataResponse};
+use tsinfra::backup::task::BackupResult;
+use tsinfra::reconcile::ReconcileEvent;
 use tsinfra::sandbox::Sandbox;
 use tsinfra::world::World;
 
 use super::files::{read, with_namespace};
-use super::rejections::reconcile;
+use super::rejections::reconcile_with;
 use super::slices::{RESTORE, loaded};
 use super::*;
 
@@ -32,6 +34,7 @@ struct Source {
     has_frozen_files: Cell<bool>,
     rejects_census: Cell<bool>,
     counted: RefCell<Vec<TimeRange>>,
+    obstacle: RefCell<Option<String>>,
 }
 
 #[async_trait::async_trait(?Send)]
@@ -78,6 +81,7 @@ impl Source {
             has_frozen_files: Cell::default(),
             rejects_census: Cell::default(),
             counted: RefCell::default(),
+            obstacle: RefCell::default(),
         }
     }
 
@@ -99,7 +103,16 @@ impl Source {
     fn back_up(&self) -> Vec<TimeRange> {
         let request = BackupRequest::Create(vec!["nightly".to_owned()]);
         let operation = Operation::Backup { command: "backup".to_owned(), request };
-        assert_eq!(reconcile(self, &read(""), operation, &[]), (ReconcileEnd::Complete, vec![]));
+        let on_event = |event: ReconcileEvent<'_>| {
+            assert_eq!(event.problems(), Vec::<String>::new());
+            for result in event.backup_results() {
+                if let BackupResult::Created { unchanged_windows, .. } = result {
+                    self.obstacle.replace(unchanged_windows.clone().and_then(|it| it.obstacle));
+                }
+            }
+        };
+        let end = reconcile_with(self, &read(""), operation, &[], &on_event);
+        assert_eq!(end, ReconcileEnd::Complete);
         self.sandbox.modify_cluster(|cluster| cluster.advance(Duration::from_secs(600)));
         let (source, stack) = (self.sandbox.snapshot(), read(RESTORE));
         let scene = TrialContext::new(&with_namespace(&source), &stack);
@@ -151,4 +164,14 @@ fn change_before_or_during_a_backup_restores_without_a_mismatch() {
             assert_eq!(source.back_up(), [], "{change:?}");
         }
     }
+}
+
+#[test]
+fn backup_reports_why_it_counts_unchanged_rows() {
+    let source = Source::new();
+    source.back_up();
+    assert_eq!(source.obstacle.take(), None);
+    source.rejects_census.set(true);
+    source.back_up();
+    assert_eq!(source.obstacle.take().as_deref(), Some("out of memory"));
 }

@@ -13,6 +13,7 @@ mod databases;
 mod unreadable;
 mod export;
 mod export_hashes;
+mod evidence;
 mod stamps;
 mod unchanged;
 mod slices;

@@ -290,7 +290,7 @@ fn stamp_report(StampReport { skipped, rechecked, missed, obstacle }: &StampRepo
         return escaped(&text, "Warning: ");
     }
     let text = match obstacle {
-        Some(why) => format!("The backup had to read every time window: {why}."),
+        Some(why) => format!("The backup could not skip all unchanged rows: {why}."),
         None if *skipped == 0 => return String::new(),
         None => format!(
             "The backup skipped {} with unchanged files, and rechecked {rechecked}.",

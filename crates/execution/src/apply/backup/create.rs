@@ -10,16 +10,17 @@ use db_engine::backup::{DatabaseDefinition, Definitions, FingerprintMethod, Time
 use db_engine::engine::host;
 use futures_util::future::{try_join, try_join_all};
 use tsinfra_model::backup::catalog::{Catalog, SnapshotKind};
-use tsinfra_model::backup::counted_files::CountBaseline;
 use tsinfra_model::backup::manifest::{
     BackupManifest, MANIFEST_FORMAT, MemberFiles, RangeFingerprint,
 };
 use tsinfra_model::backup::slices::SliceNumbers;
+use tsinfra_model::backup::stamps::StampReport;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSeries, BackupSummary, series_id};
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::{database_names, retention};
 use tsinfra_model::inventory::history::CommandKind;
 
+use super::evidence::StoredRanges;
 use super::task_run::{CopyMethod, PendingBackup, TaskRun, failed, out_of_order};
 use super::{databases, repository, row_counts, slices, unreadable};
 use crate::apply::outcome::StepOutcome;
@@ -50,9 +51,11 @@ pub(super) async fn survey(
         _ => (run.engine()?.omissions(), run.engine()?.fingerprint_method()),
     };
     definitions.omitted.extend(omissions.iter().map(|omission| (*omission).to_owned()));
+    let mut report = StampReport::default();
     let baselines = match &copy {
         CopyMethod::DataDirectories(sources) => {
-            row_counts::read_baselines(run, catalog, &series, &topology, sources).await?
+            row_counts::read_baselines(run, catalog, &series, &topology, sources, &mut report)
+                .await?
         }
         _ => BTreeMap::new(),
     };
@@ -118,7 +121,7 @@ pub(super) async fn survey(
         windows: BTreeMap::new(),
         slices: BTreeSet::new(),
         method: copy,
-        unchanged_windows: None,
+        stamp_report: report,
     })
 }
 
@@ -163,11 +166,12 @@ pub(super) async fn upload(
     if let CopyMethod::Slices { recheck_percent, .. } = backup.method {
         slices::upload(run, catalog, &mut backup, recheck_percent).await?;
     }
+    let mut report = std::mem::take(&mut backup.stamp_report);
     let BackupManifest { members, backup: summary, .. } = &backup.manifest;
     let uploads =
         members.iter().map(|(address, files)| upload_member(run, summary, address, files));
     let rows = async {
-        let fingerprints = compare_with_before(run, &backup).await?;
+        let fingerprints = compare_with_before(run, &backup, &mut report).await?;
         let mut later = read_definitions(run, &backup.method).await?;
         for database in &mut later.databases {
             if let Some(surveyed) = backup.manifest.definitions.database(&database.name) {
@@ -179,6 +183,7 @@ pub(super) async fn upload(
     };
     let (members, (fingerprints, later, extents)) =
         run.watch("uploading", try_join(try_join_all(uploads), rows)).await?;
+    backup.stamp_report = report;
     let manifest = &mut backup.manifest;
     manifest.members = members.into_iter().collect();
     for (database, first) in fingerprints {
@@ -232,23 +237,14 @@ async fn upload_member(
 async fn compare_with_before(
     run: TaskRun<'_>,
     backup: &PendingBackup,
-) -> Result<BTreeMap<String, Vec<RangeFingerprint>>, StepOutcome> {
+    report: &mut StampReport,
+) -> Result<StoredRanges, StepOutcome> {
     let mut all = BTreeMap::new();
     for database in &backup.manifest.definitions.databases {
-        let baseline = backup.baselines.get(&database.name);
-        let later_tables = match baseline {
-            Some(CountBaseline { tables, .. }) => {
-                row_counts::census(run, &database.name, Some(tables.created_until)).await?
-            }
-            None => None,
-        };
-        let confirm = |range| {
-            let cut = backup.cut_files.get(&database.name)?;
-            baseline?.confirm(database, range, cut, later_tables.as_ref()?)
-        };
+        let mut confirmed = row_counts::confirm(run, backup, database, report).await?;
         let mut stable = Vec::new();
         for (range, before) in backup.before.get(&database.name).into_iter().flatten() {
-            let counted = confirm(*range);
+            let counted = confirmed.remove(range);
             let after = match counted {
                 Some(_) => before.clone(),
                 None => {
@@ -258,12 +254,7 @@ async fn compare_with_before(
             // Queries hide expired rows, but the files may still have them.
             if !ranges::has_expired_rows(database, *range, run.context.world.now()) {
                 let between = StableFingerprint::between(before, &after);
-                stable.push(RangeFingerprint {
-                    range: *range,
-                    stable: between,
-                    source: None,
-                    counted,
-                });
+                stable.push(RangeFingerprint { counted, ..RangeFingerprint::new(*range, between) });
             }
         }
         all.insert(database.name.clone(), stable);
@@ -284,7 +275,7 @@ fn update_statements(definitions: &mut Definitions, later: &Definitions) {
 pub(super) async fn commit(
     run: TaskRun<'_>,
     catalog: &mut Catalog,
-    PendingBackup { mut manifest, slices, unchanged_windows, .. }: PendingBackup,
+    PendingBackup { mut manifest, slices, stamp_report, .. }: PendingBackup,
 ) -> Result<BackupResult, StepOutcome> {
     slices::check_stored(run, catalog, &manifest).await?;
     manifest.format = manifest.required_format();
@@ -304,6 +295,6 @@ pub(super) async fn commit(
         omitted_rows: omitted_rows(&manifest.definitions, None),
         omitted: manifest.definitions.omitted,
         down_members: manifest.down_members,
-        unchanged_windows,
+        unchanged_windows: (stamp_report != StampReport::default()).then_some(stamp_report),
     })
 }

@@ -10,7 +10,6 @@ use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::manifest::{BackupManifest, RangeFingerprint};
 use tsinfra_model::backup::request::{DataRequest, DataResponse};
 use tsinfra_model::backup::slices::SliceStore;
-use tsinfra_model::backup::stamps::StampReport;
 use tsinfra_model::backup::summary::BackupFlag;
 
 use super::export::{ByWindow, DatabaseWindow, Exported, SliceUploader};
@@ -68,12 +67,11 @@ pub(super) async fn upload(
     let timed = ByWindow::from_iter((timeless.len()..).zip(timed));
     // The child tables come first. They then include each table that has rows in a reused window.
     let mut results = uploader.store_all(&timeless).await?;
-    let report = &mut StampReport::default();
+    let report = &mut backup.stamp_report;
     results.extend(
         unchanged::store_changed(&uploader, catalog, &timed, recheck_percent, report).await?,
     );
     summary.flags.extend((!report.missed.is_empty()).then_some(BackupFlag::MissedChange));
-    backup.unchanged_windows = (*report != StampReport::default()).then(|| report.clone());
     let mut reported = BTreeSet::new();
     let windows = timeless.into_values().chain(timed.into_values());
     for (DatabaseWindow { database, range }, exported) in windows.zip(results.into_values()) {

@@ -56,7 +56,7 @@ pub(super) struct PendingBackup {
     /// The numbers of the manifest's slices.
     pub(super) slices: BTreeSet<u64>,
     pub(super) method: CopyMethod,
-    pub(super) unchanged_windows: Option<StampReport>,
+    pub(super) stamp_report: StampReport,
 }
 
 /// How a backup reads the rows.

@@ -3,8 +3,6 @@
 //! The other windows are stored first, while the members flush their memory. A stamp counts only if it
 //! is still the same afterwards. Whenever evidence is missing, the windows get their checksums.
 
-use std::collections::BTreeMap;
-
 use db_engine::backup::partitions::Checkpoints;
 use db_engine::backup::{Slice, windows};
 use tsinfra_model::backup::catalog::Catalog;
@@ -12,8 +10,8 @@ use tsinfra_model::backup::stamps::{Stamp, StampReport, StampedSlice, recheck_co
 use tsinfra_model::backup::summary::BackupFlag;
 
 use super::databases::RowError;
+use super::evidence::{note_obstacle, stored_ranges};
 use super::export::{ByWindow, DatabaseWindow, Exported, SliceUploader};
-use super::repository;
 use super::task_run::describe_range;
 use crate::apply::outcome::StepOutcome;
 
@@ -103,20 +101,6 @@ pub(super) async fn store_changed(
     Ok(results)
 }
 
-fn note_obstacle<T>(
-    result: Result<T, RowError>,
-    report: &mut StampReport,
-) -> Result<Option<T>, StepOutcome> {
-    match result {
-        Ok(value) => Ok(Some(value)),
-        Err(RowError::Unprocessed(why)) => {
-            report.obstacle = Some(why);
-            Ok(None)
-        }
-        Err(RowError::Fatal(outcome)) => Err(outcome),
-    }
-}
-
 fn has_other_rows(exported: &Exported, record: &StampedSlice) -> bool {
     let snapshot = exported.slice.as_ref().map(|slice| &slice.files.snapshot);
     exported.omitted.is_empty() && snapshot != Some(&record.snapshot)
@@ -154,16 +138,8 @@ async fn read_baseline(
     }
     let checkpoints = uploader.read_checkpoints().await?;
     let stamps = uploader.read_stamps(windows).await?;
-    let previous = match earlier.iter().max_by_key(|backup| backup.time) {
-        Some(backup) if !stamps.is_empty() => {
-            match repository::read_manifest(run, catalog, backup).await {
-                Ok(manifest) => manifest.fingerprints,
-                Err(StepOutcome::Refused(why)) => return Err(RowError::Unprocessed(why)),
-                Err(outcome) => return Err(outcome.into()),
-            }
-        }
-        _ => BTreeMap::new(),
-    };
+    let newest = earlier.iter().max_by_key(|backup| backup.time);
+    let previous = stored_ranges(run, catalog, newest.filter(|_| !stamps.is_empty())).await?;
     let stored = uploader.store.by_snapshot();
     let candidate = |(&position, stamp): (&usize, &Stamp)| {
         let DatabaseWindow { database, range } = windows[&position];
