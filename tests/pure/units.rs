@@ -10,6 +10,7 @@ mod backup_choice;
 mod backup_databases;
 mod backup_jobs;
 mod backup_slices;
+mod backup_transfers;
 mod manifests;
 mod retention;
 mod records;

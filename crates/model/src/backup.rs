@@ -20,6 +20,7 @@ pub mod contents;
 pub mod database_names;
 pub mod worker;
 pub mod restic;
+pub mod transfers;
 pub mod job;
 pub mod request;
 pub mod task;

@@ -1,22 +1,26 @@
 //! The heartbeats that keep the Jobs of a backup or a restore running. The responses report the
 //! progress of restic.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tsinfra_model::backup::request::{DataRequest, DataResponse};
 use tsinfra_model::backup::restic::TransferProgress;
+use tsinfra_model::backup::transfers::Transfers;
 use tsinfra_model::backup::worker::{WorkerCommand, cause};
 use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::wording::{bytes, seconds};
+use tsinfra_model::wording::seconds;
 use tsinfra_model::world::World;
 
 use super::event::StepEventKind;
 use super::outcome::StepOutcome;
 
 const INTERVAL: Duration = Duration::from_secs(5);
+/// A Job without a command has no progress to report, and each heartbeat starts processes on a
+/// member's node.
+const IDLE_INTERVAL: Duration = Duration::from_secs(20);
 /// How long restic may report errors without making progress, or a Job may not respond. restic
 /// alone would retry for 15 minutes.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -27,8 +31,23 @@ pub(super) struct Heartbeats {
     pub(super) pods: RefCell<Vec<ObjectKey>>,
     sent_at: Cell<Option<Duration>>,
     stall: Cell<Option<TransferStall>>,
-    /// The size of each pod's latest transfer, while any pod still has one.
-    sizes: RefCell<BTreeMap<ObjectKey, u64>>,
+    jobs: RefCell<BTreeMap<ObjectKey, JobState>>,
+    transfers: RefCell<Transfers>,
+}
+
+#[derive(Default)]
+struct JobState {
+    running_commands: usize,
+    /// `None` if the last heartbeat has failed, or has reported an error.
+    healthy_at: Option<Duration>,
+}
+
+impl JobState {
+    fn needs_heartbeat(&self, now: Duration) -> bool {
+        // Otherwise, the next round would come too late.
+        let is_recent = self.healthy_at.is_some_and(|time| now + INTERVAL <= time + IDLE_INTERVAL);
+        self.running_commands > 0 || !is_recent
+    }
 }
 
 /// Transfers that report errors, and have stayed at `bytes_done` since the time `since`.
@@ -53,20 +72,15 @@ impl Heartbeats {
             return Ok(());
         }
         let pods = self.pods.borrow().clone();
-        let jobs = join_all(pods.iter().map(|pod| send(world, pod))).await;
+        let polls = pods.into_iter().map(async |pod| {
+            let progress = self.poll(world, &pod).await;
+            (pod, progress)
+        });
+        let jobs = BTreeMap::from_iter(join_all(polls).await);
         self.sent_at.set(Some(world.elapsed()));
 
-        let bytes_done: u64 = jobs.iter().map(|job| job.bytes_done).sum();
-        let total: u64 = jobs.iter().map(|job| job.total_bytes).sum();
-        let rate: u64 = jobs.iter().map(|job| job.bytes_done / job.seconds_elapsed.max(1)).sum();
-        let left = total.saturating_sub(bytes_done).checked_div(rate);
-        let left = left.map(|left| format!(", {} left", seconds(left))).unwrap_or_default();
-        let finished = self.finished_bytes(&pods, &jobs);
-        let transfer = (total > 0).then(|| {
-            let (done, total) = (bytes(finished + bytes_done), bytes(finished + total));
-            format!("{done} of {total} at {}/s{left}", bytes(rate))
-        });
-        let error = jobs.iter().find(|job| !job.error.is_empty()).map(|job| cause(&job.error));
+        let transfer = self.transfers.borrow_mut().describe(&jobs);
+        let error = jobs.values().find(|job| !job.error.is_empty()).map(|job| cause(&job.error));
         let why = [Some(activity.to_owned()), transfer, error.clone()].into_iter().flatten();
         report(StepEventKind::Waiting {
             done: 0,
@@ -75,6 +89,7 @@ impl Heartbeats {
             why: why.collect(),
         });
 
+        let bytes_done: u64 = jobs.values().map(|job| job.bytes_done).sum();
         let ongoing = self.stall.take().filter(|stall| stall.bytes_done == bytes_done);
         let Some(error) = error else { return Ok(()) };
         let stall = ongoing.unwrap_or(TransferStall { bytes_done, since: world.elapsed() });
@@ -86,22 +101,26 @@ impl Heartbeats {
         Err(StepOutcome::Refused(format!("no progress for {timeout}: {error}")))
     }
 
-    /// Returns the size of the transfers that have ended before the others. A Job no longer reports
-    /// those, so the total would shrink.
-    fn finished_bytes(&self, pods: &[ObjectKey], jobs: &[TransferProgress]) -> u64 {
-        let mut sizes = self.sizes.borrow_mut();
-        if jobs.iter().all(|job| job.total_bytes == 0) {
-            sizes.clear();
+    /// Awaits a command in a Job. Meanwhile, every round of heartbeats reads the Job's progress.
+    pub(super) async fn during<T>(&self, pod: &ObjectKey, command: impl Future<Output = T>) -> T {
+        self.job(pod).running_commands += 1;
+        let result = command.await;
+        self.job(pod).running_commands -= 1;
+        result
+    }
+
+    async fn poll(&self, world: &dyn World, pod: &ObjectKey) -> TransferProgress {
+        let now = world.elapsed();
+        if !self.job(pod).needs_heartbeat(now) {
+            return TransferProgress::default();
         }
-        let mut finished = 0;
-        for (pod, job) in pods.iter().zip(jobs) {
-            if job.total_bytes > 0 {
-                sizes.insert(pod.clone(), job.total_bytes);
-            } else if job.error.is_empty() {
-                finished += sizes.get(pod).copied().unwrap_or(0);
-            }
-        }
-        finished
+        let progress = send(world, pod).await;
+        self.job(pod).healthy_at = progress.error.is_empty().then_some(now);
+        progress
+    }
+
+    fn job(&self, pod: &ObjectKey) -> RefMut<'_, JobState> {
+        RefMut::map(self.jobs.borrow_mut(), |jobs| jobs.entry(pod.clone()).or_default())
     }
 }
 

@@ -24,8 +24,7 @@ pub const LABEL_BACKUP: &str = "tsinfra.dev/backup-of";
 /// The longest time that a Job runs, and so the longest time that one backup or restore can take.
 pub const DEADLINE_SECONDS: u64 = 7 * 86_400;
 
-/// How long a Job runs without a heartbeat, and so how long tsinfra waits for an unreachable API
-/// server.
+/// How long tsinfra waits for an unreachable API server. A Job runs this long after a missed heartbeat.
 pub const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 const VOLUME_MOUNT: &str = "/volume";

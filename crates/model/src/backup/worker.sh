@@ -70,7 +70,8 @@ serve)
     clean
     stage
     date +%s >"$tmp/heartbeat"
-    while [ -z "$(find "$tmp/heartbeat" -mmin +1)" ]; do
+    # An outage of the API server may last 120 seconds, and begin 20 seconds after a heartbeat.
+    while [ "$(($(date +%s) - $(date -r "$tmp/heartbeat" +%s)))" -lt 140 ]; do
         sleep 5 &
         wait "$!"
     done

@@ -24,7 +24,7 @@ use crate::apply::wait_loop::{self, Polled};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long to wait for the Job of another run. If that run has died, its Job ends within 140 s.
+/// How long to wait for the Job of another run. If that run has died, its Job ends within 160 s.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How long the pods of deleted Jobs may take to stop. Their grace period is 30 s.
@@ -287,7 +287,13 @@ pub(super) async fn try_command(
     command: &WorkerCommand,
 ) -> Result<CommandOutput, StepOutcome> {
     let pod = worker.pod.as_ref().ok_or_else(out_of_order)?;
-    match run.context.world.access_data(&DataRequest::Worker(pod, command)).await {
+    let request = DataRequest::Worker(pod, command);
+    let response = run.context.world.access_data(&request);
+    let response = match run.context.heartbeats {
+        Some(heartbeats) => heartbeats.during(pod, response).await,
+        None => response.await,
+    };
+    match response {
         Ok(DataResponse::Worker(output)) => Ok(output),
         Ok(_) => Err(out_of_order()),
         Err(why) => {

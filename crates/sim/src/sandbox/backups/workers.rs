@@ -13,7 +13,7 @@ use crate::sandbox::directories::claim_data_id;
 use crate::sandbox::values::{at, is_terminating, list, text, uid};
 
 /// The time without a heartbeat after which `worker.sh` exits.
-const HEARTBEAT_TIMEOUT_MS: u64 = 120_000;
+const HEARTBEAT_TIMEOUT_MS: u64 = 140_000;
 
 /// True for a backup Job and for its pod.
 pub(crate) fn is_worker(object: &Value) -> bool {
