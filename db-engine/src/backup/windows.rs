@@ -10,8 +10,9 @@ pub const VALUES_MAX: u64 = 100_000_000;
 /// Each window starts several programs, which is not worthwhile for fewer values.
 const VALUES_MIN: u64 = 1_000_000;
 
-/// A smaller database gets at least this many windows, so that a change exports about 5% again.
-const WINDOWS_MIN: u64 = 20;
+/// A smaller database gets at least this many windows, so that 1% of new rows export less than 10%
+/// again. Each further window costs a few CPU seconds for its queries and its run of restic.
+const WINDOWS_MIN: u64 = 12;
 
 /// The most parts into which one step divides a range. Its rows may all be in one part.
 const PARTS_MAX: u64 = 64;

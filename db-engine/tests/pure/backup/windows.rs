@@ -82,7 +82,7 @@ proptest! {
         prop_assert_eq!(values(&all, TimeRange { end: windows.last().unwrap().end, ..windows[0] }), values(&all, whole));
         prop_assert!(windows[0].start == i64::MIN && windows.last().unwrap().end > (NOW + 86_400) * 1000);
         prop_assert!(windows.iter().all(|window| values(&all, *window) <= VALUES_MAX));
-        let needed = (values(&all, whole) / VALUES_MAX) as usize + 20;
+        let needed = (values(&all, whole) / VALUES_MAX) as usize + 12;
         prop_assert!(windows.len() <= 3 * needed + 2 * first.stored.len(), "{} windows", windows.len());
         prop_assert!(queries <= 10 * needed + 3000, "{queries} queries");
     }
@@ -113,7 +113,7 @@ fn one_percent_of_new_rows_exports_under_ten_percent_and_adds_few_windows() {
                 next.exported
             );
             assert!(
-                next.stored.len() as u64 <= 80 + 3 * total / VALUES_MAX,
+                next.stored.len() as u64 <= 40 + 3 * total / VALUES_MAX,
                 "{backup}: {}",
                 next.stored.len()
             );
