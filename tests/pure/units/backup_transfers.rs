@@ -14,7 +14,7 @@ fn describe(transfers: &mut Transfers, jobs: [(u64, u64); 2]) -> Option<String> 
         };
         (ObjectKey::namespaced(Kind::Pod, "plant", name), progress)
     });
-    Some(transfers.describe(&jobs.collect())?.split(" at ").next().unwrap().to_owned())
+    Some(transfers.describe(&jobs.collect())?.split(" at ").next()?.to_owned())
 }
 
 #[test]
