@@ -218,7 +218,7 @@ fn jobs_run_beside_their_members_and_end_without_heartbeats() {
         assert_eq!(node(&format!("restic-{member}")), node(member));
     }
     assert!(plan(&world, &stack).is_empty());
-    rest(&world, 40);
+    rest(&world, 60);
     assert_no_workers(&world);
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tsinfra_model::backup::request::{DataRequest, DataResponse};
 use tsinfra_model::backup::restic::TransferProgress;
-use tsinfra_model::backup::transfers::Transfers;
+use tsinfra_model::backup::transfers::ConcurrentTransfers;
 use tsinfra_model::backup::worker::{WorkerCommand, cause};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::wording::seconds;
@@ -32,7 +32,7 @@ pub(super) struct Heartbeats {
     sent_at: Cell<Option<Duration>>,
     stall: Cell<Option<TransferStall>>,
     jobs: RefCell<BTreeMap<ObjectKey, JobState>>,
-    transfers: RefCell<Transfers>,
+    transfers: RefCell<ConcurrentTransfers>,
 }
 
 #[derive(Default)]

@@ -7,12 +7,12 @@ use crate::k8s::object::ObjectKey;
 use crate::wording::{bytes, seconds};
 
 #[derive(Debug, Default)]
-pub struct Transfers {
+pub struct ConcurrentTransfers {
     /// The size of each pod's latest transfer, while any pod still has one.
     sizes: BTreeMap<ObjectKey, u64>,
 }
 
-impl Transfers {
+impl ConcurrentTransfers {
     /// Describes the progress, or returns `None` if no Job has a transfer. The total includes the
     /// transfers that have ended before the others, although their Jobs no longer report them.
     pub fn describe(&mut self, jobs: &BTreeMap<ObjectKey, TransferProgress>) -> Option<String> {
