@@ -33,9 +33,9 @@ fn has_copy(world: &Sandbox) -> bool {
 /// Interrupts a plan while it loads the files: after its first parts, unless all parts load at once.
 fn interrupt_load(world: &Sandbox, plan: &Plan) {
     let is_late = |progress: &str| {
-        ["parts loaded, about", "0 of 2 parts", "0 of 3 parts"]
-            .iter()
-            .any(|words| progress.contains(words))
+        let has_loaded_parts = progress.contains("parts loaded") && !progress.starts_with("0 of");
+        has_loaded_parts
+            || ["0 of 2 parts", "0 of 3 parts"].iter().any(|words| progress.contains(words))
     };
     let is_loading = |it: &StepEvent| {
         task(plan, it) == "load"

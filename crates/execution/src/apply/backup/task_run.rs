@@ -22,6 +22,10 @@ use crate::apply::outcome::{LockError, StepOutcome};
 use crate::apply::step_context::StepContext;
 use crate::apply::wait_loop;
 
+/// The time after which a task estimates its remainder. The first parts can be empty, so a shorter
+/// sample would promise an immediate end.
+const ESTIMATE_AFTER: Duration = Duration::from_secs(30);
+
 /// A Job that runs restic.
 pub(super) struct Worker {
     pub(super) job: ObjectKey,
@@ -170,11 +174,13 @@ impl<'a> TaskRun<'a> {
         total: usize,
         what: &str,
     ) -> String {
-        let spent = self.context.world.elapsed().saturating_sub(started).as_secs();
-        let left = (spent * (total - done) as u64).checked_div(done as u64);
-        let left =
-            left.map(|seconds| format!(", about {} left in total", approximate_duration(seconds)));
-        format!("{done} of {total} {what}{}", left.unwrap_or_default())
+        let spent = self.context.world.elapsed().saturating_sub(started);
+        let progress = format!("{done} of {total} {what}");
+        if spent < ESTIMATE_AFTER || done == 0 {
+            return progress;
+        }
+        let left = (spent.as_secs() * (total - done) as u64).div_ceil(done as u64);
+        format!("{progress}, about {} left in total", approximate_duration(left))
     }
 
     /// Runs `work` with the stack lock. The lock is taken only for that time, unless the apply
