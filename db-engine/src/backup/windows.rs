@@ -11,8 +11,9 @@ pub const VALUES_MAX: u64 = 100_000_000;
 const VALUES_MIN: u64 = 1_000_000;
 
 /// A smaller database gets at least this many windows, so that 1% of new rows export less than 10%
-/// again. Each further window costs a few CPU seconds for its queries and its run of restic.
-const WINDOWS_MIN: u64 = 12;
+/// again. Each further window costs a few CPU seconds for its queries and its run of restic. Evenly
+/// spread rows get one window more, and 2, 3, 4 or 6 members can share those 12 equally.
+const WINDOWS_MIN: u64 = 11;
 
 /// The most parts into which one step divides a range. Its rows may all be in one part.
 const PARTS_MAX: u64 = 64;
