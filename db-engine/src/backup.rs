@@ -16,8 +16,8 @@ pub mod windows;
 pub(crate) use answers::gather;
 pub use answers::{AnswerTable, Answers, QueryResult, Unanswered};
 pub use definitions::{
-    ColumnShape, DatabaseDefinition, Definition, DefinitionPart, Definitions, OmittedRows,
-    RestoreStage, TableShape, TableWidth, ValueKind,
+    ColumnShape, DatabaseDefinition, DatabaseShape, Definition, DefinitionPart, Definitions,
+    OmittedRows, RestoreStage, TableShape, TableWidth, ValueKind,
 };
 pub use export::{
     ExportMethod, ExportUnit, FileExport, LoadPosition, Slice, SliceExport, Unexportable,
@@ -26,6 +26,7 @@ pub use fingerprint::{Fingerprint, FingerprintMethod, SeriesDigest};
 pub use ranges::TimeRange;
 
 use crate::statement::Statement;
+use crate::topology::Topology;
 use crate::unsupported::Unsupported;
 
 /// The backup procedure of an engine. A method that takes [`Answers`] is called again until it has
@@ -96,6 +97,19 @@ pub trait Backups: Sync {
         _replicas: u32,
     ) -> Option<Statement> {
         None
+    }
+
+    /// Checks that the members can hold a new database with this name.
+    ///
+    /// # Errors
+    /// The missing capacity.
+    fn check_capacity(
+        &self,
+        _name: &str,
+        _shape: DatabaseShape,
+        _topology: &Topology,
+    ) -> Result<(), Unsupported> {
+        Ok(())
     }
 
     /// Converts the statement that creates a user into one that sets the password. Both end with

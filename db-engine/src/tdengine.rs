@@ -21,6 +21,7 @@ pub mod sim;
 pub mod queries;
 mod streams;
 pub mod vgroups;
+mod vnode_capacity;
 pub mod workload;
 
 use std::collections::BTreeMap;

@@ -54,6 +54,16 @@ pub struct DatabaseDefinition {
     /// The replica count, if each database has its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u32>,
+    /// The number of region groups, if the database gets them all when it is created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region_groups: Option<u32>,
+}
+
+/// What a database needs on the members before it has any rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DatabaseShape {
+    pub region_groups: u32,
+    pub replicas: u32,
 }
 
 /// The number of values that count for one row, and for one child table.

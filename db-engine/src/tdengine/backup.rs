@@ -22,13 +22,13 @@ use std::collections::BTreeMap;
 use crate::backup::cluster_files::ClusterFiles;
 use crate::backup::windows::RangeSize;
 use crate::backup::{
-    Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, Fingerprint,
-    FingerprintMethod, Instruction, QueryResult, Slice, SliceExport, TimeRange, Unexportable,
-    UnsupportedName,
+    Answers, Backups, DatabaseDefinition, DatabaseShape, Definitions, ExportMethod, ExportUnit,
+    Fingerprint, FingerprintMethod, Instruction, QueryResult, Slice, SliceExport, TimeRange,
+    Unexportable, UnsupportedName,
 };
 use crate::engine::Unsupported;
 use crate::statement::Statement;
-use crate::tdengine::releases;
+use crate::tdengine::{releases, vnode_capacity};
 use crate::topology::{Topology, host};
 
 pub(super) struct TdengineBackups;
@@ -120,6 +120,23 @@ impl Backups for TdengineBackups {
 
     fn create_replicated(&self, database: &DatabaseDefinition, replicas: u32) -> Option<Statement> {
         databases::create_replicated(database, replicas)
+    }
+
+    fn check_capacity(
+        &self,
+        name: &str,
+        shape: DatabaseShape,
+        topology: &Topology,
+    ) -> Result<(), Unsupported> {
+        let mut capacity = vnode_capacity::free(topology);
+        vnode_capacity::reserve(&mut capacity, shape.region_groups, shape.replicas).map_err(
+            |shortage| {
+                Unsupported::new(
+                    shortage.describe(name),
+                    "add storage members, or increase `supportVnodes`",
+                )
+            },
+        )
     }
 
     fn remove_ttls(&self, database: &mut DatabaseDefinition) {

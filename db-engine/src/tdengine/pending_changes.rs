@@ -8,9 +8,10 @@ use std::collections::VecDeque;
 
 use crate::cluster::{ClusterSpec, DatabaseSpec, Durability, ScaleOut};
 use crate::database_change::{DatabaseChange, DatabaseCondition, DatabaseTarget};
-use crate::engine::{ObservedDatabase, Topology, TopologyMember, Unsupported, host};
+use crate::engine::{ObservedDatabase, Topology, Unsupported, host};
 use crate::statement::Statement;
 use crate::tdengine::moves::check_scale_out;
+use crate::tdengine::vnode_capacity::{self, VnodeShortage, reserve};
 use crate::tdengine::{durability, globals, options, streams};
 
 /// The maximum number of mnodes. Creating another fails with code 937.
@@ -34,7 +35,7 @@ pub fn pending_changes(
     let node_changes = changes.len();
     let mut results = globals::pending_changes(cluster, topology);
     let can_split = check_scale_out(ScaleOut::Split, Some(topology)).is_ok();
-    let mut capacity = free_capacity(topology);
+    let mut capacity = vnode_capacity::free(topology);
     for (name, wanted) in &cluster.databases {
         let Some(observed) = topology.databases.get(name) else {
             let reserved = reserve_database(name, wanted, &mut capacity);
@@ -165,51 +166,15 @@ fn create_qnode(address: &str) -> DatabaseChange {
 
 const DEFAULT_VGROUPS: u32 = 2;
 
-/// Returns the free vnode capacity of each dnode, if all of them report their limit.
-fn free_capacity(topology: &Topology) -> Option<Vec<u64>> {
-    let capacity =
-        |member: &TopologyMember| Some(member.regions_max?.saturating_sub(member.regions));
-    topology.members.values().map(capacity).collect()
-}
-
-/// The number of vnodes that a change needs, and the number that fit.
-struct VnodeShortage {
-    needed: u64,
-    available: u64,
-}
-
-/// Deducts `replicas` new vnodes per vgroup from the dnodes' free capacity, each on a different
-/// dnode. The check anticipates TDengine's error 954 for insufficient capacity.
-fn reserve(
-    capacity: &mut Option<Vec<u64>>,
-    groups: u32,
-    replicas: u32,
-) -> Result<(), VnodeShortage> {
-    let Some(capacity) = capacity else { return Ok(()) };
-    let needed = u64::from(groups) * u64::from(replicas);
-    let available: u64 = capacity.iter().map(|free| u64::from(groups).min(*free)).sum();
-    if available < needed {
-        return Err(VnodeShortage { needed, available });
-    }
-    for _ in 0..groups {
-        capacity.sort_unstable_by(|one, other| other.cmp(one));
-        capacity.iter_mut().take(replicas as usize).for_each(|free| *free = free.saturating_sub(1));
-    }
-    Ok(())
-}
-
 fn reserve_database(
     name: &str,
     wanted: &DatabaseSpec,
     capacity: &mut Option<Vec<u64>>,
 ) -> Result<(), Unsupported> {
     reserve(capacity, wanted.groups.unwrap_or(DEFAULT_VGROUPS), wanted.replicas).map_err(
-        |VnodeShortage { needed, available }| {
+        |shortage| {
             Unsupported::new(
-                format!(
-                    "database `{name}` needs {needed} vnodes, but the dnodes have capacity for \
-                     only {available} more"
-                ),
+                shortage.describe(name),
                 "reduce the database's `vgroups`, add storage members, or increase `supportVnodes`",
             )
         },

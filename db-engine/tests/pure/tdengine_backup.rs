@@ -83,7 +83,7 @@ fn a_database_is_created_with_its_options_one_replica_and_no_expiry() {
     for part in ["`new` REPLICA 1 KEEP 153473760m VGROUPS 2 WAL_LEVEL 2", "CACHEMODEL 'both'"] {
         assert!(create.contains(part), "{create}");
     }
-    assert_eq!(shop.replicas, Some(3));
+    assert_eq!((shop.replicas, shop.region_groups), (Some(3), Some(2)));
     let replicated = backups().create_replicated(shop, 3).unwrap().text;
     assert_eq!(replicated, create.replace("`new` REPLICA 1", "`shop` REPLICA 3"));
 }

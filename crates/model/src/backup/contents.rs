@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use db_engine::backup::DatabaseShape;
 use db_engine::cluster::{EngineKind, version_numbers};
 use serde::Serialize;
 
@@ -38,6 +39,9 @@ pub struct BackupContents {
     pub ttls: BTreeMap<String, u64>,
     /// The Unix time of each database's oldest row, if the manifest has it.
     pub oldest_rows: BTreeMap<String, i64>,
+    /// The shape of each database, if the engine reserves capacity for it.
+    #[serde(skip)]
+    pub shapes: BTreeMap<String, DatabaseShape>,
     /// The objects that the restore does not bring back.
     pub omitted: Vec<String>,
 }
@@ -105,7 +109,15 @@ impl BackupContents {
             let start = manifest.extents.get(&database.name)?.start;
             Some((database.name.clone(), start.div_euclid(database.ticks_per_second.max(1))))
         });
+        let shapes = manifest.definitions.databases.iter().filter_map(|database| {
+            let shape = DatabaseShape {
+                region_groups: database.region_groups?,
+                replicas: database.replicas?,
+            };
+            Some((database.name.clone(), shape))
+        });
         Self {
+            shapes: shapes.collect(),
             oldest_rows: oldest_rows.collect(),
             omitted: manifest.not_restorable(part),
             chosen,

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::backup::DatabaseDefinition;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -153,12 +152,11 @@ impl RestorePolicy {
         }
     }
 
-    /// Returns the declared replica count, or else the recorded one if the cluster has enough
-    /// members. `None` if the engine has no count for each database.
-    pub fn replicas_of(&self, database: &DatabaseDefinition) -> Option<u32> {
-        let recorded = database.replicas?;
+    /// Returns a database's declared replica count, or else the recorded one if the cluster has
+    /// enough members.
+    pub fn replicas_of(&self, database: &str, recorded: u32) -> u32 {
         let possible = if recorded <= self.storage_members { recorded } else { 1 };
-        Some(self.replicas.get(&database.name).copied().unwrap_or(possible))
+        self.replicas.get(database).copied().unwrap_or(possible)
     }
 
     /// Returns the consent that sets [`Self::accepts_gaps`], given the cluster's address.

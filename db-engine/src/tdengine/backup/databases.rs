@@ -106,6 +106,7 @@ fn define(row: &Row<'_>, response: AnswerTable<'_>) -> QueryResult<DatabaseDefin
         retention_seconds: Some(keep.saturating_mul(60)),
         definitions,
         replicas: cell("replica")?.parse().ok(),
+        region_groups: cell("vgroups")?.parse().ok(),
         ..DatabaseDefinition::default()
     })
 }

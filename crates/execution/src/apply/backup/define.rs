@@ -84,7 +84,8 @@ pub(super) async fn create_replicated(
     let mut failures = Vec::new();
     for (_, database) in restore.databases() {
         let name = &database.name;
-        let Some(replicas) = restore.policy.replicas_of(&database) else { continue };
+        let Some(recorded) = database.replicas else { continue };
+        let replicas = restore.policy.replicas_of(name, recorded);
         if replicas == 1 || live.database(name).is_some() {
             continue;
         }

@@ -22,6 +22,7 @@ pub mod backups;
 pub mod drills;
 pub mod durations;
 pub mod backup_changes;
+mod restore_capacity;
 pub mod restore_rules;
 pub mod running_backups;
 pub mod setting_effects;

@@ -196,6 +196,7 @@ fn derive(
 fn definition(name: &str, scope: &DatabaseScope, topology: &Topology) -> DatabaseDefinition {
     let options = json!(RestoredOptions::of(name, topology)).to_string();
     let time_column = Some("time".to_owned());
+    let observed = topology.databases.get(name).filter(|_| scope.engine == EngineKind::Tdengine);
     DatabaseDefinition {
         name: name.to_owned(),
         ticks_per_second: TICKS_PER_SECOND,
@@ -203,11 +204,8 @@ fn definition(name: &str, scope: &DatabaseScope, topology: &Topology) -> Databas
         unreadable: BTreeSet::new(),
         csv_tables: BTreeSet::new(),
         widths: Default::default(),
-        replicas: topology
-            .databases
-            .get(name)
-            .filter(|_| scope.engine == EngineKind::Tdengine)
-            .map(|database| database.replicas),
+        replicas: observed.map(|database| database.replicas),
+        region_groups: observed.map(|database| database.groups),
         tables: vec![TableShape { name: "sensors".to_owned(), time_column, columns: Vec::new() }],
         definitions: vec![Definition::new("database", RestoreStage::BeforeRows, options)],
     }

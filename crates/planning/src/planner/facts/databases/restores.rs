@@ -37,6 +37,16 @@ pub fn skip_consent(input: &PlanInput<'_>, cluster: &str) -> String {
     RestorePolicy::gaps_consent(&input.stack.cluster_address(cluster).to_string())
 }
 
+/// Returns a policy that has only what decides the replica counts.
+pub fn replica_policy(cluster: &ClusterModel<'_>) -> RestorePolicy {
+    let databases = cluster.declared.databases.iter();
+    RestorePolicy {
+        replicas: databases.map(|(name, database)| (name.clone(), database.replicas)).collect(),
+        storage_members: cluster.storage_pools().map(|pool| pool.replicas()).sum(),
+        ..RestorePolicy::default()
+    }
+}
+
 pub fn record<'a>(
     input: &PlanInput<'a>,
     cluster: &str,

@@ -20,7 +20,7 @@ use crate::planner::facts::databases::versions;
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::backups::{SEE_STATUS, storage_members};
-use crate::planner::rules::databases::{cluster_files, release_limits};
+use crate::planner::rules::databases::{cluster_files, release_limits, restore_capacity};
 
 pub struct RestoreRequest<'a> {
     /// The source, with the ID of its backup if that is known.
@@ -175,7 +175,9 @@ pub fn check_database<'a>(
             loaders,
             files: None,
         };
-        pin_backup(input, &mut found, cluster, &mut request).map(|()| request)
+        pin_backup(input, &mut found, cluster, &mut request)?;
+        restore_capacity::check(input, &mut found, cluster, part)?;
+        Ok(request)
     });
     // A refused restore may need its consent later.
     if request.is_err() {

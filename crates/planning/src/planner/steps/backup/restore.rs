@@ -120,13 +120,8 @@ fn policy(
                        or differ from the backup.";
         plan.findings.note_for(cluster.sets(), warning.to_owned());
     }
-    let databases = cluster.declared.databases.iter();
-    RestorePolicy {
-        replicas: databases.map(|(name, database)| (name.clone(), database.replicas)).collect(),
-        storage_members: cluster.storage_pools().map(|pool| pool.replicas()).sum(),
-        accepts_gaps,
-        files: files.cloned().map(Box::new),
-    }
+    let files = files.cloned().map(Box::new);
+    RestorePolicy { accepts_gaps, files, ..restores::replica_policy(cluster) }
 }
 
 /// Adds the steps from the start of the Jobs to their end, and returns the last one.
