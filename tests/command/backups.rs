@@ -67,6 +67,17 @@ impl Site {
         sandbox.modify_cluster(|cluster| cluster.advance(Duration::from_secs(60 * minutes)));
     }
 
+    /// Replaces the sandbox with a new one that has only the repositories.
+    fn lose_kubernetes(&self) {
+        let path = self.0.path().join(".tsinfra");
+        let kept =
+            Sandbox::open(&path).expect("the sandbox").snapshot().backups.repositories.clone();
+        fs::remove_dir_all(&path).expect("removed");
+        Sandbox::open(&path)
+            .expect("a sandbox")
+            .modify_cluster(|cluster| (cluster.seed, cluster.backups.repositories) = (2, kept));
+    }
+
     pub(super) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.0.path().join(name)).expect("a file")
     }
@@ -97,13 +108,7 @@ fn lifecycle(site: &Site, cluster: &str, (database, series): (&str, u64)) {
     let values = site.backups().remove(1)["values"].take();
     site.edit("\nengine ", "\nrestore = { from = \"backup.nightly\" }\nengine ");
     site.expect("plan", 0, "No changes.");
-    let (path, repositories) =
-        (site.0.path().join(".tsinfra"), |it: &Sandbox| it.snapshot().backups.repositories.clone());
-    let kept = repositories(&Sandbox::open(&path).expect("the sandbox"));
-    fs::remove_dir_all(&path).expect("removed");
-    Sandbox::open(&path)
-        .expect("a sandbox")
-        .modify_cluster(|it| (it.seed, it.backups.repositories) = (2, kept));
+    site.lose_kubernetes();
     site.expect("apply --auto-approve", 0, &format!("The fingerprints of {values} values match."));
     site.expect("plan", 0, "No changes.");
 }

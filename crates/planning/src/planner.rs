@@ -14,8 +14,9 @@ pub mod phases;
 
 use facts::databases::versions::planned_upgrade;
 use tsinfra_model::inventory::Inventory;
-use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::follow_up::FollowUp;
 use tsinfra_model::plan::selection::{Address, Selection};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
@@ -31,8 +32,8 @@ use crate::planner::facts::objects::{differences, parts};
 use crate::planner::findings::{NoteSubject, NoteSubjects};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{
-    backup_changes, database_consents, releases, replication, running_backups, setting_changes,
-    stuck_replicas,
+    backup_changes, cluster_files, database_consents, releases, replication, running_backups,
+    setting_changes, stuck_replicas,
 };
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{
@@ -79,7 +80,8 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
     }
     let scope = PlanScope::new(input, selection);
     let Some(recovery) = plan_recovery(input, &scope, None) else {
-        return plan_request(input, &scope);
+        let request = plan_request(input, &scope);
+        return plan_namespace(input, &request).unwrap_or(request);
     };
     let Some(others) = beside_recovery(input, selection, &recovery) else { return recovery };
     let request = plan_request(input, &PlanScope::new(input, &others));
@@ -102,6 +104,16 @@ fn plan_ownership(input: &PlanInput<'_>, selection: &Selection) -> Option<Plan> 
         return Some(seal(input, build(input, draft)));
     }
     None
+}
+
+/// Plans only the namespace, if a restore in `request` must read its repository before the cluster
+/// starts. The Job that reads the repository runs in that namespace.
+fn plan_namespace(input: &PlanInput<'_>, request: &Plan) -> Option<Plan> {
+    let note = cluster_files::describe_missing_namespace(input, request)?;
+    let namespace = ObjectKey::cluster_scoped(Kind::Namespace, &input.stack.namespace);
+    let selection = Selection { targets: vec![Address::Object(namespace)], ..Selection::default() };
+    let plan = plan_request(input, &PlanScope::new(input, &selection));
+    Some(Plan { selection: None, follow_up: Some(FollowUp::default()), notes: vec![note], ..plan })
 }
 
 /// Plans the recovery of the selected clusters. `inventory` is the state that the other steps of

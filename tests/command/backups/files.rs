@@ -76,8 +76,55 @@ fn damaged_files_start_no_member() {
 #[test]
 fn other_release_series_gets_slices_and_a_warning() {
     let site = Site::backed_up(&tdengine().replace("3.3.6.6", "3.3.8.8"), FILES);
+    site.expect("plan", 0, "but not those of 3.3.8.8");
     site.expect("backup --auto-approve", 0, "exports slices instead of files");
     assert!(!site.run("drill --auto-approve", 0).contains("data files"));
+}
+
+#[test]
+fn plan_warns_before_backups_change_from_files_to_slices() {
+    let site = Site::backed_up(&tdengine(), FILES);
+    site.expect("backups", 0, "method: files");
+    assert!(!site.run("plan", 0).contains("slices"));
+    site.edit(FILES, "method = \"slices\"");
+    site.expect("plan", 0, "because `method` is no longer \"files\". Slices are much slower");
+    site.run("backup --auto-approve", 0);
+    assert!(!site.run("plan", 0).contains("slices"));
+}
+
+#[test]
+fn backup_of_another_stack_is_restored_into_a_new_namespace() {
+    let site = Site::backed_up(&tdengine(), FILES);
+    site.lose_kubernetes();
+    let source = "repository = \"s3:https://s3.plant.example/backups\", secret = \"backup-login\"";
+    site.edit("\nengine ", &format!("\nrestore = {{ {source} }}\nengine "));
+    site.expect("plan", 0, "a saved plan cannot restore it");
+    let output = tsinfra::render::text::unwrap_lines(&site.run("apply --auto-approve", 0));
+    let (first, second) = output.split_once("Apply complete!").expect(&output);
+    assert!(first.contains("creates only the namespace"), "{output}");
+    assert!(!first.contains("StatefulSet") && second.contains("values match"), "{output}");
+    site.run("plan --detailed-exitcode", 0);
+}
+
+#[test]
+fn restored_database_needs_free_vnodes() {
+    let with_vnodes = |limit: u32| {
+        let keys = format!(
+            "tdengine.settings = {{ supportVnodes = {limit} }}\n\
+             database.meters = {{ replica = 3, vgroups = 3 }}\npool.data"
+        );
+        let site = Site::applied(&format!("{}{FILES}\n", tdengine().replace("pool.data", &keys)));
+        site.run("backup --auto-approve", 0);
+        site
+    };
+    let restore = "restore db --database meters --as old --auto-approve";
+    with_vnodes(3).expect(
+        restore,
+        4,
+        "`old` needs 9 vnodes, but the dnodes have capacity for only 0",
+    );
+    with_vnodes(4).expect(restore, 3, "creates one replica instead of 3");
+    assert!(!with_vnodes(6).run(restore, 0).contains("one replica"));
 }
 
 #[test]

@@ -54,9 +54,10 @@ fn killed_restore_continues_and_never_bootstraps() {
 }
 
 #[test]
-fn members_are_not_created_before_their_backup_is_known() {
+fn restore_into_a_new_namespace_reads_the_backup_before_members_start() {
     let source = back_up(&loaded(&read("")), &read(""));
     let stack = read(RESTORE);
     let scene = TrialContext::new(&elsewhere(&source), &stack);
-    assert_eq!(run(&scene, &stack, Command::Apply, None).end, Some(ReconcileEnd::Refused));
+    assert_eq!(run(&scene, &stack, Command::Apply, None).end, Some(ReconcileEnd::Complete));
+    assert!(admits_clients(&scene.sandbox) && has_rows_of(&scene.sandbox.snapshot(), &source));
 }

@@ -204,6 +204,9 @@ pub fn table(
     table.set_header(["ID", "TIME", "VERSION", "SIZE", "VALUES", "VERIFIED", "NOTES"]);
     for summary in &known.all {
         let mut notes = Vec::from_iter(summary.flags.iter().map(|flag| flag.word().to_owned()));
+        if summary.recorded_cluster().is_some() {
+            notes.push("method: files".to_owned());
+        }
         if !summary.series.may_be_from(&known.series.site) {
             notes.push(format!("site {}", summary.series.site));
         } else if !known.series.includes(&summary.series) {

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::backup::cluster_files::ClusterFiles;
 use db_engine::engine::host;
+use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::scratch;
 use tsinfra_model::backup::task::{FileRestore, FileSources, PoolAddresses, RestoreTarget};
 use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::plan::Plan;
 use tsinfra_model::stack::backup::BackupMethod;
 use tsinfra_model::stack::recorded_cluster::RecordedCluster;
 use tsinfra_model::stack::{BackupAt, BackupSpec, RestoreSource};
@@ -14,7 +16,7 @@ use tsinfra_model::wording::{bytes, count, summarize_names};
 
 use crate::desired::members;
 use crate::model::cluster::ClusterModel;
-use crate::planner::facts::databases::{database, restores};
+use crate::planner::facts::databases::{database, restores, versions};
 use crate::planner::facts::membership::retired_pools;
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
@@ -50,7 +52,7 @@ pub fn sources(
     let listed = BTreeSet::from_iter(pools.values().flatten());
     // A slow backup is better than none.
     let obstacle = if !is_supported {
-        format!("tsinfra knows the files of only the releases {}.x", engine.series())
+        unknown_release(engine, &topology.version)
     } else if let Some(stray) = topology.members.keys().find(|address| !listed.contains(address)) {
         format!("no pool could be restored with {}, as during a replacement", host(stray))
     } else {
@@ -62,11 +64,39 @@ pub fn sources(
         checked.value = Some(FileSources { pools, lagging });
         return checked;
     };
-    checked.findings.note(format!(
-        "Warning: {address} exports slices instead of files, which is much slower, because \
-         {obstacle}."
-    ));
+    checked.findings.note(slices_warning(backup, &obstacle));
     checked
+}
+
+/// Warns if the backups of the declared stack get slices although files were requested, or although
+/// the newest backup has files.
+pub fn warn_slices(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let Some(engine) = engine(cluster) else { return found };
+    let release = versions::release(input, cluster.declared);
+    for backup in input.stack.backups.values().filter(|backup| backup.cluster == cluster.name) {
+        if backup.method != Some(BackupMethod::Files) {
+            let known = KnownBackups::read(input.stack, input.observed, backup);
+            if known.newest().is_some_and(|newest| newest.recorded_cluster().is_some()) {
+                found.note(slices_warning(backup, "`method` is no longer \"files\""));
+            }
+        } else if !engine.supports(release) {
+            found.note(slices_warning(backup, &unknown_release(engine, release)));
+        }
+    }
+    found
+}
+
+fn unknown_release(engine: &dyn ClusterFiles, version: &str) -> String {
+    format!("tsinfra knows the files of {}.x, but not those of {version}", engine.series())
+}
+
+fn slices_warning(backup: &BackupSpec, obstacle: &str) -> String {
+    format!(
+        "Warning: {} exports slices instead of files, because {obstacle}. Slices are much slower, \
+         and lack the users' passwords.",
+        backup.address()
+    )
 }
 
 /// Returns the members of each pool, up to the first ordinal that the database does not list.
@@ -84,19 +114,46 @@ fn listed_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> PoolAddres
     pools
 }
 
-/// Refuses to create members before their backup is known. They would bootstrap an empty cluster,
-/// which can never get the files.
+/// Returns why the restore of a new cluster in `plan` must wait for the namespace, if it must.
+pub fn describe_missing_namespace(input: &PlanInput<'_>, plan: &Plan) -> Option<String> {
+    let has_namespace = input.basis.objects.keys().any(|key| key.kind == Kind::Namespace);
+    if has_namespace || input.lookups.is_none() || !plan.refusals.is_empty() {
+        return None;
+    }
+    let mut restored = plan.restores().filter_map(|(name, ..)| input.model.cluster(name));
+    let cluster = restored.find(|cluster| engine(cluster).is_some())?;
+    Some(format!(
+        "This plan creates only the namespace, because the backup can determine the first members \
+         of {}. The next plan reads the repository, and needs Secret `{}` in that namespace.",
+        cluster.address,
+        cluster.declared.restore.as_ref()?.repository.secret
+    ))
+}
+
+/// Refuses to create members before their backup of files is known. They would bootstrap an empty
+/// cluster, which can never get the files.
 pub fn check_unread(
     input: &PlanInput<'_>,
+    found: &mut Findings,
     cluster: &ClusterModel<'_>,
     source: &RestoreSource,
 ) -> Result<(), RefusalDraft> {
-    let expects_files = engine(cluster).is_some()
-        && restores::declared_backup(input, source)
-            .is_some_and(|backup| backup.method == Some(BackupMethod::Files));
-    let will_read = input.lookups.is_some()
-        && input.basis.objects.keys().any(|key| key.kind == Kind::Namespace);
-    if !expects_files || will_read || !restores::is_new(input, cluster) {
+    let will_read = input.lookups.is_some();
+    if engine(cluster).is_none() || will_read || !restores::is_new(input, cluster) {
+        return Ok(());
+    }
+    let Some(backup) = restores::declared_backup(input, source) else {
+        found.note_for(
+            cluster.sets(),
+            format!(
+                "If the backup for {} has data files, a saved plan cannot restore it. Run `tsinfra \
+                 apply STACK`, which reads the repository first.",
+                cluster.address
+            ),
+        );
+        return Ok(());
+    };
+    if backup.method != Some(BackupMethod::Files) {
         return Ok(());
     }
     Err(RefusalDraft::new(

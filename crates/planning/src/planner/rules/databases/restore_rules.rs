@@ -215,7 +215,7 @@ fn pin_backup(
     let chosen = chosen_backup(input, cluster, source, *part)?;
     match &chosen {
         Some(chosen) => recorded = chosen.backup.recorded_cluster(),
-        None => cluster_files::check_unread(input, cluster, source)?,
+        None => cluster_files::check_unread(input, found, cluster, source)?,
     }
     if let Some(recorded) = recorded {
         *files = Some(match part {
