@@ -25,7 +25,8 @@ impl Plan {
         };
         let departing = approved.departing_members();
         let new_step = || {
-            let mut steps = self.steps.iter();
+            // Clearing stalled replication changes no data and no object, so it needs no prompt.
+            let mut steps = self.steps.iter().filter(|(id, step)| !step.clears_stall(id));
             let new = steps.find(|(id, step)| !is_step_approved(id, step, approved, &departing));
             new.map(|(_, step)| format!("adds a step to {}", step.title))
         };
@@ -65,7 +66,14 @@ impl Plan {
             (is_step_approved(id, step, approved, &departing) || drains(step))
                 && !step.action.object().is_some_and(|object| new.contains(object))
         };
-        self.steps.iter().filter(is_covered).map(|(id, _)| id).collect()
+        let mut covered: BTreeSet<&StepId> =
+            self.steps.iter().filter(is_covered).map(|(id, _)| id).collect();
+        // A new stall is part of the approved work only if that work waits for the replicas.
+        if covered.iter().any(|id| self.steps[*id].waits_for_replicas()) {
+            let stalls = self.steps.iter().filter(|(id, step)| step.clears_stall(id));
+            covered.extend(stalls.map(|(id, _)| id));
+        }
+        covered
     }
 }
 
@@ -106,10 +114,6 @@ fn is_step_approved(
     departing: &BTreeSet<String>,
 ) -> bool {
     if step.is_passive() {
-        return true;
-    }
-    // Clearing stalled replication changes no data and no object.
-    if step.clears_stall(id) {
         return true;
     }
     let is_known = approved.steps.get(id).is_some_and(|known| {
