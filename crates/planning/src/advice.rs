@@ -229,8 +229,7 @@ fn next_for_problem(
     }
     if let Some(refusal) = plan.refusals.first() {
         let refused = format!("{}: {}", refusal.address, refusal.reason);
-        let why =
-            invocation.expand_commands(&format!("{why}. An apply would be refused for {refused}."));
+        let why = invocation.expand_commands(&format!("{why}. The plan is refused for {refused}."));
         return advice(why, Subcommand::Plan);
     }
     if is_transient {
