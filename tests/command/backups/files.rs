@@ -107,6 +107,15 @@ fn backup_of_another_stack_is_restored_into_a_new_namespace() {
 }
 
 #[test]
+fn plan_warns_that_an_unread_backup_may_have_files() {
+    let site = Site::backed_up(&tdengine(), FILES);
+    site.lose_kubernetes();
+    site.edit(FILES, "method = \"slices\"");
+    site.edit("\nengine ", &format!("\n{RESTORE}\nengine "));
+    site.expect("plan", 0, "a saved plan cannot restore it");
+}
+
+#[test]
 fn restored_database_needs_free_vnodes() {
     let with_vnodes = |limit: u32| {
         let keys = format!(

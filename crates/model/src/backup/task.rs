@@ -152,16 +152,29 @@ impl RestorePolicy {
         }
     }
 
-    /// Returns a database's declared replica count, or else the recorded one if the cluster has
-    /// enough members.
-    pub fn replicas_of(&self, database: &str, recorded: u32) -> u32 {
-        let possible = if recorded <= self.storage_members { recorded } else { 1 };
-        self.replicas.get(database).copied().unwrap_or(possible)
+    pub fn replica_counts(&self) -> ReplicaCounts {
+        ReplicaCounts { declared: self.replicas.clone(), storage_members: self.storage_members }
     }
 
     /// Returns the consent that sets [`Self::accepts_gaps`], given the cluster's address.
     pub fn gaps_consent(cluster: &str) -> String {
         format!("{cluster}.incomplete-restore")
+    }
+}
+
+/// What decides the replica counts of restored databases.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaCounts {
+    pub declared: BTreeMap<String, u32>,
+    pub storage_members: u32,
+}
+
+impl ReplicaCounts {
+    /// Returns a database's declared replica count, or else the recorded one if the cluster has
+    /// enough members.
+    pub fn of(&self, database: &str, recorded: u32) -> u32 {
+        let possible = if recorded <= self.storage_members { recorded } else { 1 };
+        self.declared.get(database).copied().unwrap_or(possible)
     }
 }
 

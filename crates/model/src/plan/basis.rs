@@ -8,7 +8,7 @@ use db_engine::engine::{Topology, TopologyMember, host};
 use serde::{Deserialize, Serialize};
 
 use super::snapshot::ObjectSnapshot;
-use crate::k8s::object::ObjectKey;
+use crate::k8s::object::{Kind, ObjectKey};
 
 /// The inputs from which a plan was computed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +38,13 @@ pub struct PlanBasis {
     /// A snapshot of every object that the plan depends on.
     #[serde(default)]
     pub objects: BTreeMap<ObjectKey, ObjectSnapshot>,
+}
+
+impl PlanBasis {
+    /// True if the stack's namespace existed at planning time.
+    pub fn has_namespace(&self) -> bool {
+        self.objects.keys().any(|key| key.kind == Kind::Namespace)
+    }
 }
 
 /// The identity and members of a database, which a plan depends on.

@@ -5,7 +5,6 @@ use std::cell::RefCell;
 
 use tsinfra_model::backup::contents::BackupLookup;
 use tsinfra_model::backup::task::{BackupResult, BackupTask};
-use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
@@ -35,7 +34,7 @@ impl Reconciler<'_> {
         request.selection.lookups = Some(Default::default());
         let plan = request.plan(self.world).await?;
         // Without the namespace, the Job has no place and no Secret.
-        let has_namespace = plan.basis.objects.keys().any(|key| key.kind == Kind::Namespace);
+        let has_namespace = plan.basis.has_namespace();
         if plan.restores().next().is_none() || !plan.refusals.is_empty() || !has_namespace {
             return Ok(plan);
         }

@@ -82,10 +82,11 @@ pub(super) async fn create_replicated(
     live: &Definitions,
 ) -> Result<(), StepOutcome> {
     let mut failures = Vec::new();
+    let counts = restore.policy.replica_counts();
     for (_, database) in restore.databases() {
         let name = &database.name;
         let Some(recorded) = database.replicas else { continue };
-        let replicas = restore.policy.replicas_of(name, recorded);
+        let replicas = counts.of(name, recorded);
         if replicas == 1 || live.database(name).is_some() {
             continue;
         }

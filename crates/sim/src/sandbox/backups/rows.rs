@@ -196,7 +196,11 @@ fn derive(
 fn definition(name: &str, scope: &DatabaseScope, topology: &Topology) -> DatabaseDefinition {
     let options = json!(RestoredOptions::of(name, topology)).to_string();
     let time_column = Some("time".to_owned());
-    let observed = topology.databases.get(name).filter(|_| scope.engine == EngineKind::Tdengine);
+    // Only TDengine's definition of a database has its replicas and vgroups.
+    let observed = match scope.engine {
+        EngineKind::Tdengine => topology.databases.get(name),
+        EngineKind::Iotdb | EngineKind::Kaiwudb(_) => None,
+    };
     DatabaseDefinition {
         name: name.to_owned(),
         ticks_per_second: TICKS_PER_SECOND,

@@ -1,7 +1,8 @@
 //! Determines whether a cluster is to be restored from a backup.
 
+use tsinfra_model::backup::contents::{BackupContents, BackupLookup};
 use tsinfra_model::backup::summary::{series_id, site};
-use tsinfra_model::backup::task::{RestorePolicy, RestoreTarget};
+use tsinfra_model::backup::task::{ReplicaCounts, RestorePolicy, RestoreTarget};
 use tsinfra_model::inventory::RestoreRecord;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::{BackupOwner, BackupSpec, RestoreSource};
@@ -37,13 +38,19 @@ pub fn skip_consent(input: &PlanInput<'_>, cluster: &str) -> String {
     RestorePolicy::gaps_consent(&input.stack.cluster_address(cluster).to_string())
 }
 
-/// Returns a policy that has only what decides the replica counts.
-pub fn replica_policy(cluster: &ClusterModel<'_>) -> RestorePolicy {
+pub fn replica_counts(cluster: &ClusterModel<'_>) -> ReplicaCounts {
     let databases = cluster.declared.databases.iter();
-    RestorePolicy {
-        replicas: databases.map(|(name, database)| (name.clone(), database.replicas)).collect(),
+    ReplicaCounts {
+        declared: databases.map(|(name, database)| (name.clone(), database.replicas)).collect(),
         storage_members: cluster.storage_pools().map(|pool| pool.replicas()).sum(),
-        ..RestorePolicy::default()
+    }
+}
+
+/// Returns the backup that the command has found in the repository for a cluster's restore.
+pub fn found_backup<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a BackupContents> {
+    match input.lookups?.get(cluster)? {
+        BackupLookup::Found(contents) => Some(contents),
+        BackupLookup::Failed { .. } => None,
     }
 }
 

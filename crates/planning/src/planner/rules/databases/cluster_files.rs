@@ -7,7 +7,6 @@ use db_engine::engine::host;
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::scratch;
 use tsinfra_model::backup::task::{FileRestore, FileSources, PoolAddresses, RestoreTarget};
-use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::stack::backup::BackupMethod;
 use tsinfra_model::stack::recorded_cluster::RecordedCluster;
@@ -116,8 +115,7 @@ fn listed_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> PoolAddres
 
 /// Returns why the restore of a new cluster in `plan` must wait for the namespace, if it must.
 pub fn describe_missing_namespace(input: &PlanInput<'_>, plan: &Plan) -> Option<String> {
-    let has_namespace = input.basis.objects.keys().any(|key| key.kind == Kind::Namespace);
-    if has_namespace || input.lookups.is_none() || !plan.refusals.is_empty() {
+    if input.basis.has_namespace() || input.lookups.is_none() || !plan.refusals.is_empty() {
         return None;
     }
     let mut restored = plan.restores().filter_map(|(name, ..)| input.model.cluster(name));
@@ -142,7 +140,9 @@ pub fn check_unread(
     if engine(cluster).is_none() || will_read || !restores::is_new(input, cluster) {
         return Ok(());
     }
-    let Some(backup) = restores::declared_backup(input, source) else {
+    let backup = restores::declared_backup(input, source);
+    // An older backup can have files, although `method` has changed since.
+    if backup.is_none_or(|backup| backup.method != Some(BackupMethod::Files)) {
         found.note_for(
             cluster.sets(),
             format!(
@@ -151,9 +151,6 @@ pub fn check_unread(
                 cluster.address
             ),
         );
-        return Ok(());
-    };
-    if backup.method != Some(BackupMethod::Files) {
         return Ok(());
     }
     Err(RefusalDraft::new(

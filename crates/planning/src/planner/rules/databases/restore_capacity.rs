@@ -2,7 +2,6 @@
 
 use db_engine::backup::DatabaseShape;
 use db_engine::engine::Unsupported;
-use tsinfra_model::backup::contents::BackupLookup;
 use tsinfra_model::stack::DatabaseRestore;
 
 use crate::model::cluster::ClusterModel;
@@ -18,8 +17,7 @@ pub(super) fn check(
     part: &DatabaseRestore,
 ) -> Result<(), RefusalDraft> {
     let name = &part.target;
-    let lookup = input.lookups.and_then(|lookups| lookups.get(cluster.name));
-    let Some(BackupLookup::Found(contents)) = lookup else { return Ok(()) };
+    let Some(contents) = restores::found_backup(input, cluster.name) else { return Ok(()) };
     let Some(recorded) = contents.shapes.get(&part.database) else { return Ok(()) };
     let Some(engine) = cluster.engine.info().backups else { return Ok(()) };
     let Some(topology) = cluster.topology.filter(|topology| !topology.has_database(name)) else {
@@ -28,7 +26,7 @@ pub(super) fn check(
     let check = |replicas: u32| {
         engine.check_capacity(name, DatabaseShape { replicas, ..*recorded }, topology)
     };
-    let replicas = restores::replica_policy(cluster).replicas_of(name, recorded.replicas);
+    let replicas = restores::replica_counts(cluster).of(name, recorded.replicas);
     let Err(shortage) = check(replicas) else { return Ok(()) };
     if check(1).is_err() {
         return Err(shortage.into());

@@ -351,11 +351,7 @@ fn describe_gaps(
     const OMISSIONS_SHOWN: usize = 20;
     const DAY_SECONDS: i64 = 86_400;
     let mut found = Findings::default();
-    let Some(BackupLookup::Found(contents)) =
-        input.lookups.and_then(|lookups| lookups.get(cluster.name))
-    else {
-        return found;
-    };
+    let Some(contents) = restores::found_backup(input, cluster.name) else { return found };
     let mut note = |text: String| found.note_for(cluster.sets(), text);
     for omission in contents.omitted.iter().take(OMISSIONS_SHOWN) {
         note(format!("Warning: the restore does not bring back {}.", escape_untrusted(omission)));
@@ -385,8 +381,7 @@ fn describe_archive(
 ) -> Findings {
     let mut found = Findings::default();
     if let Some(part) = part.filter(|part| part.is_archive())
-        && let Some(BackupLookup::Found(contents)) =
-            input.lookups.and_then(|lookups| lookups.get(cluster.name))
+        && let Some(contents) = restores::found_backup(input, cluster.name)
         && let Some(ttl) = contents.ttls.get(&part.database)
     {
         let BackupSummary { id, time, .. } = &contents.chosen.backup;

@@ -9,7 +9,9 @@ use std::collections::BTreeSet;
 use db_engine::cluster::Role;
 use db_engine::engine::host;
 use tsinfra_model::backup::format_time;
-use tsinfra_model::backup::task::{BackupTask, FileRestore, RestorePolicy, RestoreTarget};
+use tsinfra_model::backup::task::{
+    BackupTask, FileRestore, ReplicaCounts, RestorePolicy, RestoreTarget,
+};
 use tsinfra_model::plan::effect::{DeletedData, Effect};
 use tsinfra_model::plan::step::{StepId, StepName};
 use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
@@ -121,7 +123,8 @@ fn policy(
         plan.findings.note_for(cluster.sets(), warning.to_owned());
     }
     let files = files.cloned().map(Box::new);
-    RestorePolicy { accepts_gaps, files, ..restores::replica_policy(cluster) }
+    let ReplicaCounts { declared, storage_members } = restores::replica_counts(cluster);
+    RestorePolicy { replicas: declared, storage_members, accepts_gaps, files }
 }
 
 /// Adds the steps from the start of the Jobs to their end, and returns the last one.
