@@ -221,6 +221,10 @@ impl Bootstrap for Kaiwudb {
         }
     }
 
+    fn warnings(&self, cluster: &ClusterSpec, _: &Topology) -> Vec<String> {
+        settings::wal_level_warning(&cluster.settings).into_iter().collect()
+    }
+
     fn pending_changes(
         &self,
         cluster: &ClusterSpec,

@@ -97,6 +97,10 @@ fn ignored_and_misread_settings_are_reported() {
         ("tdengine", json!({ "timezone": "UTC+8" }), 0, "behind UTC"),
         ("tdengine", json!({ "timezone": "Asia/Shanghai (CST, +0800)" }), 4, "as UTC"),
         ("tdengine", json!({ "statusInterval": 60 }), 1, "from 1 to 30"),
+        ("tdengine", json!({ "charset": "UTF-9" }), 0, "`UTF-9` is not a common charset"),
+        ("tdengine", json!({ "locale": "nope" }), 0, "`nope` is not the name of a locale"),
+        ("tdengine", json!({ "syncElectInterval": "abc" }), 4, "from 10 to 2880000"),
+        ("tdengine", json!({ "syncElectInterval": 5 }), 4, "from 10 to 2880000"),
     ] {
         let mut site = Site::new(engine, if engine == "iotdb" { "2.0.12" } else { "3.3.6.13" });
         site.cluster()["pool"]["data"]["settings"] = setting;
@@ -172,4 +176,47 @@ fn a_new_cluster_is_not_created_with_a_changed_domain() {
     site.stack["cluster"]["second"] = site.cluster().clone();
     site.stack["cluster"]["second"]["credentials"]["secret"] = json!("second-root");
     site.run("plan --target cluster.second", 4, "revert `cluster_domain` to `cluster.local`");
+}
+
+#[test]
+fn valid_permanent_tdengine_settings_get_no_warning() {
+    let mut site = Site::new("tdengine", "3.3.6.13");
+    site.cluster()["tdengine"]["settings"] = json!({
+        "charset": "utf-8", "locale": "zh_CN.UTF-8", "syncElectInterval": 4000, "audit": false,
+    });
+    assert!(!site.run("plan", 0, "Plan:").contains("cannot change later"));
+}
+
+#[test]
+fn a_confirmed_upgrade_keeps_its_risk_as_a_warning() {
+    let mut site = Site::new("iotdb", "1.3.6");
+    site.apply();
+    site.cluster()["version"] = json!("2.0.12");
+    site.run("plan --consent cluster.db", 0, "may be unable to read some devices");
+}
+
+#[test]
+fn a_running_cluster_refuses_settings_that_cannot_take_effect() {
+    let mut site = Site::new("tdengine", "3.3.6.13");
+    site.apply();
+    site.cluster()["pool"]["data"]["settings"] = json!({ "slowLogThreshold": 4 });
+    site.run("plan", 4, "has no effect in cluster.db.pool.data");
+
+    let mut site = Site::new("iotdb", "2.0.12");
+    site.apply();
+    site.cluster()["pool"]["data"]["settings"] = json!({ "schema_engine_mode": "Memory" });
+    let output = site.run("plan", 4, "even if it has the vendor's default value");
+    assert!(!output.contains("move the setting to"), "{output}");
+}
+
+#[test]
+fn kwdb_warns_about_other_wal_levels() {
+    let mut site = Site::new("kaiwudb", "3.2.1");
+    site.apply();
+    for (level, expected) in [(0, "switches off"), (1, "can ignore it"), (9, "not a valid level")] {
+        site.cluster()["kaiwudb"]["settings"] = json!({ "ts.wal.wal_level": level });
+        site.run("plan", 0, expected);
+    }
+    site.cluster()["kaiwudb"]["settings"] = json!({ "ts.wal.wal_level": 2 });
+    assert!(!site.run("plan", 0, "No changes").contains("wal_level"));
 }

@@ -91,6 +91,20 @@ pub fn pending_changes(
     if refused.is_empty() { Ok(changes) } else { Err(refused) }
 }
 
+/// Warns about a level other than the default. KWDB 3.2.1 accepts any number (`TsWALLevel` in
+/// `pkg/tse/tsengine.go`), and `WALMode` in `kwdbts2/engine/include/settings.h` has the levels.
+pub(super) fn wal_level_warning(wanted: &BTreeMap<String, String>) -> Option<String> {
+    const SETTING: &str = "ts.wal.wal_level";
+    let level = wanted.get(SETTING)?.trim().parse::<i64>().ok()?;
+    let problem = match level {
+        0 => "switches off the write-ahead log, so a killed process can cause data loss",
+        1 => "does not prevent data loss in a power failure, and a restarted node can ignore it",
+        2 | 3 => return None,
+        _ => "is not a valid level",
+    };
+    Some(format!("`{SETTING} = {level}` {problem}. To use the default level, set it to 2."))
+}
+
 /// The setting that sends usage statistics to the vendor. Bootstrap switches it on.
 const TELEMETRY: &str = "diagnostics.reporting.enabled";
 

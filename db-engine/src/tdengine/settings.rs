@@ -75,10 +75,12 @@ impl EngineSettings for Tdengine {
     }
 
     fn check_setting_effect(&self, setting: &str, value: &str) -> Option<SettingProblem> {
-        if setting == "timezone" {
-            effects::check_time_zone(value)
-        } else {
-            effects::check_adapter_name(setting)
+        match setting {
+            "timezone" => effects::check_time_zone(value),
+            "charset" => effects::check_charset(value),
+            "locale" => effects::check_locale(value),
+            _ => effects::check_permanent_number(setting, value)
+                .or_else(|| effects::check_adapter_name(setting)),
         }
     }
 
@@ -186,8 +188,7 @@ pub const FIXED: &[(&str, &str)] = &[
 ];
 
 const SHARED_REASON: &str = "all dnodes must have the same value, so during a rolling restart the \
-                             cluster would reject each restarted dnode. `ALTER ALL DNODES` \
-                             changes the value on all dnodes at once";
+                             cluster would reject each restarted dnode";
 
 /// The settings that tsinfra manages, each with a hint for a user who sets it. The last entries are
 /// passed as environment variables like the other settings, but the image's entrypoint reads them,

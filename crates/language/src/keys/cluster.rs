@@ -59,7 +59,7 @@ const COMMON_KEYS: [Key; 10] = [
          log is on disk. `async` is faster but risks data loss: a power failure or a killed \
          process can lose acknowledged rows. KWDB accepts only `async`.",
     )
-    .default("`sync` for a new cluster; an existing cluster keeps its mode")
+    .default("`sync` for a new IoTDB or TDengine cluster; an existing cluster keeps its mode")
     .example("\"sync\""),
     Key::new(
         "spread",

@@ -56,8 +56,8 @@ pub(crate) fn keys(engine: EngineKind) -> Vec<Key> {
         "settings",
         ValueType::Pairs,
         "Database configuration settings, in the engine's own names and units. tsinfra rejects \
-         the settings that it manages itself, and passes unknown settings through. To read a \
-         value from a Secret, use `{ secret = \"NAME\", key = \"KEY\" }`.",
+         the settings that it manages itself, and the names that KaiwuDB does not list. A plan \
+         warns about the unknown names of other engines. To read a value from a Secret, use `{ secret = \"NAME\", key = \"KEY\" }`.",
     );
     let dialect = (!driver.info().dialects.is_empty()).then_some(dialect);
     counts

@@ -2,6 +2,7 @@
 
 use super::KNOWN;
 use crate::engine::{SettingProblem, Unsupported};
+use crate::tdengine::globals;
 
 /// The names that map to the variables of taosAdapter: the `BindEnv` calls in
 /// taosdata/taosadapter at ver-3.3.6.6. taosAdapter reads them when it starts.
@@ -37,5 +38,45 @@ pub(super) fn check_time_zone(value: &str) -> Option<SettingProblem> {
     Some(SettingProblem::Doubtful(Unsupported::new(
         format!("the time zone `{value}` is behind UTC, not ahead of it, and cannot change later"),
         "create the cluster with a name such as `Asia/Shanghai`",
+    )))
+}
+
+/// Common names that glibc's iconv accepts, in upper case and without punctuation.
+const CHARSETS: [&str; 9] =
+    ["UTF8", "ASCII", "ANSIX341968", "GBK", "GB2312", "GB18030", "CP936", "BIG5", "ISO88591"];
+
+/// Only the image's iconv has the full list, so an unknown name is not an error.
+pub(super) fn check_charset(value: &str) -> Option<SettingProblem> {
+    let name = value.to_ascii_uppercase().replace(['-', '_', '.', ' '], "");
+    if CHARSETS.contains(&name.as_str()) {
+        return None;
+    }
+    Some(SettingProblem::Doubtful(Unsupported::new(
+        format!("`{value}` is not a common charset, and `charset` cannot change later"),
+        "use `UTF-8`, or check that `iconv --list` in the image lists the name",
+    )))
+}
+
+/// A locale is `C`, `POSIX` or `language_TERRITORY`, with an optional charset and modifier.
+pub(super) fn check_locale(value: &str) -> Option<SettingProblem> {
+    let name = value.trim().split(['.', '@']).next().unwrap_or_default();
+    if ["C", "POSIX"].contains(&name) || name.contains('_') {
+        return None;
+    }
+    Some(SettingProblem::Doubtful(Unsupported::new(
+        format!("`{value}` is not the name of a locale, and `locale` cannot change later"),
+        "use a name that `locale -a` in the image lists, such as `en_US.UTF-8`",
+    )))
+}
+
+/// taosd starts with the default in place of an invalid number, and keeps that default for good.
+pub(super) fn check_permanent_number(setting: &str, value: &str) -> Option<SettingProblem> {
+    let range = globals::permanent_range(setting)?;
+    if globals::normalize(value).parse().is_ok_and(|number| range.contains(&number)) {
+        return None;
+    }
+    Some(SettingProblem::Ineffective(Unsupported::new(
+        format!("`{value}` is not a valid value of `{setting}`, which cannot change later"),
+        format!("use a whole number from {} to {}", range.start(), range.end()),
     )))
 }

@@ -8,6 +8,8 @@ use crate::model::pool::PoolModel;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 
+const MOVE_TO_CLUSTER: &str = "move the setting to the cluster's `settings`, or remove it";
+
 /// Checks the settings of each pool that the plan creates or changes.
 pub fn check(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
@@ -25,6 +27,20 @@ pub fn check(input: &PlanInput<'_>, changes: &Changes) -> Findings {
                 }
                 None => {}
             }
+        }
+        // Every plan warns about a global setting that the pool already has.
+        let is_ignored = |name: &&String| {
+            pool.live.is_some()
+                && pool.engine().is_global_setting(&pool.cluster.version, name)
+                && is_new(input, pool, name)
+        };
+        for name in pool.declared.settings.keys().filter(is_ignored) {
+            found.block(
+                &address,
+                Rule::Conflict,
+                format!("`{name}` is a global setting, so it has no effect in {}", pool.address),
+                MOVE_TO_CLUSTER,
+            );
         }
     }
     found
@@ -53,9 +69,11 @@ fn find_problem(pool: &PoolModel<'_>, name: &str, value: &str) -> Option<Setting
             pool.cluster.pools.values().filter(|other| engine.is_read_by(name, other.role));
         let shared = pool.cluster.settings.get(name);
         if readers.any(|reader| reader.settings.get(name).or(shared) != Some(own)) {
+            let is_fixed = pool.live.is_some()
+                && engine.info().fixed_settings.iter().any(|(fixed, _)| *fixed == name);
             return Some(SettingProblem::Ineffective(Unsupported::new(
                 format!("the {}s of {} ignore their own `{name}`", pool.title, pool.address),
-                "move the setting to the cluster's `settings`, or remove it",
+                if is_fixed { "remove the setting" } else { MOVE_TO_CLUSTER },
             )));
         }
     }

@@ -89,7 +89,8 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     );
 
     let help = format!(
-        "stop all writes, and confirm with --consent {address} during a maintenance window"
+        "take a backup, stop all writes, and confirm with --consent {address} during a \
+         maintenance window"
     );
     // No wait covers a row that a client writes after the wait, or that a stopped member lacks.
     let (risks, details) = if cluster.engine.info().replication.is_some() {
@@ -219,8 +220,10 @@ pub fn check_upgrade(input: &PlanInput<'_>, cluster: &Cluster, from: &str) -> Fi
 
         Err(UpgradeError::NeedsPreparation(unsupported)) => {
             let help = format!("{}. Then confirm with --consent {address}", unsupported.help);
-            let refusal = RefusalDraft::new(unsupported.reason, help);
-            found.require_consent(input, &address, &address, Rule::Upgrade, refusal);
+            let refusal = RefusalDraft::new(&unsupported.reason, help);
+            if found.require_consent(input, &address, &address, Rule::Upgrade, refusal) {
+                found.note(format!("Warning: {address}: {}.", unsupported.reason));
+            }
         }
     }
     found

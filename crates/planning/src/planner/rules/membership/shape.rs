@@ -338,19 +338,26 @@ pub fn refuse_fixed_settings(
             continue;
         }
         let needle = format!(".env[name={}]", driver(cluster.engine).setting_variable(setting));
-        let mut edits = fields
+        let edits = fields
             .iter()
             .filter(|field| field.path.contains(&needle) && field.drifted_by.is_none());
         // A value that the pool has always ignored can be removed.
         let is_read = || {
             input.model.pool(key).is_none_or(|pool| pool.engine().is_read_by(setting, pool.role))
         };
-        if edits.any(|field| field.after.is_some() || is_read()) {
+        if edits.clone().any(|field| field.after.is_some() || is_read()) {
+            let help = if edits.clone().all(|field| field.before.is_none()) {
+                "remove the setting, even if it has the vendor's default value: tsinfra cannot \
+                 read the default of your image. For a different value, declare a new cluster and \
+                 migrate the data"
+            } else {
+                "revert the setting, or declare a new cluster and migrate the data"
+            };
             found.block(
                 input.stack.cluster_address(&cluster.name),
                 Rule::Immutable,
                 format!("`{setting}` cannot change after the cluster's first start: {reason}"),
-                "revert the setting, or declare a new cluster and migrate the data",
+                help,
             );
         }
     }
