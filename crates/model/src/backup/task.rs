@@ -152,8 +152,8 @@ impl RestorePolicy {
         }
     }
 
-    pub fn replica_counts(&self) -> ReplicaCounts {
-        ReplicaCounts { declared: self.replicas.clone(), storage_members: self.storage_members }
+    pub fn replica_counts(&self) -> RestoredReplicas {
+        RestoredReplicas { declared: self.replicas.clone(), storage_members: self.storage_members }
     }
 
     /// Returns the consent that sets [`Self::accepts_gaps`], given the cluster's address.
@@ -164,12 +164,12 @@ impl RestorePolicy {
 
 /// What decides the replica counts of restored databases.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplicaCounts {
+pub struct RestoredReplicas {
     pub declared: BTreeMap<String, u32>,
     pub storage_members: u32,
 }
 
-impl ReplicaCounts {
+impl RestoredReplicas {
     /// Returns a database's declared replica count, or else the recorded one if the cluster has
     /// enough members.
     pub fn of(&self, database: &str, recorded: u32) -> u32 {

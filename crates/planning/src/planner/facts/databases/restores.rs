@@ -2,7 +2,7 @@
 
 use tsinfra_model::backup::contents::{BackupContents, BackupLookup};
 use tsinfra_model::backup::summary::{series_id, site};
-use tsinfra_model::backup::task::{ReplicaCounts, RestorePolicy, RestoreTarget};
+use tsinfra_model::backup::task::{RestorePolicy, RestoreTarget, RestoredReplicas};
 use tsinfra_model::inventory::RestoreRecord;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::{BackupOwner, BackupSpec, RestoreSource};
@@ -38,9 +38,9 @@ pub fn skip_consent(input: &PlanInput<'_>, cluster: &str) -> String {
     RestorePolicy::gaps_consent(&input.stack.cluster_address(cluster).to_string())
 }
 
-pub fn replica_counts(cluster: &ClusterModel<'_>) -> ReplicaCounts {
+pub fn replica_counts(cluster: &ClusterModel<'_>) -> RestoredReplicas {
     let databases = cluster.declared.databases.iter();
-    ReplicaCounts {
+    RestoredReplicas {
         declared: databases.map(|(name, database)| (name.clone(), database.replicas)).collect(),
         storage_members: cluster.storage_pools().map(|pool| pool.replicas()).sum(),
     }

@@ -10,7 +10,7 @@ use db_engine::cluster::Role;
 use db_engine::engine::host;
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::task::{
-    BackupTask, FileRestore, ReplicaCounts, RestorePolicy, RestoreTarget,
+    BackupTask, FileRestore, RestorePolicy, RestoreTarget, RestoredReplicas,
 };
 use tsinfra_model::plan::effect::{DeletedData, Effect};
 use tsinfra_model::plan::step::{StepId, StepName};
@@ -123,7 +123,7 @@ fn policy(
         plan.findings.note_for(cluster.sets(), warning.to_owned());
     }
     let files = files.cloned().map(Box::new);
-    let ReplicaCounts { declared, storage_members } = restores::replica_counts(cluster);
+    let RestoredReplicas { declared, storage_members } = restores::replica_counts(cluster);
     RestorePolicy { replicas: declared, storage_members, accepts_gaps, files }
 }
 
