@@ -248,17 +248,32 @@ fn alter_database(
     if let Some(days) = wanted.retention_days.filter(|days| Some(*days) != observed.keep_days) {
         let reason = "the stack sets a different retention";
         let text = format!("ALTER DATABASE `{name}` KEEP {days}d");
-        let title = match observed.keep_days {
-            Some(previous) if previous <= days => {
-                format!("extend the retention of database `{name}`")
-            }
-            _ => format!(
+        let target = DatabaseTarget::new(name, wanted.replicas, Some(days));
+        let statement = Statement::long_running(text);
+        if observed.keep_days.is_some_and(|previous| previous <= days) {
+            let title = format!("extend the retention of database `{name}`");
+            changes.push(target.change("keep", &title, reason, statement));
+        } else {
+            let title = format!(
                 "delete all data older than {days} days from database `{name}`, now and in the \
                  future"
-            ),
-        };
-        let target = DatabaseTarget::new(name, wanted.replicas, Some(days));
-        changes.push(target.change("keep", &title, reason, Statement::long_running(text)));
+            );
+            changes.extend([target.change("keep", &title, reason, statement), trim(name)]);
+        }
     }
     Ok(changes)
+}
+
+/// The mnode passes the request to the vnodes without waiting for them (`mndTrimDb` in `mndDb.c` at
+/// 80e229ce), so the step cannot promise free space.
+fn trim(database: &str) -> DatabaseChange {
+    let text = format!("TRIM DATABASE `{database}`");
+    DatabaseChange {
+        name: format!("database/{database}/trim"),
+        title: format!("start deleting the expired files of database `{database}`: {text}"),
+        reason: "the files would otherwise use disk space until TDengine's hourly check".to_owned(),
+        member: None,
+        statement: Some(Statement::change(text)),
+        condition: DatabaseCondition::Idle,
+    }
 }

@@ -148,7 +148,8 @@ fn place_vgroups(cluster: &mut TdengineCluster, observed: &Topology) {
             Some(Durability::Sync) => WalOptions { level: 2, fsync_period_ms: 0 },
             Some(Durability::Async) | None => WalOptions::default(),
         };
-        let row = TdengineDatabase { created_ms: 0, replicas, keep_days, wal };
+        let row =
+            TdengineDatabase { created_ms: 0, replicas, keep_days, wal, has_expired_files: false };
         cluster.databases.insert(name.clone(), row);
         cluster.options.extend(
             observed.database_options.get(name).map(|options| (name.clone(), options.clone())),

@@ -59,7 +59,13 @@ impl TdengineCluster {
                         Err(TdengineError::DatabaseExists)
                     };
                 }
-                let database = TdengineDatabase { created_ms: now_ms, replicas, keep_days, wal };
+                let database = TdengineDatabase {
+                    created_ms: now_ms,
+                    replicas,
+                    keep_days,
+                    wal,
+                    has_expired_files: false,
+                };
                 self.create_database(&name, vgroups, database)?;
                 self.options.remove(&name);
                 self.options.extend((!options.is_empty()).then_some((name, options)));
@@ -76,7 +82,13 @@ impl TdengineCluster {
             }
             TdengineChange::Retention(name, days) => {
                 let database = self.databases.get_mut(&name).ok_or(TdengineError::NoDatabase)?;
+                database.has_expired_files |= days < database.keep_days;
                 database.keep_days = days;
+                Ok(())
+            }
+            TdengineChange::Trim(name) => {
+                let database = self.databases.get_mut(&name).ok_or(TdengineError::NoDatabase)?;
+                database.has_expired_files = false;
                 Ok(())
             }
             TdengineChange::Wal(name, wal) => {

@@ -78,6 +78,9 @@ pub(super) struct TdengineDatabase {
     pub(super) keep_days: u32,
     #[serde(default)]
     pub(super) wal: WalOptions,
+    /// True from a shorter retention until `TRIM DATABASE`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_expired_files: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -74,6 +74,7 @@ impl TdengineSim {
                     replicas,
                     keep_days: KEEP_DAYS,
                     wal: WalOptions::default(),
+                    has_expired_files: false,
                 },
             )
         });

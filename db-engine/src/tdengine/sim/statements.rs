@@ -41,6 +41,8 @@ pub(super) enum TdengineChange {
     AlterDatabase(String, u32),
     /// Sets the retention of a database, in days.
     Retention(String, u32),
+    /// Deletes the expired files of a database.
+    Trim(String),
     /// Sets the write-ahead log options of a database.
     Wal(String, WalOptions),
     /// Sets an option of a database to a value.
@@ -78,7 +80,7 @@ pub(super) fn parse(text: &str) -> Result<TdengineChange, Answer> {
 }
 
 fn change(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
-    const FIRST_KEYWORDS: [&str; 10] = [
+    const FIRST_KEYWORDS: [&str; 11] = [
         "CREATE",
         "DROP",
         "ALTER",
@@ -89,6 +91,7 @@ fn change(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
         "COMPACT",
         "SSMIGRATE",
         "KILL",
+        "TRIM",
     ];
     match tokens.one_of(&FIRST_KEYWORDS)? {
         "CREATE" => parse_create(tokens),
@@ -150,6 +153,10 @@ fn change(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
             }
             tokens.number()?;
             Ok(TdengineChange::Ignored)
+        }
+        "TRIM" => {
+            tokens.expect(&["DATABASE"])?;
+            Ok(TdengineChange::Trim(tokens.name()?))
         }
         "KILL" => {
             tokens.expect(&["TRANSACTION"])?;

@@ -133,8 +133,10 @@ fn databases_are_created_and_altered() {
     let altered = |wanted| texts(due(&with_database("r1", wanted), &four_dnodes()));
     assert_eq!(altered(database(1, Some(4), Some(3650))), [""; 0]);
     assert_eq!(altered(database(1, None, None)), [""; 0]);
-    let both = ["ALTER DATABASE `r1` REPLICA 3", "ALTER DATABASE `r1` KEEP 30d"];
-    assert_eq!(altered(database(3, None, Some(30))), both);
+    let shorter =
+        ["ALTER DATABASE `r1` REPLICA 3", "ALTER DATABASE `r1` KEEP 30d", "TRIM DATABASE `r1`"];
+    assert_eq!(altered(database(3, None, Some(30))), shorter);
+    assert_eq!(altered(database(1, None, Some(4000))), ["ALTER DATABASE `r1` KEEP 4000d"]);
 }
 
 /// If the edition can split vgroups, a database may have more than it was created with.

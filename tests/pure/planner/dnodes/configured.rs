@@ -55,3 +55,18 @@ fn durability_changes_only_when_the_stack_sets_it() {
     assert_eq!(statements(&plan), ["ALTER DATABASE `metering` WAL_LEVEL 2 WAL_FSYNC_PERIOD 0"]);
     assert_settled(&world, &stack(STACK));
 }
+
+/// The database is idle before `TRIM DATABASE` too, which must not make the apply skip that step.
+#[test]
+fn shorter_retention_deletes_the_expired_files() {
+    let shorter = stack_with("replica = 1", "replica = 1\nkeep = \"30d\"");
+    let consents = ["cluster.power.database.metering".to_owned()];
+    for has_trim in [true, false] {
+        let world = world(STACK);
+        let mut plan = plan_for(&world, &shorter, PlanPurpose::Apply, &consents);
+        plan.steps.retain(|_, step| has_trim || !step.title.contains("TRIM DATABASE"));
+        assert!(run(&world, &plan).is_complete(&plan));
+        let state = serde_json::to_string(&world.sandbox.snapshot()).unwrap();
+        assert_eq!(state.contains("has_expired_files"), !has_trim);
+    }
+}

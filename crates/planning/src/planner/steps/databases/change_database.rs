@@ -161,7 +161,11 @@ pub fn step(
         Action::Restart { .. } => effects::of_restart(cluster, pool, change.member.as_deref()?),
         _ => effects::of_statement(input, cluster, &change.condition),
     };
-    let until = Until::Database { cluster: cluster.name.to_owned(), fact: change.condition };
+    let until = match change.condition {
+        // No query shows such a change. An apply would skip a statement whose condition is met.
+        DatabaseCondition::Idle => Until::Accepted,
+        fact => Until::Database { cluster: cluster.name.to_owned(), fact },
+    };
     // If the restarted member becomes leader again, the next plan restarts it once more.
     let timeout = match action {
         Action::Restart { .. } => pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS,

@@ -13,6 +13,7 @@ use crate::model::replication::{Lag, lag};
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::databases::change_database;
+use crate::planner::steps::waits;
 
 /// How long the WAL file size stays lowered, in seconds. IoTDB 2.0.1-beta resumed stalled
 /// replication within 3 s.
@@ -80,7 +81,9 @@ pub fn steps(
                 (Phase::Lower, None) => {
                     (StepName::RollWal(cluster.name), Until::Elapsed { seconds: LOWERED_SECONDS })
                 }
-                (Phase::Restore, None) => (StepName::ResetWal(cluster.name), step.until.clone()),
+                (Phase::Restore, None) => {
+                    (StepName::ResetWal(cluster.name), waits::until_idle(cluster))
+                }
             };
             let repair = Some(Repair::RestartStuck);
             ids.push(plan.add_step(id, Step { expects: Vec::new(), until, repair, ..step }));

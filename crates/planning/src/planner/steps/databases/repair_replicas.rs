@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::engine::host;
-use tsinfra_model::plan::step::{Step, StepName, Until};
+use tsinfra_model::plan::step::{Step, StepName};
 use tsinfra_model::wording::summarize_names;
 
 use crate::model::cluster::ClusterModel;
@@ -66,7 +66,7 @@ fn repair_cluster(
         else {
             continue;
         };
-        let step = Step { until: Until::Accepted, timeout_seconds, ..step };
+        let step = Step { timeout_seconds, ..step };
         last = plan.add_statement(cluster.name, &change_name, step);
     }
     let check = in_sync("check that every replica is in sync", [last].into());

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::database_change::{DatabaseChange, DatabaseCondition};
-use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
+use tsinfra_model::plan::step::{StepId, StepName, Until};
 
 use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
@@ -87,8 +87,8 @@ impl TemporarySetting<'_> {
         let before = before.cloned().map(StepId::if_planned).collect();
         let add = |plan: &mut PlanDraft, id: &StepId, change, after| {
             if let Some(step) = change_database::step(input, cluster, pool, change, after) {
-                // No query shows the setting. All members have applied it once the statement returns.
-                plan.add_step(id.clone(), Step { until: Until::Accepted, ..step });
+                // All members have applied the setting once the statement returns.
+                plan.add_step(id.clone(), step);
             }
         };
         let (set_id, reset_id) = (StepId::from(set_name), StepId::from(reset_name));
