@@ -95,6 +95,11 @@ fn platform_objects_are_respected() {
         );
     }
 
+    // An existing load balancer cannot get a class.
+    let classed = "\"load-balancer\"\nload_balancer_class = \"example.com/edge\"";
+    let fix = ["spec.loadBalancerClass", "revert `load_balancer_class`"];
+    run(&stage, &edited_stack("\"load-balancer\"", classed), &["plan"], 4, &fix);
+
     // Source ranges block the change of a Service from LoadBalancer to ClusterIP.
     let service = ObjectKey::namespaced(Kind::Service, "platform", "db");
     let ranges = json!({ "spec": { "loadBalancerSourceRanges": ["192.0.2.0/24"] } });

@@ -435,6 +435,9 @@ pub struct Expose {
     pub ports: Vec<ClientProtocol>,
     /// The annotations of the client Service, typically for configuring a load balancer.
     pub annotations: BTreeMap<String, String>,
+    /// The Service's `loadBalancerClass`. Only [`ExposeKind::LoadBalancer`] has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_balancer_class: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -152,6 +152,24 @@ fn conflicting_foreign_field_is_named() {
     );
 }
 
+#[test]
+fn load_balancer_class_changes_only_with_the_kind() {
+    let exposed = |keys: &str| stack(&format!("{STACK}\n[cluster.history.expose]\n{keys}\n"));
+    let classed = |class: &str| {
+        exposed(&format!("kind = \"load-balancer\"\nload_balancer_class = \"{class}\""))
+    };
+    let world = sandbox();
+    apply_all(&world, &classed("example.com/first"));
+    for refused in [classed("example.com/second"), exposed("kind = \"load-balancer\"")] {
+        let plan = plan(&world, &refused);
+        let [refusal] = plan.refusals.as_slice() else { panic!("{plan:#?}") };
+        assert!(refusal.help.contains("first apply `kind = \"cluster-ip\"`"), "{refusal:?}");
+    }
+    apply_all(&world, &exposed("kind = \"cluster-ip\""));
+    apply_all(&world, &classed("example.com/second"));
+    assert!(plan(&world, &classed("example.com/second")).changes.is_empty());
+}
+
 /// Changing `cluster_domain` must not make healthy members appear foreign.
 #[test]
 fn cluster_domain_change_is_refused() {

@@ -30,6 +30,7 @@ fn quickstart_gets_defaults() {
         ports: Vec::new(),
         kind: ExposeKind::NodePort(Some(32667)),
         annotations: Default::default(),
+        load_balancer_class: None,
     };
     assert_eq!(demo.expose, expose);
     let (config, data) = (&demo.pools["config"], &demo.pools["data"]);

@@ -198,7 +198,7 @@ pub(crate) const SERVICE_KINDS: [(&str, ExposeKind); 3] = [
     ("load-balancer", ExposeKind::LoadBalancer),
 ];
 
-const EXPOSE: [Key; 4] = [
+const EXPOSE: [Key; 5] = [
     Key::new(
         "kind",
         ValueType::Keyword(|| words(&SERVICE_KINDS)),
@@ -233,6 +233,15 @@ const EXPOSE: [Key; 4] = [
         "Annotations to set on the Service, for example to configure a cloud load balancer.",
     )
     .example("{ \"service.beta.kubernetes.io/aws-load-balancer-scheme\" = \"internal\" }"),
+    Key::new(
+        "load_balancer_class",
+        ValueType::Text,
+        "The `loadBalancerClass` of the Service, which selects the controller that provides the \
+         load balancer. Requires `kind = \"load-balancer\"`. Kubernetes cannot add, change or \
+         remove the class of an existing load balancer.",
+    )
+    .default("the platform's default load balancer")
+    .example("\"alibabacloud.com/nlb\""),
 ];
 
 const NETWORK_TABLES: [Key; 2] = [

@@ -9,7 +9,7 @@ use tsinfra_model::stack::{Expose, ExposeKind};
 
 use super::labels::{read_annotations, read_labels, read_pod_labels};
 use crate::keys::cluster::SERVICE_KINDS;
-use crate::names::DNS_LABEL;
+use crate::names::{DNS_LABEL, TextFormat, label_key};
 use crate::reader::{TomlTable, Value};
 
 pub(super) fn read_expose(table: &TomlTable<'_>) -> Expose {
@@ -22,7 +22,20 @@ pub(super) fn read_expose(table: &TomlTable<'_>) -> Expose {
         },
         ports: table.read("ports", read_protocols),
         annotations: table.read("annotations", read_annotations),
+        load_balancer_class: table.read("load_balancer_class", |class| read_class(class, kind)),
     }
+}
+
+/// Reads `load_balancer_class`. `kind` is `None` if the Service's kind is invalid.
+fn read_class(value: &Value<'_>, kind: Option<ExposeKind>) -> Option<String> {
+    if matches!(kind, None | Some(ExposeKind::LoadBalancer)) {
+        let help = "use `name` or `prefix.example/name`";
+        return value.validated_text("load balancer class", TextFormat { check: label_key, help });
+    }
+    let message = "`load_balancer_class` requires `kind = \"load-balancer\"`";
+    let help = "remove `load_balancer_class`, or change `kind`";
+    value.report_invalid(message, "only for kind `load-balancer`", help);
+    None
 }
 
 /// Reads `port`. `kind` is `None` if the Service's kind is invalid.

@@ -114,6 +114,9 @@ fn client_service(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, Desire
     if !cluster.expose.annotations.is_empty() {
         manifest["metadata"]["annotations"] = json!(cluster.expose.annotations);
     }
+    if let Some(class) = &cluster.expose.load_balancer_class {
+        manifest["spec"]["loadBalancerClass"] = json!(class);
+    }
     let summary = format!("client access, {}", describe_ports(cluster.expose.kind, &ports));
     let exposes = cluster.expose.kind != ExposeKind::ClusterIp;
     Some((key, DesiredObject { exposes, ..DesiredObject::new(manifest, summary) }))

@@ -396,7 +396,10 @@ fn clients(cluster: &Cluster) -> String {
         ExposeKind::ClusterIp => "inside Kubernetes only".to_owned(),
         ExposeKind::NodePort(Some(port)) => format!("NodePort {port} on every node"),
         ExposeKind::NodePort(None) => "a NodePort assigned by Kubernetes".to_owned(),
-        ExposeKind::LoadBalancer => "a LoadBalancer Service".to_owned(),
+        ExposeKind::LoadBalancer => match &cluster.expose.load_balancer_class {
+            Some(class) => format!("a LoadBalancer Service of class `{class}`"),
+            None => "a LoadBalancer Service".to_owned(),
+        },
     }
 }
 

@@ -150,6 +150,13 @@ fn invalid_service_change(old: &Value, new: &Value) -> Option<String> {
             "spec.clusterIPs[0]: Invalid value: [\"{new_ip}\"]: may not change once set"
         ));
     }
+    let is_balancer = |service: &Value| text(service, "/spec/type") == "LoadBalancer";
+    let [old_class, new_class] = [old, new].map(|service| at(service, "/spec/loadBalancerClass"));
+    if is_balancer(old) && is_balancer(new) && old_class != new_class {
+        return Some(format!(
+            "spec.loadBalancerClass: Invalid value: {new_class}: may not change once set"
+        ));
+    }
     let ranges = at(new, "/spec/loadBalancerSourceRanges");
     if !ranges.is_null() && text(new, "/spec/type") != "LoadBalancer" {
         let message = "spec.LoadBalancerSourceRanges: Forbidden: may only be used when `type` is \

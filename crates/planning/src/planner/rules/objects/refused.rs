@@ -23,6 +23,7 @@ pub fn refuse(input: &PlanInput<'_>, key: &ObjectKey, why: &str) -> Findings {
     let help = match live.and_then(|live| foreign_field(live, &declared, why)) {
         Some((manager, field)) => remove_field_help(input, key, manager, field),
         None if why.contains(ALLOCATED) => port_conflict_help(input, key),
+        None if why.contains(BALANCER_CLASS) => FIX_BALANCER_CLASS.to_owned(),
         None if key.kind == Kind::PodMonitor && why.contains(tsinfra_model::world::NOT_SERVED) => {
             "install Prometheus Operator, or set `metrics.discovery` to `annotations`".to_owned()
         }
@@ -45,6 +46,13 @@ const ALLOCATED: &str = "provided port is already allocated";
 
 /// The API server's message for a node port outside its `--service-node-port-range`.
 const OUT_OF_RANGE: &str = "provided port is not in the valid range";
+
+/// The field in the API server's message for a changed class of a load balancer.
+const BALANCER_CLASS: &str = "spec.loadBalancerClass";
+
+const FIX_BALANCER_CLASS: &str = "revert `load_balancer_class`. To replace the load balancer, first \
+                                  apply `kind = \"cluster-ip\"`, and then the new class. Outside \
+                                  clients have downtime, and may need a new address";
 
 /// The fix for a node port conflict. Names the cluster that uses the port, if known.
 fn port_conflict_help(input: &PlanInput<'_>, key: &ObjectKey) -> String {
