@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{err, folder, out, run};
+use super::{err, folder, in_sandbox, out, run};
 
 #[test]
 fn starter_stack_applies_and_is_not_overwritten() {
@@ -51,4 +51,41 @@ fn stack_name_depends_on_directory_and_file() {
     assert_eq!(name("test", "stack.toml"), "test");
     assert_eq!(name("Site_A", "plant b.v2.toml"), "site-a-plant-b-v2");
     assert_ne!(name("一厂", "stack.toml"), name("二厂", "stack.toml"));
+}
+
+#[test]
+fn single_node_stack_grows_to_three_members() {
+    for (engine, survives) in [("iotdb", false), ("tdengine", true), ("kaiwudb", true)] {
+        let folder = folder();
+        let tsinfra = |line: &str, code: i32| {
+            tsinfra::render::text::unwrap_lines(&in_sandbox(folder.path(), line, code))
+        };
+        let file = folder.path().join("stack.toml");
+        let edit = |from: &str, to: &str| {
+            fs::write(&file, fs::read_to_string(&file).unwrap().replace(from, to)).unwrap();
+        };
+        let created = tsinfra(&format!("init --engine {engine} --disks csi --nodes 1"), 0);
+        assert!(created.contains("causes data loss"), "{created}");
+        tsinfra("apply --auto-approve", 0);
+        tsinfra("load --databases 1 --groups 2", 0);
+        tsinfra("plan --detailed-exitcode", 0);
+        let status = tsinfra("status --detailed-exitcode", 0);
+        assert!(!status.contains("tolerance: any"), "{status}");
+        let restarted = tsinfra("restart --auto-approve", 0);
+        assert!(restarted.contains("Downtime"), "{restarted}");
+
+        edit("nodes     = 1", "nodes     = 3");
+        if engine == "tdengine" {
+            edit("# Stores data", "[cluster.db.database.load0]\nreplica = 3\n# Stores data");
+        }
+        tsinfra("apply --auto-approve", 0);
+        tsinfra("plan --detailed-exitcode", 0);
+        let status = tsinfra("status --detailed-exitcode", 0);
+        assert_eq!(status.contains("tolerance: any"), survives, "{status}");
+
+        if engine == "kaiwudb" {
+            edit("nodes     = 3", "nodes     = 1");
+            assert!(tsinfra("plan", 4).contains("ranges have 3 replicas"));
+        }
+    }
 }

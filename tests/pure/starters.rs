@@ -2,7 +2,10 @@
 
 use db_engine::cluster::EngineKind;
 use tsinfra::language::is_dns_label;
-use tsinfra::render::starter::{StarterOptions, StarterProfile, VolumeSource, name, text};
+use tsinfra::observed::node_size::NodeSize;
+use tsinfra::render::starter::{
+    Redundancy, StarterOptions, StarterProfile, VolumeSource, name, text, warnings,
+};
 use tsinfra::stack::{Reclaim, Target};
 
 use crate::planner::assert_converges;
@@ -29,6 +32,8 @@ fn starter_stacks_are_valid_and_apply() {
                 file: "plant.toml".to_owned(),
                 engine,
                 disks,
+                redundancy: Redundancy::ThreeNodes,
+                node_size: None,
             };
             let is_throwaway = starter.profile == StarterProfile::Throwaway;
             let text = text(&starter);
@@ -44,6 +49,47 @@ fn starter_stacks_are_valid_and_apply() {
             assert!(
                 stack.storage.values().all(|tier| (tier.reclaim == Reclaim::Delete) == deletes)
             );
+        }
+    }
+}
+
+#[test]
+fn members_fit_their_nodes_or_init_warns() {
+    const GIB: u64 = 1 << 30;
+    for engine in EngineKind::ALL {
+        for (cpu_milli, memory_bytes) in
+            [(1000, 3 * GIB / 2), (2000, 3800 << 20), (3920, 7 * GIB), (16_000, 64 * GIB)]
+        {
+            for nodes in 1..=3 {
+                let starter = StarterOptions {
+                    name: "edge".to_owned(),
+                    namespace: None,
+                    context: None,
+                    file: "edge.toml".to_owned(),
+                    engine,
+                    disks: VolumeSource::Local(Vec::new()),
+                    profile: StarterProfile::Protected,
+                    redundancy: Redundancy::for_nodes(nodes),
+                    node_size: Some(NodeSize { cpu_milli, memory_bytes }),
+                };
+                let text = text(&starter);
+                assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
+                let stack = tsinfra::language::read("edge.toml", &text).expect(&text);
+                let pools = || stack.clusters["db"].pools.values();
+                assert!(pools().all(|pool| pool.nodes == if nodes < 3 { 1 } else { 3 }));
+                let cpu: u64 = pools().map(|pool| pool.pod_requests().0).sum();
+                let memory: u64 = pools().map(|pool| pool.pod_requests().1).sum();
+                let warnings = warnings(&starter).join(" ");
+                assert_eq!(warnings.contains("data loss"), nodes < 3);
+                let is_too_small = memory_bytes < 2 * GIB;
+                assert_eq!(warnings.contains("Pending"), is_too_small, "{text}");
+                if !is_too_small {
+                    assert!(cpu + 1000 <= cpu_milli && memory + GIB <= memory_bytes, "{text}");
+                }
+                if memory_bytes == 64 * GIB {
+                    assert!(text.contains("{ cpu = \"2\", memory = \"8Gi\" }"), "{text}");
+                }
+            }
         }
     }
 }

@@ -5,6 +5,7 @@ pub mod foreign;
 mod member;
 mod memo;
 mod objects;
+pub mod node_size;
 pub mod replication;
 pub mod shutdown;
 mod scope;

@@ -92,9 +92,12 @@ pub fn read(dialect: &KaiwudbDialect, answers: &[Answer]) -> Result<Topology, Re
         member.state != MemberState::Leaving && !compute_members.contains(*address)
     };
     let storage_nodes = members.iter().filter(accepts_replicas).count();
+    // KaiwuDB's metric expects at least three replicas (`GetNeededReplicas` in `allocator.go`), so
+    // it counts every range of a cluster with one member.
+    let reported = if members.len() == 1 { 0 } else { health.underreplicated };
     let under_replicated =
         replicas::count_under_replicated(&status.replica_histogram, wanted.min, storage_nodes)
-            .max(health.underreplicated);
+            .max(reported);
     let ranges = |count: u64, are: &str, is: &str| match count {
         0 => None,
         1 => Some(format!("1 range {is}")),

@@ -1,5 +1,6 @@
 //! `tsinfra init`: creates a starter stack file.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
@@ -14,13 +15,14 @@ use crate::cli::options::TargetOptions;
 use crate::cli::output::screen::Screen;
 use crate::cli::worlds::{self, AccessMode};
 use crate::cli::{planning, value_parsers};
-use crate::k8s::object::{Kind, LABEL_ZONE, Labels};
+use crate::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, Labels};
 use crate::k8s::scheduling;
 use crate::k8s::views::PodView;
-use crate::observed::{ListRequest, Observed, ReadScope};
+use crate::observed::node_size::NodeSize;
+use crate::observed::{ListRequest, LiveObject, Observed, ReadScope};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
-use crate::render::starter::{self, StarterOptions, StarterProfile, VolumeSource};
+use crate::render::starter::{self, Redundancy, StarterOptions, StarterProfile, VolumeSource};
 use crate::stack::Reclaim;
 use crate::world::World as _;
 use crate::{language, live};
@@ -36,6 +38,9 @@ Examples:
   # Create a production stack, with zones, backups and unattended runs
   tsinfra init plant.toml --engine iotdb --disks csi --production
 
+  # Create a stack for one small node, such as an edge box
+  tsinfra init edge.toml --engine tdengine --disks local --nodes 1
+
   # Print the stack instead of writing a file
   tsinfra init - --engine kaiwudb --disks csi
 
@@ -43,8 +48,8 @@ Examples:
   tsinfra init ci.toml --engine tdengine --disks csi --throwaway
 
 The stack is pinned to the current kubeconfig context, and uses node names and a StorageClass from
-that Kubernetes cluster. By default, the database cluster is protected and its volumes are
-retained. Use --throwaway for a disposable cluster.";
+that Kubernetes cluster. The members' CPU and memory fit its nodes. By default, the database
+cluster is protected and its volumes are retained. Use --throwaway for a disposable cluster.";
 
 /// Options of `init`.
 #[derive(Debug, Args)]
@@ -68,6 +73,20 @@ pub(crate) struct InitOptions {
     /// Run the cluster in three zones, with scheduled backups, drills and unattended repairs
     #[arg(long, conflicts_with = "throwaway")]
     production: bool,
+    /// Number of Kubernetes nodes to use [default: 3, or 1 if fewer than 3 nodes are schedulable]
+    #[arg(long, value_enum, conflicts_with = "production")]
+    nodes: Option<NodeCount>,
+}
+
+/// The value of `--nodes`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum NodeCount {
+    /// One copy of the data, which survives no failure
+    #[value(name = "1")]
+    One,
+    /// Three members in each pool
+    #[value(name = "3")]
+    Three,
 }
 
 /// The value of `--disks`.
@@ -108,8 +127,19 @@ pub(crate) fn run(options: &InitOptions, env: &CommandEnv) -> Result<Exit, Comma
             prompt("--disks", question, default, |answer| DiskKind::from_str(answer, true))?
         }
     };
+    let nodes = schedulable_nodes(&observed);
+    let redundancy = match options.nodes {
+        Some(NodeCount::One) => Redundancy::SingleNode,
+        Some(NodeCount::Three) => Redundancy::ThreeNodes,
+        None if options.production => Redundancy::ThreeNodes,
+        None => Redundancy::for_nodes(nodes.len()),
+    };
+    let used = &nodes[..nodes.len().min(redundancy.members())];
+    let node_size = NodeSize::smallest(used.iter().filter_map(|node| node.size));
     let disks = match disks {
-        DiskKind::Local => VolumeSource::Local(schedulable_nodes(&observed)),
+        DiskKind::Local => {
+            VolumeSource::Local(used.iter().map(|node| node.hostname.clone()).collect())
+        }
         DiskKind::Csi => VolumeSource::Csi(default_class(&observed)),
     };
     let file = if is_stdout {
@@ -124,8 +154,20 @@ pub(crate) fn run(options: &InitOptions, env: &CommandEnv) -> Result<Exit, Comma
         (_, true) => StarterProfile::Production,
         _ => StarterProfile::Protected,
     };
-    let starter =
-        StarterOptions { name, namespace, context, file: file.clone(), engine, disks, profile };
+    let starter = StarterOptions {
+        name,
+        namespace,
+        context,
+        file: file.clone(),
+        engine,
+        disks,
+        profile,
+        redundancy,
+        node_size,
+    };
+    for warning in starter::warnings(&starter) {
+        screen.note(&warning);
+    }
     let text = starter::text(&starter);
     if is_stdout {
         screen.print(&text);
@@ -224,19 +266,32 @@ fn read_cluster(target: &TargetOptions, screen: &Screen) -> Observed {
     observed.unwrap_or_default()
 }
 
-/// Returns the schedulable nodes' hostname labels, which local volumes are bound to. The first
-/// nodes are in different zones.
-fn schedulable_nodes(observed: &Observed) -> Vec<String> {
+struct SchedulableNode {
+    /// The hostname label, which local volumes are bound to.
+    hostname: String,
+    size: Option<NodeSize>,
+}
+
+/// Returns the schedulable nodes. The first ones are the nodes with the most memory in each zone.
+fn schedulable_nodes(observed: &Observed) -> Vec<SchedulableNode> {
     let any_pod = PodView(&serde_json::Value::Null);
-    let nodes = observed
+    let mut nodes: Vec<&LiveObject> = observed
         .of_kind(Kind::Node)
         .map(|(_, node)| node)
-        .filter(|node| scheduling::accepts(any_pod, &node.value));
+        .filter(|node| scheduling::accepts(any_pod, &node.value))
+        .collect();
+    // Nodes of one type differ by a few MiB, which should not decide their order.
+    nodes.sort_by_key(|node| Reverse(NodeSize::of(node).map(|size| size.memory_bytes >> 30)));
     let mut zones = BTreeSet::new();
     let (first, others): (Vec<_>, Vec<_>) =
-        nodes.partition(|node| zones.insert(node.label(LABEL_ZONE)));
-    let nodes = first.into_iter().chain(others);
-    nodes.filter_map(|node| Some(node.label("kubernetes.io/hostname")?.to_owned())).collect()
+        nodes.into_iter().partition(|node| zones.insert(node.label(LABEL_ZONE)));
+    let describe = |node: &LiveObject| {
+        Some(SchedulableNode {
+            hostname: node.label(LABEL_HOSTNAME)?.to_owned(),
+            size: NodeSize::of(node),
+        })
+    };
+    first.into_iter().chain(others).filter_map(describe).collect()
 }
 
 /// Returns the default StorageClass, or the only one, with its reclaim policy.
@@ -255,7 +310,6 @@ mod tests {
 
     use super::*;
     use crate::k8s::object::ObjectKey;
-    use crate::observed::LiveObject;
 
     #[test]
     fn unschedulable_nodes_are_omitted() {
@@ -276,6 +330,7 @@ mod tests {
             let node = LiveObject::new(node);
             observed.objects.insert(ObjectKey::cluster_scoped(Kind::Node, name), node);
         }
-        assert_eq!(schedulable_nodes(&observed), ["open"]);
+        let names = schedulable_nodes(&observed).into_iter().map(|node| node.hostname);
+        assert_eq!(Vec::from_iter(names), ["open"]);
     }
 }

@@ -281,6 +281,11 @@ fn check_replication(cluster: &Cluster, findings: &ErrorLog) {
             .help(format!("each replica needs its own {member}. Add members{fewer}"));
         findings.report_conflict(error);
     }
+    // Such a database keeps one replica on its only member, and adds the others after a scale-out.
+    let members: u32 = cluster.pools.values().map(|pool| pool.nodes).sum();
+    if members == 1 && driver(cluster.engine).info().rebalances_automatically {
+        return;
+    }
     for count in driver(cluster.engine).info().engine_counts {
         let (key, factor) = match count.kind {
             CountKind::SchemaReplicas => (count.key.name, cluster.schema_replication),

@@ -1,6 +1,9 @@
 //! Generates a small, complete starter stack, with comments on the values to change.
 
+mod options;
 mod production;
+mod single_node;
+mod sizing;
 
 use db_engine::cluster::{EngineKind, KaiwudbVariant, Role};
 use db_engine::drivers::driver;
@@ -10,42 +13,8 @@ use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::stack::Reclaim;
 use tsinfra_model::wording::escape_untrusted_json;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StarterOptions {
-    pub name: String,
-    /// The namespace, or `None` to use the stack's name.
-    pub namespace: Option<String>,
-    /// The kubeconfig context that the stack is pinned to.
-    pub context: Option<String>,
-    /// The stack's file name, for the example commands.
-    pub file: String,
-    pub engine: EngineKind,
-    pub disks: VolumeSource,
-    pub profile: StarterProfile,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StarterProfile {
-    /// A disposable cluster: it has no deletion protection, and its CSI volumes are deleted with
-    /// it.
-    Throwaway,
-    Protected,
-    /// A protected cluster in three zones, with backups and unattended runs.
-    Production,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum VolumeSource {
-    /// Local directories on the named Kubernetes nodes. If too few nodes are named, placeholder
-    /// names fill the gap.
-    Local(Vec<String>),
-    /// An existing StorageClass with its reclaim policy, or `None` to create one with a placeholder
-    /// driver.
-    Csi(Option<(String, Reclaim)>),
-}
-
-/// The number of database pods in each generated pool, enough to survive the loss of one pod.
-const MEMBERS: usize = 3;
+pub use self::options::{Redundancy, StarterOptions, StarterProfile, VolumeSource};
+use self::sizing::StarterPool;
 
 /// The maximum length of a generated stack name, excluding its hash. StorageClass and PV names
 /// start with the stack name.
@@ -75,19 +44,23 @@ pub fn text(starter: &StarterOptions) -> String {
     format_toml(&text).unwrap_or(text)
 }
 
+/// Returns what a user must know before applying the stack.
+pub fn warnings(starter: &StarterOptions) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if starter.redundancy == Redundancy::SingleNode {
+        warnings.push(single_node::WARNING.to_owned());
+    }
+    warnings.extend(sizing::shortage(starter));
+    warnings
+}
+
 fn unformatted_text(starter: &StarterOptions) -> String {
-    let StarterOptions { name, namespace, context, file, engine, disks, profile } = starter;
+    let StarterOptions { name, namespace, context, file, engine, disks, profile, .. } = starter;
+    let members = starter.redundancy.members();
     let is_throwaway = *profile == StarterProfile::Throwaway;
     let is_production = *profile == StarterProfile::Production;
     let (driver, title, word) = (driver(*engine), engine.title(), engine.as_str());
-    // Control members need little space, so they get their own tier and cannot take a data volume.
-    let has_control_pool = driver.info().voters_count().is_none()
-        && driver.info().roles.iter().any(|info| info.role == Role::Control);
-    let tiers: Vec<(&str, &str)> = has_control_pool
-        .then_some(("meta", "10Gi"))
-        .into_iter()
-        .chain([("data", "100Gi")])
-        .collect();
+    let pools = sizing::pools(starter);
     let volume_kind = match disks {
         VolumeSource::Local(_) => "local volumes",
         VolumeSource::Csi(_) => "CSI volumes",
@@ -114,8 +87,8 @@ fn unformatted_text(starter: &StarterOptions) -> String {
         _ if is_throwaway => "\"delete\"",
         _ => "\"retain\"    # `destroy` and scale-in keep the volumes",
     };
-    for (tier, size) in &tiers {
-        text.push_str(&storage(word, disks, tier, size, reclaim));
+    for pool in &pools {
+        text.push_str(&storage(starter, pool, reclaim));
         if is_production && *disks == VolumeSource::Csi(None) {
             text.push_str("expandable = true\n");
         }
@@ -128,23 +101,24 @@ fn unformatted_text(starter: &StarterOptions) -> String {
         text.push_str("protect = true    # `destroy` requires --consent cluster.db\n");
     }
     text.push_str(&security(*engine));
-    text.push_str(&if is_production {
-        production::replication(*engine)
-    } else {
-        "# To survive the loss of a zone, set `spread = \"zone\"` before the first apply.\n"
-            .to_owned()
+    text.push_str(&match starter.redundancy {
+        Redundancy::SingleNode => single_node::replication(*engine),
+        Redundancy::ThreeNodes if is_production => production::replication(*engine),
+        Redundancy::ThreeNodes => {
+            "# To survive the loss of a zone, set `spread = \"zone\"` before the first apply.\n"
+                .to_owned()
+        }
     });
-    for (tier, size) in tiers {
-        let (role, memory, note) = match tier {
-            "meta" => ("control", "2Gi", "stores metadata; use an odd number of members"),
-            _ => ("mixed", "8Gi", "stores data and serves clients"),
+    for pool in &pools {
+        let StarterPool { name, role, tier, volume_size, .. } = pool;
+        let note = match role {
+            Role::Control => "Stores metadata. Use an odd number of members.",
+            _ => "Stores data and serves clients.",
         };
         text.push_str(&format!(
-            "\n[cluster.db.pool.{}]\nrole      = \"{role}\"{}# {note}\nnodes     = \
-             {MEMBERS}\nstorage   = {{ tier = \"{tier}\", size = \"{size}\" }}\nresources = {{ \
-             cpu = \"2\", memory = \"{memory}\" }}\n",
-            if tier == "meta" { "config" } else { "data" },
-            " ".repeat(16 - role.len()),
+            "\n# {note}\n[cluster.db.pool.{name}]\nrole = \"{role}\"\nnodes = {members}\nstorage = \
+             {{ tier = \"{tier}\", size = \"{volume_size}\" }}\nresources = {}\n",
+            pool.resources(),
         ));
     }
     if is_production {
@@ -173,15 +147,17 @@ fn security(engine: EngineKind) -> String {
 
 /// Returns the `[storage.TIER]` TOML table for one tier, with enough volumes for the pool that uses
 /// the tier.
-fn storage(word: &str, disks: &VolumeSource, tier: &str, size: &str, reclaim: &str) -> String {
+fn storage(starter: &StarterOptions, pool: &StarterPool, reclaim: &str) -> String {
+    let (word, members) = (starter.engine.as_str(), starter.redundancy.members());
+    let StarterPool { tier, volume_size: size, .. } = pool;
     let mut text = format!("\n[storage.{tier}]\n");
-    match disks {
+    match &starter.disks {
         VolumeSource::Local(nodes) => {
             text.push_str(
                 "kind    = \"local\"\nreclaim = \"retain\"\nprepare = \"create\"    # tsinfra \
                  creates the directories\n",
             );
-            if nodes.len() < MEMBERS {
+            if nodes.len() < members {
                 text.push_str(
                     "# Replace the node names with your own. To list them, run `kubectl get \
                      nodes`.\n",
@@ -189,9 +165,9 @@ fn storage(word: &str, disks: &VolumeSource, tier: &str, size: &str, reclaim: &s
             }
             text.push_str("volumes = [\n");
             let examples: Vec<String> =
-                (1..=MEMBERS).map(|number| format!("worker-{number}")).collect();
+                (1..=members).map(|number| format!("worker-{number}")).collect();
             let known = nodes.iter().chain(examples.iter().skip(nodes.len()));
-            for node_name in known.take(MEMBERS) {
+            for node_name in known.take(members) {
                 text.push_str(&format!(
                     "  {{ node = \"{node_name}\", path = \"/data/{word}/{tier}\", capacity = \
                      \"{size}\" }},\n"

@@ -102,6 +102,10 @@ impl KaiwudbSim {
 
     /// The number of ranges with too few replicas on running nodes.
     pub(super) fn under_replicated(&self) -> u64 {
+        // As observed, a single node reports all of its ranges.
+        if self.nodes.len() == 1 {
+            return self.ranges;
+        }
         let present: u64 =
             self.nodes.values().filter(|node| node.is_up).map(|node| node.replicas).sum();
         let missing =

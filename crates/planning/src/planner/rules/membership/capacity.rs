@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::k8s::views::JobView;
-use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::observed::Observed;
+use tsinfra_model::observed::node_size::NodeSize;
 use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{Pool, Stack};
 use tsinfra_model::wording::bytes;
 
@@ -62,9 +62,7 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
         let nodes = input.observed.of_kind(Kind::Node).map(|(_, node)| node);
         let eligible =
             nodes.filter(|node| scheduling::rejection(pool.template(), &node.value).is_none());
-        if let Some(why) =
-            why_too_large(pool.declared, eligible.filter_map(NodeAllocatable::from_node))
-        {
+        if let Some(why) = why_too_large(pool.declared, eligible.filter_map(NodeSize::of)) {
             found.note_for(
                 [&pool.stateful_set],
                 format!(
@@ -97,28 +95,15 @@ fn warn_unattended(input: &PlanInput<'_>) -> Findings {
     found
 }
 
-struct NodeAllocatable {
-    cpu_milli: u64,
-    memory: u64,
-}
-
-impl NodeAllocatable {
-    fn from_node(node: &LiveObject) -> Option<Self> {
-        let cpu: Quantity = node.as_node().allocatable_cpu()?.parse().ok()?;
-        let memory: Quantity = node.as_node().allocatable_memory()?.parse().ok()?;
-        Some(Self { cpu_milli: cpu.milli(), memory: memory.bytes() })
-    }
-}
-
 /// Explains why a pool's pod is too large for all of `nodes`. `None` if the pod fits on a node, or
 /// if `nodes` is empty.
-fn why_too_large(pool: &Pool, nodes: impl Iterator<Item = NodeAllocatable>) -> Option<String> {
+fn why_too_large(pool: &Pool, nodes: impl Iterator<Item = NodeSize>) -> Option<String> {
     let (cpu, memory) = pool.pod_requests();
     let too_small =
-        |node: NodeAllocatable| (cpu > node.cpu_milli || memory > node.memory).then_some(node);
-    let nodes: Vec<NodeAllocatable> = nodes.map(too_small).collect::<Option<_>>()?;
+        |node: NodeSize| (cpu > node.cpu_milli || memory > node.memory_bytes).then_some(node);
+    let nodes: Vec<NodeSize> = nodes.map(too_small).collect::<Option<_>>()?;
     let max_cpu = nodes.iter().map(|node| node.cpu_milli).max()?;
-    let max_memory = nodes.iter().map(|node| node.memory).max()?;
+    let max_memory = nodes.iter().map(|node| node.memory_bytes).max()?;
     let describe = |wanted: String, max: String| {
         format!("each pod requests {wanted}, but the largest node has {max} allocatable")
     };

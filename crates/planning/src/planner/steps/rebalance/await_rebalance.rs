@@ -14,7 +14,8 @@ use crate::planner::facts::membership::{durations, members};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::waits;
 
-/// Adds a wait for each storage pool that gains members and whose `scale_out` is not `none`.
+/// Adds a wait for each storage pool that gains members and whose `scale_out` is not `none`, and
+/// for the first scale-out of a single member.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     for cluster in &input.model.clusters {
         if cluster.engine.info().rebalances_automatically {
@@ -50,7 +51,8 @@ fn add_rebalance_wait(
         ));
     }
     let choice = pool.declared.scale_out;
-    if choice == ScaleOut::None {
+    let has_one_copy = topology.members.len() == 1 && pool.live_replicas() == 1;
+    if choice == ScaleOut::None && !has_one_copy {
         return;
     }
     let (members, held) = (count(new.len(), pool.title), cluster.engine.info().terms.shard);
@@ -58,10 +60,14 @@ fn add_rebalance_wait(
         "wait for the database to rebalance {held}s onto {members} of `{}`",
         pool.stateful_set.name
     );
-    let because = format!(
-        "the pool's `scale_out` is `{}`, and the database rebalances automatically",
-        choice.as_str()
-    );
+    let because = if has_one_copy {
+        "until then, one member has the only copy of the data".to_owned()
+    } else {
+        format!(
+            "the pool's `scale_out` is `{}`, and the database rebalances automatically",
+            choice.as_str()
+        )
+    };
     let after = waits::join_steps(pool).collect();
     let bytes = members::pool_bytes(input, pool).saturating_mul(new.len() as u64);
     let timeout_seconds = durations::move_seconds(input, cluster.name, bytes);
