@@ -20,6 +20,7 @@ pub mod stability;
 pub mod sim;
 pub mod queries;
 pub mod unclean_stop;
+mod users;
 pub mod workload;
 
 use std::collections::BTreeMap;

@@ -22,6 +22,7 @@ pub mod settings;
 pub mod sim;
 pub mod split;
 pub mod queries;
+mod users;
 pub mod workload;
 pub mod zones;
 

@@ -16,6 +16,7 @@ pub mod topology;
 pub mod replication;
 pub mod database_change;
 pub mod backup;
+pub mod users;
 pub mod engine;
 pub mod removal;
 pub mod rows;

@@ -22,6 +22,7 @@ pub mod queries;
 mod streams;
 pub mod vgroups;
 mod vnode_capacity;
+mod users;
 pub mod workload;
 
 use std::collections::BTreeMap;

@@ -247,12 +247,12 @@ impl Topology {
     pub fn with_ids(&self, statement: &Statement) -> Result<Statement, UnlistedMember> {
         let id = |parameter: &Parameter| match parameter {
             Parameter::MemberId(address) => Some(self.members.get(address)?.id.to_string()),
-            Parameter::Secret(_) | Parameter::Sensitive => None,
+            Parameter::Secret(_) | Parameter::Password(_) | Parameter::Sensitive => None,
         };
         let filled = statement.filled(id);
         let unlisted = filled.parameters().find_map(|parameter| match parameter {
             Parameter::MemberId(address) => Some(UnlistedMember { address: address.clone() }),
-            Parameter::Secret(_) | Parameter::Sensitive => None,
+            Parameter::Secret(_) | Parameter::Password(_) | Parameter::Sensitive => None,
         });
         unlisted.map_or(Ok(filled), Err)
     }

@@ -36,6 +36,7 @@ const CONSENTS: &[ConsentHelp] = &[
     apply("cluster.NAME.database.NAME: lose a failed member's only replicas", &["replace"]),
     apply("cluster.NAME.database.NAME.keep: shorten the retention period", &["drill"]),
     apply("cluster.NAME.database.NAME.replicas: keep fewer replicas", &["drill"]),
+    apply("cluster.NAME.user.USER: drop a user that the stack no longer declares", &[]),
     only("cluster.NAME.database.NAME.overwrite: restore over a database", &["restore"]),
     only("cluster.NAME.database.NAME.restart-restore: start a restore over", &["restore"]),
     apply("cluster.NAME.restart-restore: start a restore over", &[]),

@@ -19,6 +19,8 @@ pub(super) mod idle;
 mod connections;
 mod session;
 pub(super) mod metrics;
+mod user_secret;
+pub(super) mod users;
 #[cfg(test)]
 mod scripted;
 #[cfg(test)]
@@ -110,7 +112,7 @@ async fn view_via_transports(
         let mut topology =
             query.run(&engine.info().topology_statements, MEMBER_TIMEOUT, read_topology).await?;
         let is_untested = engine.info().logs_in_with_certificate() && logins.has_password();
-        if is_untested && !query.accepts_password().await {
+        if is_untested && query.accepts_password().await != Some(true) {
             topology.login = Login::VendorDefault;
         }
         Ok(topology)
@@ -247,8 +249,9 @@ impl DatabaseQuery<'_> {
         Err(Outage { message: summarize_errors(&failures), causes })
     }
 
-    /// True if a member accepts the stack's password from a client without a certificate.
-    async fn accepts_password(&self) -> bool {
+    /// Logs in with the declared password alone, as a client without a certificate does. Returns
+    /// `None` if no member responds.
+    async fn accepts_password(&self) -> Option<bool> {
         for transport in self.transports.iter().take(MEMBERS_MAX) {
             let log_in = async {
                 let mut channel = transport.open(self.api, self.scope).await?;
@@ -258,10 +261,10 @@ impl DatabaseQuery<'_> {
                 Ok::<_, QueryError>(login.await?.is_ok())
             };
             if let Ok(Ok(is_accepted)) = timeout(MEMBER_TIMEOUT, log_in).await {
-                return is_accepted;
+                return Some(is_accepted);
             }
         }
-        false
+        None
     }
 
     /// Logs in to one database pod and runs `statements`. Returns the open session, the responses

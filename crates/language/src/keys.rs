@@ -21,6 +21,7 @@ pub(super) mod storage;
 
 mod topics;
 pub(super) mod unattended;
+mod user;
 
 pub use aliases::{ALIASES, find_by_alias};
 pub use key::{Key, ValueType};

@@ -24,6 +24,7 @@ mod storage;
 mod tls;
 pub(crate) mod timezone;
 mod unattended;
+mod user;
 pub(super) mod parse_errors;
 
 use std::borrow::Cow;

@@ -201,6 +201,10 @@ pub struct ClusterState {
     /// True from the first step of an imported cluster's takeover until the first ordinary apply.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_taking_over: bool,
+    /// The users that an apply has declared, and that may still exist. tsinfra drops no other
+    /// user.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub users: BTreeSet<String>,
     /// The most recent upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeRecord>,

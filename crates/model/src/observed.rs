@@ -10,6 +10,7 @@ pub mod replication;
 pub mod shutdown;
 mod scope;
 pub mod usage;
+pub mod users;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,6 +74,9 @@ pub struct Observed {
     /// only for planning.
     #[serde(skip)]
     pub invalid_credentials: BTreeMap<String, Unsupported>,
+    /// The application users of each cluster whose users were requested.
+    #[serde(skip)]
+    pub users: BTreeMap<String, users::UserView>,
     /// The certificate Secrets that are due for renewal, with their expiry times. Computed when the
     /// Secrets are read, because the planner has no clock.
     #[serde(skip)]

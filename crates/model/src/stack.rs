@@ -30,6 +30,7 @@ use db_engine::cluster::{
 use db_engine::drivers::driver;
 use db_engine::engine::{Exporter, Unsupported};
 use db_engine::secret::{SecretKey, looks_secret};
+use db_engine::users::UserSpec;
 pub use jobs::{JobNode, JobOptions};
 pub use moves::ResourceMove;
 pub use network::{AllowedSources, Discovery, Metrics, TrafficSource};
@@ -256,6 +257,9 @@ pub struct Cluster {
     /// The databases that the stack declares in the cluster, by name. Empty if the engine does not
     /// support declaring them.
     pub databases: BTreeMap<String, DatabaseSpec>,
+    /// The application users, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub users: BTreeMap<String, UserSpec>,
     /// Settings that are passed through to the engine, with its own names and units.
     pub settings: BTreeMap<String, String>,
     /// Settings whose values come from Secrets.
@@ -479,6 +483,15 @@ impl Stack {
             .map(|backup| &backup.repository)
             .chain(restored)
             .any(|repository| repository.secret == secret)
+    }
+
+    /// True if a password or a repository is read from the Secret with this name.
+    pub fn uses_secret(&self, secret: &str) -> bool {
+        let has_password = |cluster: &Cluster| {
+            cluster.credentials.as_deref() == Some(secret)
+                || cluster.users.values().any(|user| user.secret == secret)
+        };
+        self.clusters.values().any(has_password) || self.opens_repository(secret)
     }
 
     pub fn storage_class(&self, tier: &Tier) -> String {

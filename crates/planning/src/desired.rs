@@ -59,7 +59,7 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
     let mut tier_users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for cluster in stack.clusters.values() {
         objects.extend(services::objects(stack, observed, cluster));
-        objects.extend(members::password::object(stack, observed, cluster));
+        objects.extend(members::password::objects(stack, observed, cluster));
         objects.extend(budgets::objects(stack, cluster));
         objects.extend(certificates::object(stack, observed, cluster));
         for pool in cluster.pools.values() {

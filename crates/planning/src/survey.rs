@@ -12,6 +12,7 @@ pub mod placement;
 pub mod requested;
 pub mod takeover;
 mod restored;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -196,6 +197,7 @@ async fn observe_with_progress(
     if purpose == PlanPurpose::Apply {
         more.replica_maps = replica_map_queries(&survey, operation);
         more.logins = unverified_logins(&survey);
+        more.users = users::scopes(stack, observed, operation);
         are_bound = scope::needs_nodes(stack, observed);
         more.nodes = are_bound || capacity::needs_node_list(stack, operation, desired, observed);
         more.nodes |= operation.vacated_node().is_some()
@@ -211,6 +213,7 @@ async fn observe_with_progress(
         }
         survey.observed.replica_maps = seen.replica_maps;
         survey.observed.invalid_credentials = seen.invalid_credentials;
+        survey.observed.users = seen.users;
     }
     if let Some(progress) = progress {
         survey.observed.metrics.clone_from(&progress.metrics);

@@ -47,6 +47,7 @@ mod prerequisites;
 mod from_observed;
 mod faults;
 mod practice;
+mod users;
 mod views;
 mod observe;
 mod store;
@@ -63,7 +64,7 @@ use api_server::requests::{check_uid, patch_with};
 use api_server::{SimApiError, requests};
 pub use backups::state::SimBackups;
 use cluster::millis;
-pub use cluster::{Directories, PodLifecycle, PodStage, SimCluster, SimEvent};
+pub use cluster::{Directories, PodLifecycle, PodStage, SimCluster, SimEvent, SimUser, SimUsers};
 use controllers::{nodes, ticks};
 pub use db_engine::simulated::{Load, LoadError};
 pub use fault_state::{DatabaseFault, FaultTarget, InjectedFaults};
@@ -434,7 +435,8 @@ impl World for Sandbox {
                 takeover::takeover_patch(object, live, uid, patch)
             }),
             Action::Execute { member, database, statement } => {
-                databases::execute(cluster, database, member, statement)
+                users::execute(cluster, database, statement)
+                    .unwrap_or_else(|| databases::execute(cluster, database, member, statement))
             }
             Action::ResumeJob { job: key, labels } => {
                 patch_with(cluster, key, |live| job::resume_patch(key, live, labels))

@@ -8,6 +8,7 @@ use crate::cluster::{KaiwudbVariant, Role};
 use crate::engine::{CountKind, DatabaseKeys, EngineCount, Monitoring, Replication};
 use crate::placement::separation::Separation;
 use crate::statement::Statement;
+use crate::users::UserManagement;
 
 pub trait HasEngineInfo {
     fn info(&self) -> &EngineInfo;
@@ -143,6 +144,8 @@ pub struct EngineInfo {
 
     /// The backup procedure. `None` if tsinfra cannot back up the engine.
     pub backups: Option<&'static dyn Backups>,
+    /// The statements for application users. `None` if a stack cannot declare users.
+    pub users: Option<&'static dyn UserManagement>,
     /// Support for asynchronous replication. `None` if every replicated write reaches a majority
     /// before it is acknowledged.
     pub replication: Option<&'static dyn Replication>,

@@ -117,6 +117,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     replica_separation: Separation::Members,
     // Recorded with 2.0.1-beta: 4 to 9 s for a schema region, 20 to 31 s for a data region.
     empty_move_duration: (Duration::from_secs(4), Duration::from_secs(30)),
+    users: Some(&super::users::IotdbUsers),
     backups: Some(&Iotdb),
     replication: Some(&Iotdb),
     durability_setting: Some(replication::WAL_MODE),

@@ -3,7 +3,7 @@
 //! The formats were observed on 3.2.1. Go files are under `kwbase/pkg`, and SQL tests are under
 //! `qa/Integration/basic_v3`, of KWDB/KWDB at a5c90efc. Manual pages are from KWDB/docs at d0f4f362.
 
-mod sql;
+pub(super) mod sql;
 mod catalog;
 mod statements;
 mod routines;

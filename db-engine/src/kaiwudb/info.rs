@@ -107,6 +107,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         // Measured on 3.2.1: 40 almost empty replicas left a node within 99 s, the last ones 28 s
         // apart.
         empty_move_duration: (Duration::from_secs(1), Duration::from_secs(28)),
+        users: (dialect.variant == KaiwudbVariant::Kwdb).then_some(&super::users::KwdbUsers),
         backups: (dialect.variant == KaiwudbVariant::Kwdb).then_some(&KwdbBackups),
         replication: None,
         durability_setting: None,

@@ -25,6 +25,8 @@ pub enum Parameter {
     MemberId(String),
     /// A string literal with the value from a Secret.
     Secret(SecretKey),
+    /// A string literal with a user's password, from the Secret with this name.
+    Password(String),
     /// Text that is sent unchanged, but never shown.
     Sensitive,
 }
@@ -45,6 +47,12 @@ impl Statement {
     #[must_use]
     pub fn secret(self, secret: &SecretKey) -> Self {
         self.placeholder(&format!("'{secret}'"), Parameter::Secret(secret.clone()))
+    }
+
+    /// Appends a string literal with the password in a user's Secret.
+    #[must_use]
+    pub fn password(self, secret: &str) -> Self {
+        self.placeholder(&format!("'{HIDDEN}'"), Parameter::Password(secret.to_owned()))
     }
 
     #[must_use]

@@ -135,6 +135,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
                        to 20s afterwards",
     replica_separation: Separation::Members,
     empty_move_duration: (Duration::from_secs(19), Duration::from_secs(44)),
+    users: Some(&super::users::TdengineUsers),
     backups: Some(&backup::TdengineBackups),
     replication: None,
     durability_setting: None,

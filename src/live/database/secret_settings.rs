@@ -10,6 +10,7 @@ use db_engine::statement::{HIDDEN, Parameter, Statement};
 use serde_json::Value;
 
 use super::secret::{self, SecretReadError};
+use super::user_secret::{self, UserSecretError};
 use crate::live::client::request::ApiClient;
 use crate::observed::DatabaseScope;
 
@@ -26,18 +27,34 @@ pub(super) async fn compare(api: &ApiClient, scope: &DatabaseScope, topology: &m
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SecretValueError {
+    #[error(transparent)]
+    Setting(#[from] SecretReadError),
+    #[error(transparent)]
+    Password(#[from] UserSecretError),
+}
+
 /// Returns the statement with the values from its Secrets inserted, as sensitive text that is never
 /// shown.
 pub(super) async fn insert_secrets(
     api: &ApiClient,
     scope: &DatabaseScope,
     statement: &Statement,
-) -> Result<Statement, SecretReadError> {
+) -> Result<Statement, SecretValueError> {
+    let engine = driver(scope.engine);
     let mut literals = BTreeMap::new();
     for parameter in statement.parameters() {
-        let Parameter::Secret(secret) = parameter else { continue };
-        let literal = driver(scope.engine).setting_literal(&value(api, scope, secret).await?);
-        let literal = literal.ok_or_else(|| SecretReadError::ForbiddenCharacter(secret.clone()))?;
+        let literal = match (parameter, engine.info().users) {
+            (Parameter::Secret(secret), _) => {
+                let literal = engine.setting_literal(&value(api, scope, secret).await?);
+                literal.ok_or_else(|| SecretReadError::ForbiddenCharacter(secret.clone()))?
+            }
+            (Parameter::Password(secret), Some(users)) => {
+                users.password_literal(&user_secret::read(api, scope, secret).await?.password)
+            }
+            _ => continue,
+        };
         literals.insert(parameter, literal);
     }
     Ok(statement.with_sensitive(|parameter| literals.get(parameter).cloned()))

@@ -167,15 +167,21 @@ impl Observer {
             let streams = with_permit(&self.databases, read).await;
             Some((key.clone(), streams.map_err(|error| error.to_string())))
         });
-        let (views, replica_maps, logins, metrics) = tokio::join!(
+        let users = scope.users.iter().map(async |target| {
+            let read = Box::pin(database::users::view(api, target, found));
+            (target.database.cluster.clone(), with_permit(&self.databases, read).await)
+        });
+        let (views, replica_maps, logins, metrics, users) = tokio::join!(
             join_all(views),
             join_all(replica_maps),
             join_all(logins),
-            join_all(metrics)
+            join_all(metrics),
+            join_all(users)
         );
         Observed {
             metrics: metrics.into_iter().flatten().collect(),
             databases: views.into_iter().collect(),
+            users: users.into_iter().collect(),
             replica_maps: replica_maps.into_iter().collect(),
             invalid_credentials: logins.into_iter().flatten().collect(),
             ..Observed::default()

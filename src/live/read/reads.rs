@@ -50,8 +50,9 @@ pub(crate) fn for_scope<'a>(
         });
     }
     let replica_map_scopes = scope.replica_maps.iter().map(|(database, _)| database);
-    for DatabaseScope { namespace, labels, .. } in scope.databases.iter().chain(replica_map_scopes)
-    {
+    let user_scopes = scope.users.iter().map(|users| &users.database);
+    let databases = scope.databases.iter().chain(replica_map_scopes).chain(user_scopes);
+    for DatabaseScope { namespace, labels, .. } in databases {
         list(Kind::Pod, Some(namespace), selector(labels));
     }
     for key in &scope.gets {

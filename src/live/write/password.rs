@@ -4,6 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
+use crate::desired::members::password::endpoint_of;
+
 /// Some TDengine releases accept at most 16 characters. With one fixed character, a password has
 /// about 89 random bits.
 const LENGTH: usize = 16;
@@ -15,12 +17,18 @@ const SYMBOL: char = '_';
 /// The number of candidates to draw. About 7% lack one kind of character.
 const ATTEMPTS_MAX: usize = 64;
 
-/// Returns the manifest of a Secret, with `user` and a random password as its data.
+/// Returns the manifest of a Secret, with `user` and a random password as its data. An application
+/// user's Secret also gets the host and the port.
 pub(crate) fn with_password(manifest: &Value, user: &str) -> Result<Value, RandomSourceError> {
     let password = generate()?;
+    let endpoint = endpoint_of(manifest);
     let mut manifest = manifest.clone();
     manifest["data"] =
         json!({ "user": STANDARD.encode(user), "password": STANDARD.encode(password) });
+    if let Some((host, port)) = endpoint.and_then(|endpoint| endpoint.rsplit_once(':')) {
+        manifest["data"]["host"] = json!(STANDARD.encode(host));
+        manifest["data"]["port"] = json!(STANDARD.encode(port));
+    }
     Ok(manifest)
 }
 

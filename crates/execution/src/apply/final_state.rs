@@ -3,11 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::users::UserCondition;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::observed::{ListRequest, Observed, ReadScope};
-use tsinfra_model::plan::step::{Action, StepName};
+use tsinfra_model::plan::step::{Action, StepName, Until};
 use tsinfra_model::plan::upgrade::UpgradeBackup;
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::world::World;
@@ -176,12 +177,24 @@ async fn observe_inventory(
         }
     }
     note_upgrades(plan, outcome, &mut inventory);
+    forget_dropped_users(plan, outcome, &mut inventory);
     let may_exist =
         |key: &ObjectKey| observed.objects.contains_key(key) || unconfirmed.contains(key);
     if is_stack_removal(plan.purpose) && !inventory.items.keys().any(may_exist) {
         inventory.items.clear();
     }
     Ok(inventory)
+}
+
+/// A later user with the name of a dropped user does not belong to the stack.
+fn forget_dropped_users(plan: &Plan, outcome: &ApplyOutcome, inventory: &mut Inventory) {
+    for step in outcome.done.iter().filter_map(|id| plan.steps.get(id)) {
+        if let Until::User { cluster, user, condition: UserCondition::Absent } = &step.until
+            && let Some(state) = inventory.clusters.get_mut(cluster)
+        {
+            state.users.remove(user);
+        }
+    }
 }
 
 /// Records the backup that preceded each upgrade, and whether the upgrade has finished.

@@ -128,8 +128,12 @@ async fn act(
         None => None,
     };
     let mut action = Cow::Borrowed(&step.action);
-    if !step.expects.is_empty() {
+    let users = wait::user_scopes(&step.until, context.plan);
+    if !step.expects.is_empty() || !users.is_empty() {
         let mut scope = expect::scope(step, context.plan);
+        // The topology shows whether a different database responds.
+        scope.databases.extend(users.iter().map(|scope| scope.database.clone()));
+        scope.users = users;
         scope.followers = step.follower_check().is_some();
         let observed = context.world.observe(&scope).await?;
         if let Some(cluster_ids) = context.cluster_ids
@@ -154,7 +158,7 @@ async fn act(
         }
         // An earlier apply or an operator has already run the statement, and the database would
         // reject a repeat.
-        if matches!(step.until, Until::Database { .. })
+        if matches!(step.until, Until::Database { .. } | Until::User { .. })
             && wait::evaluate(&step.until, &observed) == StepProgress::Done
         {
             return Ok(ActionAttempt::Skipped);

@@ -11,6 +11,7 @@ use tsinfra_model::diagnosis::pod::{PodProblemKind, why_pod_not_ready};
 use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
+use tsinfra_model::observed::users::UserScope;
 use tsinfra_model::observed::{DatabaseView, LiveObject, Observed, ReadScope};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::Until;
@@ -77,10 +78,18 @@ pub fn scope(until: &Until, plan: &Plan) -> ReadScope {
             events_in,
             ..database(cluster)
         },
+        Until::User { .. } => ReadScope { users: user_scopes(until, plan), ..ReadScope::default() },
         // Data may move for hours, and pods are irrelevant to that.
         Until::MemberRemoved { cluster, .. } | Until::Database { cluster, .. } => database(cluster),
     };
     ReadScope { names: plan.inventory.pools.clone(), ..scope }
+}
+
+/// Returns the users to read for a condition.
+pub(super) fn user_scopes(until: &Until, plan: &Plan) -> Vec<UserScope> {
+    let Until::User { cluster, user, condition } = until else { return Vec::new() };
+    let database = plan.database(cluster).into_iter();
+    database.map(|database| UserScope::for_condition(database, user, condition)).collect()
 }
 
 pub fn evaluate(until: &Until, observed: &Observed) -> StepProgress {
@@ -117,6 +126,10 @@ pub fn evaluate(until: &Until, observed: &Observed) -> StepProgress {
         Until::Database { cluster, fact } => database_progress(cluster, observed, |topology| {
             Some(fact.check(topology).err()?.to_string())
         }),
+        Until::User { cluster, user, condition } => match observed.users.get(cluster) {
+            Some(view) => done_unless(view.difference(user, condition)),
+            None => pending(0, 1, vec!["the users were not read".to_owned()]),
+        },
         // Pod readiness is not enough: a pod is ready before its member has caught up.
         Until::MemberRejoined { object, uid, cluster, address, since } => {
             match why_not_replaced(object, uid, observed) {

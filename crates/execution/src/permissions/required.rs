@@ -156,6 +156,13 @@ impl PermissionCollector {
         for database in scope.databases.iter().chain(replica_maps).chain(&scope.logins) {
             self.add_database(database);
         }
+        for users in &scope.users {
+            self.add_database(&users.database);
+            let namespace = &users.database.namespace;
+            for name in users.secrets().into_values() {
+                self.add(Permission::for_core_resource("get", "secrets", namespace), Some(name));
+            }
+        }
     }
 
     fn add_database(&mut self, scope: &DatabaseScope) {

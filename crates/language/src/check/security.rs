@@ -1,6 +1,7 @@
-//! Checks the user that a cluster's pods run as, and the Secret with its generated password.
+//! Checks the user that a cluster's pods run as, and the Secrets with passwords.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use db_engine::drivers::driver;
 use tsinfra_model::stack::{Cluster, RunAsUser, Stack};
@@ -43,36 +44,80 @@ pub(super) fn check_users(stack: &Stack, findings: &ErrorLog) {
 /// The end of the name of every Secret that holds certificates from tsinfra.
 const CERTIFICATES_SUFFIX: &str = "-certificates";
 
-/// Checks that each generated Secret belongs to one cluster, because the Secret is deleted with
-/// that cluster.
+/// A stack key that names a Secret with a password.
+struct PasswordSecret<'a> {
+    cluster: &'a str,
+    /// The application user, or `None` for the cluster's `credentials`.
+    user: Option<&'a str>,
+    name: &'a str,
+    is_generated: bool,
+}
+
+impl<'a> PasswordSecret<'a> {
+    fn all(cluster: &'a Cluster) -> impl Iterator<Item = Self> {
+        let root = cluster.credentials.as_deref().map(|name| Self {
+            cluster: &cluster.name,
+            user: None,
+            name,
+            is_generated: cluster.generates_password,
+        });
+        let users = cluster.users.iter().map(|(user, spec)| Self {
+            cluster: &cluster.name,
+            user: Some(user),
+            name: &spec.secret,
+            is_generated: spec.generates_password,
+        });
+        root.into_iter().chain(users)
+    }
+
+    fn span(&self, findings: &ErrorLog) -> Range<usize> {
+        let mut path = vec!["cluster", self.cluster];
+        path.extend(self.user.into_iter().flat_map(|user| ["user", user]));
+        path.extend(["credentials", "secret"]);
+        findings.value_span(&path)
+    }
+
+    fn owner(&self) -> String {
+        match self.user {
+            Some(user) => format!("user `{user}` of cluster `{}`", self.cluster),
+            None => format!("cluster `{}`", self.cluster),
+        }
+    }
+
+    /// Returns the error if an earlier key names the same Secret. Several clusters can share a
+    /// Secret for the same user, unless the Secret is deleted with one of them.
+    fn conflict_with(&self, first: &Self) -> Option<StackError> {
+        let name = self.name;
+        let is_generated = first.is_generated || self.is_generated;
+        if first.user.is_none() && self.user.is_none() && is_generated {
+            let clusters = format!("clusters `{}` and `{}`", first.cluster, self.cluster);
+            let help = "give each cluster its own Secret, or remove `generate` and create the \
+                        Secret yourself";
+            let message = format!("{clusters} share the generated Secret `{name}`");
+            return Some(StackError::new(message).help(help));
+        }
+        let message = format!("{} and {} share the Secret `{name}`", first.owner(), self.owner());
+        let error = StackError::new(message).help("give each user its own Secret");
+        (is_generated || first.user != self.user).then_some(error)
+    }
+}
+
+/// Checks that each Secret has the password of one user, and that a generated Secret belongs to one
+/// cluster.
 pub(super) fn check_passwords(stack: &Stack, findings: &ErrorLog) {
-    let mut users: BTreeMap<&str, &Cluster> = BTreeMap::new();
-    for cluster in stack.clusters.values() {
-        let Some(secret) = cluster.credentials.as_deref() else { continue };
-        let span = |cluster: &Cluster| {
-            findings.value_span(&["cluster", &cluster.name, "credentials", "secret"])
-        };
-        let first = users.insert(secret, cluster);
-        let is_generated =
-            |first: &&Cluster| first.generates_password || cluster.generates_password;
-        let error = match first.filter(is_generated) {
-            Some(first) => StackError::new(format!(
-                "clusters `{}` and `{}` share the generated Secret `{secret}`",
-                first.name, cluster.name
-            ))
-            .label(span(cluster), "used again here")
-            .label(span(first), "first used here")
-            .help(
-                "give each cluster its own Secret, or remove `generate` and create the Secret \
-                 yourself",
-            ),
-            None if cluster.generates_password && secret.ends_with(CERTIFICATES_SUFFIX) => {
-                StackError::new(format!("the Secret name `{secret}` is reserved for certificates"))
-                    .label(span(cluster), "reserved")
-                    .help(format!("choose a name that does not end in `{CERTIFICATES_SUFFIX}`"))
-            }
-            None => continue,
-        };
-        findings.report_conflict(error);
+    let mut earlier: BTreeMap<&str, PasswordSecret<'_>> = BTreeMap::new();
+    for secret in stack.clusters.values().flat_map(PasswordSecret::all) {
+        let (name, span) = (secret.name, secret.span(findings));
+        let first = earlier.get(name);
+        if let Some((first, error)) = first.zip(first.and_then(|first| secret.conflict_with(first)))
+        {
+            let error = error.label(span, "used again here");
+            findings.report_conflict(error.label(first.span(findings), "first used here"));
+        } else if secret.is_generated && name.ends_with(CERTIFICATES_SUFFIX) {
+            let message = format!("the Secret name `{name}` is reserved for certificates");
+            let help = format!("choose a name that does not end in `{CERTIFICATES_SUFFIX}`");
+            findings.report_conflict(StackError::new(message).label(span, "reserved").help(help));
+        }
+        earlier.insert(name, secret);
     }
 }

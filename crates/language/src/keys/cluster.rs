@@ -20,7 +20,7 @@ fn cluster() -> Vec<Key> {
         .into_iter()
         .chain([TLS, pod::TIMEZONE])
         .chain(engine_tables)
-        .chain([engine::DATABASES])
+        .chain([engine::DATABASES, super::user::USERS])
         .chain(NESTED_TABLES)
         .chain(NETWORK_TABLES)
         .chain([super::backup::RESTORE, super::inherited::CLUSTER_TABLE])

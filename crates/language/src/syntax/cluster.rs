@@ -8,7 +8,7 @@ use hyper::Uri;
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{Cluster, Expose, Spread, Stack};
 
-use super::{backup, engine_tables, image, inherited, network, pod, pool, timezone, tls};
+use super::{backup, engine_tables, image, inherited, network, pod, pool, timezone, tls, user};
 use crate::names::{self, TextError, TextFormat};
 use crate::reader::{TomlTable, Value};
 
@@ -58,6 +58,7 @@ pub(super) fn read(name: String, table: &TomlTable<'_>, stack: &Stack) -> Cluste
         data_replication: 1,
         voters: 0,
         databases: BTreeMap::new(),
+        users: BTreeMap::new(),
         settings: BTreeMap::new(),
         secret_settings: BTreeMap::new(),
         timezone: None,
@@ -75,6 +76,9 @@ pub(super) fn read(name: String, table: &TomlTable<'_>, stack: &Stack) -> Cluste
     }
     // Read this after the pools, because defaults may depend on the number of members.
     engine_tables::read(table, &mut cluster);
+    if is_engine_valid {
+        cluster.users = user::read(table, &cluster);
+    }
     timezone::read(table, &mut cluster);
     cluster.expose = network::read_expose(&table.table("expose"));
     cluster.metrics = network::read_metrics(&table.table("metrics"));

@@ -97,10 +97,7 @@ fn read_count(table: &TomlTable<'_>, key: &CountKey) -> Option<u32> {
 fn read_databases(table: &TomlTable<'_>, cluster: &mut Cluster, engine: EngineKind) {
     let keys = driver(engine).info().database_keys;
     for (name, value) in table.read("database", Value::named_entries) {
-        let as_path = keys.check_path.and_then(|check| check(&name));
-        if let Err(Unsupported { reason, help, .. }) =
-            as_path.unwrap_or_else(|| validate_database_name(&name, engine, keys))
-        {
+        if let Err(Unsupported { reason, help, .. }) = validate_database_name(&name, engine) {
             let message = format!("invalid database name {}: {reason}", value.name());
             value.report_invalid(message, "invalid name", help);
         } else if let Some(database) = read_database(&value, cluster, keys) {
@@ -164,11 +161,11 @@ pub(super) fn parse_days(text: &str, min: u32, max: u32) -> Result<u32, DaysErro
 
 /// Validates a database name, and rejects the names of built-in databases. The rules are stricter
 /// than those of the engines, which accept more characters in quoted names.
-fn validate_database_name(
-    name: &str,
-    engine: EngineKind,
-    keys: &DatabaseKeys,
-) -> Result<(), Unsupported> {
+pub(super) fn validate_database_name(name: &str, engine: EngineKind) -> Result<(), Unsupported> {
+    let keys = driver(engine).info().database_keys;
+    if let Some(as_path) = keys.check_path.and_then(|check| check(name)) {
+        return as_path;
+    }
     let is_reserved = keys.reserved_names.contains(&name);
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     let reason = if let Some(c) = name.chars().find(|c| !is_allowed(*c)) {

@@ -68,6 +68,7 @@ pub fn stack(
         tls: cluster.tls.as_ref().map(|_| TlsSource::Generated(BTreeSet::new())),
         expose: Default::default(),
         metrics: None,
+        users: BTreeMap::new(),
         network_policy: cluster.network_policy.as_ref().map(|_| AllowedSources::default()),
         restore: Some(backup.source(&original.name, at)),
         inherited: Default::default(),

@@ -101,6 +101,9 @@ pub const ANNOTATION_NAMES: &str = "tsinfra.dev/certificate-names";
 /// Annotation of a Secret whose password tsinfra generated: the database user.
 pub const ANNOTATION_PASSWORD_FOR: &str = "tsinfra.dev/generated-password-for";
 
+/// Annotation of an application user's generated Secret: the `HOST:PORT` for its data.
+pub const ANNOTATION_ENDPOINT: &str = "tsinfra.dev/endpoint";
+
 /// Annotation of a CronJob: the compressed stack that unattended runs use.
 pub const ANNOTATION_STORED_STACK: &str = "tsinfra.dev/stored-stack";
 /// Annotation of a CronJob: the SHA-256 of the stored stack.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::usage::VolumeMount;
+use super::users::UserScope;
 use crate::k8s::kinds::KindInfo;
 use crate::k8s::object::{Kind, LABEL_DOMAIN, LABEL_INHERITED, LABEL_STACK, Labels, ObjectKey};
 use crate::k8s::views::PodView;
@@ -45,6 +46,8 @@ pub struct ReadScope {
     pub metrics: Vec<(DatabaseScope, BTreeSet<ObjectKey>)>,
     /// The databases whose credentials Secret to validate before any login.
     pub logins: Vec<DatabaseScope>,
+    /// The application users to read.
+    pub users: Vec<UserScope>,
     /// The mounted volumes whose usage to measure, by PVC.
     pub mounts: BTreeMap<ObjectKey, VolumeMount>,
     /// The users' TLS Secrets to validate.

@@ -405,7 +405,7 @@ fn extend_to_fixed_point(
 fn objects_of_step(step: &Step, owners: &ObjectOwners) -> BTreeSet<ObjectKey> {
     let mut found: BTreeSet<ObjectKey> = step.action.object().into_iter().cloned().collect();
     match &step.until {
-        Until::Accepted | Until::Elapsed { .. } => {}
+        Until::Accepted | Until::Elapsed { .. } | Until::User { .. } => {}
         Until::Expanded { claim: object, .. }
         | Until::RolledOut { object, .. }
         | Until::Started { object, .. }

@@ -127,7 +127,9 @@ impl RbacResource {
                     settings
                         .map(|setting| setting.secret)
                         .chain(cluster.credentials.clone())
+                        .chain(cluster.users.values().map(|user| user.secret.clone()))
                         .chain(tls)
+                        .collect::<Vec<_>>()
                 };
                 stack.clusters.values().flat_map(cluster_secrets).collect()
             }
@@ -144,9 +146,11 @@ impl RbacResource {
                     let before = before.map(|rename| rename.from.name().to_owned());
                     before.chain([cluster.name.clone()])
                 });
-                let generated =
-                    stack.clusters.values().filter(|cluster| cluster.generates_password);
-                let passwords = generated.filter_map(|cluster| cluster.credentials.clone());
+                let generated = stack
+                    .clusters
+                    .values()
+                    .flat_map(|cluster| members::password::keys(stack, cluster));
+                let passwords = generated.map(|key| key.name);
                 names.map(|name: String| certificates::name(&name)).chain(passwords).collect()
             }
             Self::Objects(kind) if kind.info().phase == KindPhase::Automation => {
@@ -192,12 +196,15 @@ pub fn is_met(condition: RuleCondition, stack: &Stack) -> bool {
         RuleCondition::ReadsSecrets => cluster(|cluster| {
             cluster.tls_secret().is_some()
                 || cluster.credentials.is_some()
+                || !cluster.users.is_empty()
                 || !secret_settings::for_statements(cluster).is_empty()
         }),
         RuleCondition::IssuesCertificates => {
             stack.clusters.values().any(|cluster| certificates::key(stack, cluster).is_some())
         }
-        RuleCondition::GeneratesPasswords => cluster(|cluster| cluster.generates_password),
+        RuleCondition::GeneratesPasswords => cluster(|cluster| {
+            cluster.generates_password || cluster.users.values().any(|user| user.generates_password)
+        }),
         RuleCondition::RunsCommands => {
             cluster(|cluster| driver(cluster.engine).info().runs_commands)
         }

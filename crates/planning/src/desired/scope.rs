@@ -32,9 +32,12 @@ pub fn scope(stack: &Stack) -> ReadScope {
         .filter(|name| !name.is_empty());
     gets.extend(classes.map(|name| ObjectKey::cluster_scoped(Kind::StorageClass, name)));
     gets.extend(stack.clusters.values().filter_map(|cluster| certificates::key(stack, cluster)));
-    for key_of in [network_policy::key, metrics::key, members::password::key] {
+    for key_of in [network_policy::key, metrics::key] {
         gets.extend(stack.clusters.values().filter_map(|cluster| key_of(stack, cluster)));
     }
+    gets.extend(
+        stack.clusters.values().flat_map(|cluster| members::password::keys(stack, cluster)),
+    );
     gets.extend(stack.backups.keys().map(|name| cache::key(&stack.namespace, &stack.name, name)));
     gets.extend(unattended::keys(stack));
     let optional =

@@ -38,7 +38,7 @@ use crate::planner::steps::backup::safeguard::SafetyBackup;
 use crate::planner::steps::backup::{client_access, restore, safeguard};
 use crate::planner::steps::databases::change_database::{login_id, split_id};
 use crate::planner::steps::databases::{
-    change_database, clear_stall, initial_password, prepare_upgrade, set_online,
+    change_database, change_users, clear_stall, initial_password, prepare_upgrade, set_online,
 };
 use crate::planner::steps::pool::PoolOperation;
 use crate::planner::steps::provision::{admit_members, bootstrap_cluster, join};
@@ -206,6 +206,7 @@ fn change_cluster(
     if let Some(request) = restore.as_ref().filter(|request| request.files.is_some()) {
         let verified = file_restore::steps(input, plan, cluster, request);
         admit_clients_after(input, plan, cluster, verified);
+        change_users(input, plan, cluster);
         return None;
     }
     change_database::add_password_step(input, plan, cluster);
@@ -296,7 +297,22 @@ fn change_cluster(
             expand_storage::add_expansion_steps(input, plan, pool, &BTreeSet::new());
         }
     }
+    change_users(input, plan, cluster);
     evacuation
+}
+
+/// Changes the users after the databases exist, and while no member starts or stops. A member that
+/// is down and that the plan only waits for delays nothing.
+fn change_users(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
+    let mut after = waits::last_statements(plan, cluster.name);
+    after.insert(login_id(cluster.name));
+    after.insert(initial_password::step_id(cluster.name));
+    let is_changing =
+        |pool: &PoolModel<'_>| is_touched(input, plan, pool) || members::is_rolling(input, pool);
+    if cluster.topology.is_none() || cluster.pools.iter().any(is_changing) {
+        after.extend(cluster.pools.iter().flat_map(join_steps));
+    }
+    change_users::steps(input, plan, cluster, after);
 }
 
 fn admit_clients_after(

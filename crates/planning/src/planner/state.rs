@@ -101,6 +101,12 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             fixed_settings::store_in_inventory(input, cluster.name, entry);
             entry.upgrade = upgrade_record(input, plan, cluster);
             entry.backups = backup_records(input, cluster.name);
+            if let Some(view) = input.observed.users.get(cluster.name) {
+                if let Ok(existing) = &view.existing {
+                    entry.users.retain(|name| existing.accounts.contains_key(name));
+                }
+                entry.users.extend(cluster.declared.users.keys().cloned());
+            }
             // A partial plan may create the members without the restore, which then stays due.
             match cluster_restore(input, cluster) {
                 ClusterRestore::Due(..) => {

@@ -227,6 +227,14 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
         let generated = if cluster.generates_password { ", generated if missing" } else { "" };
         page.line(1, &format!("credentials: Secret `{secret}`{generated}"));
     }
+    for (name, user) in &cluster.users {
+        let generated = if user.generates_password { ", generated if missing" } else { "" };
+        let access = user.access.iter();
+        let access: String = access
+            .map(|(database, access)| format!("; {} `{database}`", access.as_str()))
+            .collect();
+        page.line(1, &format!("user `{name}`: Secret `{}`{generated}{access}", user.secret));
+    }
     if let Some(metrics) = &cluster.metrics {
         page.line(1, &format!("metrics discovery: {}", metrics.discovery.as_str()));
         page.pairs(1, "PodMonitor labels:", &metrics.labels);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use db_engine::simulated::Simulated;
+use db_engine::users::UserPrivilege;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -53,6 +54,9 @@ pub struct SimCluster {
     /// The databases whose PVCs were deleted, but whose data may remain on released volumes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stranded_databases: BTreeMap<String, Arc<Simulated>>,
+    /// The application users of each database, by its cluster ID.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub users: BTreeMap<String, SimUsers>,
     /// Warning events, oldest first.
     pub events: CopyOnWrite<Vec<SimEvent>>,
     #[serde(default)]
@@ -410,4 +414,13 @@ impl Directories {
 
 pub(super) fn location(node: &str, path: &str) -> String {
     format!("{node}:{path}")
+}
+
+/// The users of one database, by name.
+pub type SimUsers = BTreeMap<String, SimUser>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SimUser {
+    pub password: String,
+    pub privileges: BTreeSet<UserPrivilege>,
 }

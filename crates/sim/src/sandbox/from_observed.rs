@@ -86,6 +86,9 @@ impl SimCluster {
                             database.adopt_replicas(replicas);
                         }
                     }
+                    if let Some(view) = observed.users.get(&scope.cluster) {
+                        super::users::adopt(&mut cluster, scope, &topology.cluster_id, view);
+                    }
                 }
                 Some(DatabaseView::Unreachable { .. }) => {
                     cluster.fail_database(&name, DatabaseFault::Unresponsive, UNREACHABLE_FOR);

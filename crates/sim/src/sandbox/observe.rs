@@ -82,6 +82,9 @@ pub(super) fn observe(
         let replica_map = databases::query_replica_map(cluster, database, topology);
         observed.replica_maps.insert(database.cluster.clone(), replica_map.into());
     }
+    for users in &scope.users {
+        observed.users.insert(users.database.cluster.clone(), super::users::view(cluster, users));
+    }
     for (database, pods) in &scope.metrics {
         observed.metrics.extend(databases::metrics(cluster, database, pods));
     }

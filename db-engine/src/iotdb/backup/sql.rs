@@ -16,7 +16,7 @@ pub(in crate::iotdb) fn identifier(name: &str) -> String {
 }
 
 /// Quotes a name in the tree dialect. IoTDB lists paths in quoted form already.
-pub(super) fn tree_identifier(name: &str) -> String {
+pub(in crate::iotdb) fn tree_identifier(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 

@@ -14,11 +14,11 @@ const NEWEST: i64 = 31_556_995_200_000;
 /// comparison, which then matches the wrong rows.
 const NEWEST_NANOSECOND: i64 = i64::MAX / 1_000_000;
 
-pub(super) fn quote(name: &str) -> String {
+pub(in crate::kaiwudb) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-pub(super) fn literal(text: &str) -> String {
+pub(in crate::kaiwudb) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 

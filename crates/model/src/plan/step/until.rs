@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
+use db_engine::users::UserCondition;
 use serde::{Deserialize, Serialize};
 
 use crate::k8s::object::ObjectKey;
@@ -132,6 +133,12 @@ pub enum Until {
     Database {
         cluster: String,
         fact: DatabaseCondition,
+    },
+    /// An application user meets a condition. The database does not have to be idle.
+    User {
+        cluster: String,
+        user: String,
+        condition: UserCondition,
     },
 }
 

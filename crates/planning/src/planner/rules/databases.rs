@@ -26,3 +26,4 @@ mod restore_capacity;
 pub mod restore_rules;
 pub mod running_backups;
 pub mod setting_effects;
+pub mod users;

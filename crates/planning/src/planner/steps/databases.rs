@@ -2,6 +2,7 @@
 
 pub mod unblock_database;
 pub mod change_database;
+pub mod change_users;
 pub mod prepare_upgrade;
 pub mod initial_password;
 pub mod clear_stall;

@@ -301,6 +301,7 @@ pub fn until(until: &Until) -> String {
         }
         Until::Restarted { .. } => "the same pod is ready again".to_owned(),
         Until::Database { fact, .. } => fact.describe(),
+        Until::User { condition, .. } => condition.describe().to_owned(),
         Until::Expanded { size, .. } => {
             format!("the volume and its file system are expanded to {size}")
         }

@@ -38,6 +38,11 @@ pub fn set(
     joined
 }
 
+/// A dependency on the step that sets the first password, if planned.
+pub fn step_id(cluster: &str) -> StepId {
+    StepId::from(StepName::Execute(cluster, SET)).if_planned()
+}
+
 fn step(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,

@@ -256,16 +256,13 @@ fn delete_passwords(
         let is_deleted = |key: &&ObjectKey| {
             plan.changes.get(*key).is_some_and(|change| change.operation == ChangeOperation::Delete)
         };
-        let mut declared = input.stack.clusters.values();
         if input.stack.opens_repository(&key.name)
             || input.state_item(key).is_some_and(|item| item.opens_repository)
         {
             keep(plan, key, live, "it opens a backup repository");
         } else if !claims.iter().all(is_deleted) {
             keep(plan, key, live, "the cluster's retained volumes need its password");
-        } else if input.purpose() == PlanPurpose::Apply
-            && declared.any(|cluster| cluster.credentials.as_ref() == Some(&key.name))
-        {
+        } else if input.purpose() == PlanPurpose::Apply && input.stack.uses_secret(&key.name) {
             keep(plan, key, live, "another cluster uses it");
         } else {
             let after = claims

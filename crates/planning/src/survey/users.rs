@@ -1,0 +1,32 @@
+//! Chooses the application users that a plan must read.
+
+use std::collections::BTreeMap;
+
+use tsinfra_model::observed::Observed;
+use tsinfra_model::observed::users::UserScope;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::stack::Stack;
+
+use crate::desired::members;
+
+/// Returns the users that the stack declares, and those that an earlier apply has declared. Only an
+/// apply changes users, so that a user's Secret never blocks a restart or a replacement.
+pub(super) fn scopes(stack: &Stack, observed: &Observed, operation: &Operation) -> Vec<UserScope> {
+    let mut scopes = Vec::new();
+    for cluster in stack.clusters.values().filter(|_| *operation == Operation::Apply) {
+        let state = observed.inventory.as_ref().and_then(|state| state.clusters.get(&cluster.name));
+        let mut users = BTreeMap::new();
+        for name in state.into_iter().flat_map(|state| &state.users) {
+            users.insert(name.clone(), None);
+        }
+        for (name, user) in &cluster.users {
+            users.insert(name.clone(), Some(user.secret.clone()));
+        }
+        if !users.is_empty() {
+            let queries_database = observed.topology(&cluster.name).is_some();
+            let database = members::database(stack, cluster);
+            scopes.push(UserScope { database, users, queries_database });
+        }
+    }
+    scopes
+}

@@ -1,0 +1,111 @@
+//! TDengine's users and privileges. Only the enterprise edition enforces privileges: the community
+//! edition treats every user as a superuser (`mndSetUserAuthRsp` in `mndPrivilege.c` at 80e229ce).
+
+use std::collections::BTreeSet;
+
+use super::backup::sql::{self, identifier};
+use super::moves::COMMUNITY;
+use crate::backup::{Answers, QueryResult};
+use crate::statement::{SqlDialect, Statement};
+use crate::unsupported::Unsupported;
+use crate::users::{
+    DatabaseAccess, DatabaseUsers, GrantExtent, GrantTarget, UserManagement, UserPrivilege,
+    UserRules,
+};
+
+pub(super) struct TdengineUsers;
+
+impl UserManagement for TdengineUsers {
+    fn rules(&self) -> UserRules {
+        UserRules {
+            min_name_length: 1,
+            // `TSDB_USER_LEN` is 24, with the terminator.
+            max_name_length: 23,
+            reserved_names: &["root"],
+            grants_need_database: true,
+            revokes_before_drop: false,
+        }
+    }
+
+    fn check_edition(&self, edition: Option<&str>) -> Result<(), Unsupported> {
+        if edition.is_some_and(|edition| edition != COMMUNITY) {
+            return Ok(());
+        }
+        Err(Unsupported::new(
+            "TDengine's community edition does not enforce privileges, so every user can read, \
+             change and drop every database",
+            "remove `read` and `write` to accept that, or run the enterprise edition",
+        ))
+    }
+
+    fn read(&self, answers: &Answers, names: &BTreeSet<&str>) -> QueryResult<DatabaseUsers> {
+        let listed = Vec::from_iter(names.iter().map(|name| sql::literal(name))).join(", ");
+        let accounts = Statement::read(format!(
+            "SELECT name FROM information_schema.ins_users WHERE name IN ({listed})"
+        ));
+        let privileges = Statement::read(format!(
+            "SELECT user_name, privilege, db_name, table_name FROM \
+             information_schema.ins_user_privileges WHERE user_name IN ({listed})"
+        ));
+        answers.require([accounts.clone(), privileges.clone()])?;
+        let mut users = DatabaseUsers::default();
+        for [name] in answers.table(&accounts)?.texts(["name"])? {
+            users.accounts.entry(name).or_default();
+        }
+        let columns = ["user_name", "privilege", "db_name", "table_name"];
+        for [user, privilege, object, table] in answers.table(&privileges)?.texts(columns)? {
+            let target = match privilege.as_str() {
+                // A stack cannot declare topics, so their subscribers stay.
+                "subscribe" => continue,
+                _ if table.is_empty() => all_tables(&object),
+                _ => GrantTarget::object(sql::path(&object, &table)),
+            };
+            if let Some(held) = users.accounts.get_mut(&user) {
+                let name = privilege.to_ascii_uppercase();
+                held.insert(UserPrivilege { target, name }, GrantExtent::Complete);
+            }
+        }
+        Ok(users)
+    }
+
+    fn login_probe(&self, _: &str) -> Statement {
+        Statement::read("SELECT CURRENT_USER()")
+    }
+
+    fn privileges(
+        &self,
+        database: &str,
+        access: DatabaseAccess,
+        _: &DatabaseUsers,
+    ) -> Vec<UserPrivilege> {
+        let names: &[&str] = match access {
+            DatabaseAccess::Read => &["READ"],
+            DatabaseAccess::Write => &["READ", "WRITE"],
+        };
+        UserPrivilege::on(&all_tables(database), names)
+    }
+
+    fn create_user(&self, user: &str, secret: &str) -> Statement {
+        Statement::long_running(format!("CREATE USER {} PASS ", identifier(user))).password(secret)
+    }
+
+    fn change_password(&self, user: &str, secret: &str) -> Statement {
+        Statement::long_running(format!("ALTER USER {} PASS ", identifier(user))).password(secret)
+    }
+
+    fn drop_user(&self, user: &str) -> Statement {
+        Statement::long_running(format!("DROP USER {}", identifier(user)))
+    }
+
+    fn password_literal(&self, password: &str) -> String {
+        sql::literal(password)
+    }
+
+    fn grantee(&self, user: &str, _: SqlDialect) -> String {
+        identifier(user)
+    }
+}
+
+fn all_tables(database: &str) -> GrantTarget {
+    GrantTarget::object(format!("{}.*", identifier(database)))
+}
