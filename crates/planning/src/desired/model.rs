@@ -87,10 +87,6 @@ impl Desired {
         volumes.filter_map(|key| self.objects.get_key_value(key))
     }
 
-    pub fn is_seed_pool(&self, set: &ObjectKey) -> bool {
-        self.pool_of(set).is_some_and(|(_, _, pool)| pool.is_seed)
-    }
-
     /// True if a PVC belongs to a cluster in the stack, but to a member that the stack no longer
     /// includes: the ordinal is beyond the pool's size, or the pool was removed.
     pub fn is_surplus_claim(&self, claim: &ObjectKey, cluster: &str) -> bool {

@@ -7,7 +7,7 @@ use db_engine::engine::{Topology, host};
 use db_engine::process::environment;
 use serde_json::{Value, json};
 use tsinfra_model::inventory::Inventory;
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::k8s::views::{StatefulSetView, main_env_mut};
 use tsinfra_model::observed::Observed;
@@ -71,6 +71,29 @@ pub fn with_seed_address(set: &Value, variable: &str, address: &str) -> Value {
         entry["value"] = json!(port.map_or(address.to_owned(), |port| format!("{address}:{port}")));
     }
     set
+}
+
+/// Returns the seed node of a pool that the stack has replaced, while that pool's StatefulSet
+/// exists. All members join through it until then, because no member of the new pool is part of the
+/// cluster at first. An engine with a seed variable uses [`temporary_seed_address`] instead.
+pub fn departing_seed(stack: &Stack, observed: &Observed, cluster: &Cluster) -> Option<String> {
+    if driver(cluster.engine).info().seed_variable.is_some() {
+        return None;
+    }
+    let is_declared = |set: &ObjectKey| {
+        cluster.pools.keys().any(|pool| stack.stateful_set(&cluster.name, pool) == *set)
+    };
+    for (set, live) in observed.sets_of(&cluster.name) {
+        if is_declared(set) || live.label(LABEL_STACK) != Some(&stack.name) {
+            continue;
+        }
+        // Only the template of a seed pool has the address of its own first member.
+        let first = members::address(stack, &set.name, 0);
+        if live.as_set().template().0.to_string().contains(&first) {
+            return Some(first);
+        }
+    }
+    None
 }
 
 /// Returns another member's address for the bootstrap pool to join through, until the database

@@ -29,7 +29,10 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
     let PoolInput { stack, observed, cluster, pool, set, .. } = input;
     let names = stack.pool_names(cluster, pool);
     let durability = members::durability(input);
-    let spec = ClusterSpec { durability, ..members::spec(stack, cluster) };
+    let mut spec = ClusterSpec { durability, ..members::spec(stack, cluster) };
+    if let Some(departing) = seed::departing_seed(stack, observed, cluster) {
+        spec.seed_host = departing;
+    }
     let workload = members::workload_for(&spec, stack, cluster, pool);
     let spread = spread::when_unsatisfiable(input, hosts);
     let mut template = pod::template(stack, cluster, pool, &workload, spread);

@@ -79,7 +79,9 @@ impl<'a> ShrinkingPool<'a> {
         input: &PlanInput<'_>,
     ) -> Result<Vec<DepartingMember>, DepartureError> {
         let can_remove_voters = self.cluster.engine.info().can_remove_voters;
-        if self.desired.role == Role::Control && !can_remove_voters {
+        // The mnodes leave a replaced pool before its members do.
+        let is_replaced = retired_pools::is_retired(self.desired);
+        if self.desired.role == Role::Control && !can_remove_voters && !is_replaced {
             return Err(DepartureError::PermanentVoters);
         }
         let Some(topology) = self.cluster.topology else { return Err(DepartureError::Unreachable) };

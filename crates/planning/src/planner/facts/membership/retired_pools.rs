@@ -14,7 +14,7 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::membership::durations::stop_seconds;
 use crate::planner::facts::membership::members::{is_control, regains_members};
-use crate::planner::facts::membership::orphans;
+use crate::planner::facts::membership::{orphans, seed};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
@@ -125,7 +125,7 @@ pub fn awaits_members(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool
 }
 
 /// True if the removal of a cluster's undeclared pools is left to the next plan, because members of
-/// other pools must start again or new pods must be scheduled first.
+/// other pools must start again, new pods must be scheduled or voters must move first.
 pub fn is_deferred(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     let all_ready = |pool: &PoolModel<'_>| {
         let live = input.observed.objects.get(&pool.stateful_set);
@@ -135,6 +135,7 @@ pub fn is_deferred(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     let responds = cluster.topology.is_some();
     !responds && !cluster.pools.iter().all(all_ready)
         || awaits_members(input, cluster)
+        || seed::awaits_voter_move(input, cluster)
         || !awaited_pods(input, cluster).is_empty()
 }
 

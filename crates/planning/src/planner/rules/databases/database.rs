@@ -28,6 +28,7 @@ use crate::planner::rules::membership::quorum;
 ///
 /// - Quorum changes, while a voter is down. One more failure could lose the majority.
 /// - Quorum changes that remove a voter, while members restart. The leader is unpredictable then.
+/// - Quorum changes, until all members of a pool that replaces the seed pool have joined.
 /// - All changes, until a permanently failed member is force-removed. Its replicas will never catch
 ///   up.
 pub fn defer_unsafe_changes(
@@ -81,10 +82,16 @@ pub fn defer_unsafe_changes(
         ));
         changes.clear();
     }
-    let why = match (down, restarting) {
-        (Some(down), _) => format!("voting member {} is down", host(down)),
-        (None, Some(pool)) => format!("the members of `{}` are restarting", pool.stateful_set.name),
-        (None, None) => return (changes, found),
+    // The new voters must be created in the order of their IDs, which they get when they join.
+    let joining = cluster.seed_pool().filter(|pool| {
+        facts::membership::seed::departing_seed(input, cluster).is_some()
+            && pool.members.iter().any(|member| member.entry.is_none())
+    });
+    let why = match (down, restarting, joining) {
+        (Some(down), ..) => format!("voting member {} is down", host(down)),
+        (_, Some(pool), _) => format!("the members of `{}` are restarting", pool.stateful_set.name),
+        (.., Some(pool)) => format!("the members of `{}` must join first", pool.stateful_set.name),
+        (None, None, None) => return (changes, found),
     };
     if changes.iter().any(is_quorum_change) {
         found.defer_for(cluster.sets(), format!(

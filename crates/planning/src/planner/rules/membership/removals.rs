@@ -2,6 +2,7 @@
 
 use db_engine::cluster::Role;
 use db_engine::drivers::{driver, terms_for_member};
+use db_engine::engine::host;
 use db_engine::placement::evacuate::EvacuationError;
 use serde_json::Value;
 use tsinfra_model::diagnosis::pod_state::PodState;
@@ -18,7 +19,7 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartingMember;
-use crate::planner::facts::membership::retired_pools;
+use crate::planner::facts::membership::{retired_pools, seed};
 use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
@@ -147,8 +148,12 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
                 "the StatefulSet is being deleted",
                 help,
             );
-        } else if retired_pools::is_deferred(input, cluster) && pool.role != Role::Control {
-            let when = if retired_pools::awaited_pods(input, cluster).is_empty() {
+        } else if retired_pools::is_deferred(input, cluster)
+            && (pool.role != Role::Control || seed::awaits_voter_move(input, cluster))
+        {
+            let when = if seed::awaits_voter_move(input, cluster) {
+                "once the new pool has the metadata quorum"
+            } else if retired_pools::awaited_pods(input, cluster).is_empty() {
                 "once all other members are running and the database responds"
             } else {
                 "once the new pods are scheduled and their nodes and zones are known"
@@ -176,6 +181,15 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
                 ),
             );
         }
+    }
+    if let Some(departing) = seed::departing_seed(input, cluster) {
+        let text = format!(
+            "{} is the seed node until its pool is deleted. The last plan then restarts the \
+             members of {} one at a time, with the new seed node.",
+            host(&departing),
+            cluster.address
+        );
+        found.defer_for(cluster.sets(), text);
     }
     found
 }

@@ -17,7 +17,7 @@ use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::missing_seed::has_other_voters;
-use crate::planner::facts::membership::seed::uses_temporary_seed;
+use crate::planner::facts::membership::seed::{departing_seed, uses_temporary_seed};
 use crate::planner::facts::membership::{orphans, retired_pools};
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::Findings;
@@ -110,6 +110,7 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for cluster in &input.model.clusters {
         found.merge(refuse_seed_change(input, cluster));
+        found.merge(check_seed_migration(input, cluster));
         check_seed_pool(input, &mut found, cluster);
         check_new_voter_pool(input, &mut found, cluster);
         check_empty_seed(input, &mut found, cluster);
@@ -204,7 +205,20 @@ fn check_role_change(found: &mut Findings, pool: &PoolModel<'_>) {
 pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let Some(variable) = cluster.engine.info().fixed_seed_variable else { return found };
+    let departing = departing_seed(input, cluster);
     let wanted = members::spec(input.stack, cluster.declared).seed_host;
+    let has_joined = cluster
+        .seed_pool()
+        .and_then(|pool| pool.members.first())
+        .is_some_and(|seed| seed.claim_with_member_id().is_some());
+    let is_replaced = |seed: &String| {
+        let pod = ObjectKey::namespaced(Kind::Pod, &input.stack.namespace, host(seed));
+        let set = input.stack.names.set_of(&pod);
+        let is_deleted = set.is_some_and(|set| {
+            input.desired.pool_of(&set).is_none() && !retired_pools::exists(input, &set)
+        });
+        departing.as_ref() == Some(seed) || is_deleted && has_joined
+    };
     let named = database::live_sets_of(input, cluster.name);
     let of_sets = named.filter_map(|(_, live)| seed::seed_address(&live.value, variable));
     let orphaned = ownership::pods_of_cluster(input, cluster.name)
@@ -212,7 +226,9 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
     let of_pods = orphaned
         .filter_map(|(_, pod)| seed::expanded_seed(pod.as_pod(), &input.stack.namespace, variable));
     let mut seeds = of_sets.map(str::to_owned).chain(of_pods);
-    let Some(first) = seeds.find(|first| *first != wanted) else { return found };
+    let Some(first) = seeds.find(|first| *first != wanted && !is_replaced(first)) else {
+        return found;
+    };
     let was = host(&first);
     let would_be = host(&wanted);
     found.block(
@@ -230,12 +246,40 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
     found
 }
 
-/// Refuses to replace the seed pool with a different pool, whose members would never join the
-/// existing cluster.
+/// Refuses to start the replacement of a seed pool unless every member runs. New members could not
+/// join otherwise, or the old ones could not leave.
+fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let new_pool = cluster.seed_pool().filter(|pool| pool.live.is_none());
+    let Some((departing, pool)) = departing_seed(input, cluster).zip(new_pool) else {
+        return Findings::default();
+    };
+    let is_healthy = cluster.topology.is_some_and(|topology| {
+        topology.running(&departing).is_ok()
+            && topology.members.keys().all(|address| topology.running(address).is_ok())
+    });
+    if is_healthy {
+        return Findings::default();
+    }
+    Findings::blocked(
+        &cluster.address,
+        Rule::Founder,
+        format!(
+            "{} can replace the pool of the seed node {} only while the database reports every \
+             member as running",
+            pool.address,
+            host(&departing)
+        ),
+        "revert the change, and recover the database first (see `tsinfra status STACK`). If you \
+         only renamed the pool, add a [[moved]] block",
+    )
+}
+
+/// Refuses a new seed pool whose members have no old seed node to join through.
 fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
     let pool = cluster.pools.iter().find(|pool| pool.is_seed);
     let Some(pool) = pool.filter(|_| cluster.engine.info().joins_through_seed_pool) else { return };
-    if retired_pools::exists(input, &pool.stateful_set) {
+    if retired_pools::exists(input, &pool.stateful_set) || departing_seed(input, cluster).is_some()
+    {
         return;
     }
     let retired = retired_pools::pools(input, cluster);

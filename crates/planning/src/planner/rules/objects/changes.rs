@@ -22,7 +22,6 @@ use crate::planner::facts::storage::{expansion, renamed_tiers};
 use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{quorum, shape};
-use crate::planner::rules::objects::immutable::FIX_BOOTSTRAP_POOL;
 use crate::planner::rules::objects::{immutable, reasons, refused};
 use crate::planner::rules::storage::claim_expansion;
 
@@ -206,13 +205,11 @@ fn refuse_immutable(
     let is_reported =
         |path: &&str| is_renamed && immutable::is_claim_template_field(key.kind, path);
     let fixed_fields = immutable::reasons(key.kind, fields);
-    let is_seed_pool = input.desired.is_seed_pool(key);
     for (reason, fixed) in
         fixed_fields.iter().filter(|(_, fixed)| !fixed.paths.iter().all(is_reported))
     {
         let reason = format!("{reason} ({})", fixed.paths.join(", "));
-        let help = if is_seed_pool { FIX_BOOTSTRAP_POOL } else { fixed.help };
-        found.block(key, Rule::Immutable, reason, help);
+        found.block(key, Rule::Immutable, reason, fixed.help);
     }
     !fixed_fields.is_empty()
 }
@@ -259,7 +256,7 @@ fn refuse_shrink(
             "cannot reduce the storage size, because a volume that holds data cannot shrink",
             format!(
                 "set `size` to the current size of the pool's volumes, or {}",
-                claim_expansion::resize_fix(input, key)
+                claim_expansion::FIX_NEW_POOL
             ),
         );
     }

@@ -17,12 +17,6 @@ const STATEFUL_SET_MUTABLE: [&str; 7] = [
     ".spec.minReadySeconds",
 ];
 
-/// The advice for changing an immutable field of the pool that bootstrapped a cluster. That pool
-/// cannot be replaced.
-pub const FIX_BOOTSTRAP_POOL: &str = "revert the change, or create a new cluster with the new \
-                                      value and migrate the data yourself (the pool that \
-                                      bootstrapped a cluster cannot be replaced)";
-
 /// Returns the immutable fields among `fields`, grouped by the reason to report.
 pub fn reasons(kind: Kind, fields: &[FieldChange]) -> BTreeMap<&'static str, ImmutableFields<'_>> {
     let mut found: BTreeMap<&str, ImmutableFields<'_>> = BTreeMap::new();

@@ -101,23 +101,11 @@ fn report_oversized(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolMode
 }
 
 /// The fix if volumes cannot be resized in place.
-const FIX_NEW_POOL: &str = "replace this pool with a new pool of the desired size, which migrates \
+pub const FIX_NEW_POOL: &str = "replace this pool with a new pool of the desired size, which migrates \
                             the data and decommissions the old members";
-
-/// The advice if the pool that bootstrapped a cluster cannot resize its volumes in place. That pool
-/// cannot be replaced.
-const FIX_NEW_CLUSTER: &str = "create a new cluster with the desired size and migrate the data \
-                               yourself (the pool that bootstrapped a cluster cannot be replaced)";
-
-/// Returns the fix for a StatefulSet whose volumes cannot be resized in place.
-pub fn resize_fix(input: &PlanInput<'_>, set: &ObjectKey) -> &'static str {
-    if input.desired.is_seed_pool(set) { FIX_NEW_CLUSTER } else { FIX_NEW_POOL }
-}
 
 /// Returns the reason and the fix if a PVC cannot be expanded.
 fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(String, String)> {
-    let set = input.stack.names.set_of_claim(claim.key);
-    let instead = set.map_or(FIX_NEW_POOL, |set| resize_fix(input, &set));
     let name = claim.live.as_claim().class_name().unwrap_or_default();
     let key = ObjectKey::cluster_scoped(Kind::StorageClass, name);
     let live = input.observed.objects.get(&key);
@@ -127,7 +115,7 @@ fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(S
         let why = format!("{} uses StorageClass `{name}`, which does not exist", claim.key);
         return Some((
             why,
-            format!("re-create the StorageClass and plan again. Alternatively, {instead}"),
+            format!("re-create the StorageClass and plan again. Alternatively, {FIX_NEW_POOL}"),
         ));
     };
     // If such a StorageClass allows expansion, the API server accepts a larger request that is
@@ -135,7 +123,7 @@ fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(S
     if class.get("provisioner").and_then(Value::as_str) == Some(NO_PROVISIONER) {
         let why =
             format!("StorageClass `{name}` has no provisioner, so its volumes cannot be expanded");
-        return Some((why, format!("revert `size`, or {instead}")));
+        return Some((why, format!("revert `size`, or {FIX_NEW_POOL}")));
     }
     let volume = claims::volume_of(input, claim.live);
     if volume.is_some_and(|(_, volume)| VolumeDirectory::from_volume(&volume.value).is_some()) {
@@ -143,7 +131,7 @@ fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(S
             "the volume of {} is a directory on a node, which cannot be expanded",
             claim.key
         );
-        return Some((why, format!("revert `size`, or {instead}")));
+        return Some((why, format!("revert `size`, or {FIX_NEW_POOL}")));
     }
     if class.get("allowVolumeExpansion") != Some(&Value::Bool(true)) {
         let allow = match desired_class {
@@ -156,7 +144,7 @@ fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(S
             }
         };
         let why = format!("StorageClass `{name}` does not allow volume expansion");
-        return Some((why, format!("{allow}. Otherwise, {instead}")));
+        return Some((why, format!("{allow}. Otherwise, {FIX_NEW_POOL}")));
     }
     if matches!(
         claim.condition,

@@ -15,6 +15,7 @@ use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
+use crate::planner::facts::membership::seed::departing_seed;
 use crate::planner::facts::membership::{deleted_members, members, missing_seed, orphans};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::retained_data;
@@ -166,6 +167,7 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
     // `kept_data` reports data that was deleted on purpose.
     if found.merge_refused(shape::refuse_seed_change(input, cluster))
         || !deleted_members::missing_members(input, cluster).is_empty()
+        || departing_seed(input, cluster).is_some()
     {
         return;
     }
