@@ -332,6 +332,8 @@ pub struct ClusterSpec {
     pub serves_tls: bool,
     /// The stack's `durability`. `None` if the stack omits the key.
     pub durability: Option<Durability>,
+    /// True if the members run the engine's collector of metrics.
+    pub runs_collector: bool,
 }
 
 impl ClusterSpec {

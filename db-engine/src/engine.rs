@@ -24,7 +24,7 @@ pub(crate) use import::check_fixed_port;
 pub use import::{COPY_THE_DATA, EffectiveSetting, ForeignConfig, ForeignContainer, Import};
 pub use info::{EngineInfo, EngineTerms, HasEngineInfo, RoleTitle};
 pub use membership::{DiagnosisStep, MembershipChanges};
-pub use monitoring::{Alert, Exporter, MEMBERS, MEMORY_LIMIT, Monitoring, Panel};
+pub use monitoring::{Alert, Collector, Exporter, MEMBERS, MEMORY_LIMIT, Monitoring, Panel};
 pub use movement::{GroupMove, GroupPolicy, Movement};
 pub(crate) use protocol::check_no_colon;
 pub use protocol::{

@@ -6,6 +6,7 @@ mod downgrade;
 mod durability;
 pub mod globals;
 pub mod decommission;
+mod keeper;
 pub mod lifecycle;
 mod memory;
 pub mod force_remove;

@@ -138,6 +138,7 @@ fn probe_spec(topology: &Topology, keep_days: u32) -> ClusterSpec {
         is_insecure: false,
         serves_tls: false,
         durability: None,
+        runs_collector: false,
     }
 }
 

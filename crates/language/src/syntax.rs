@@ -25,6 +25,7 @@ mod tls;
 pub(crate) mod timezone;
 mod unattended;
 mod user;
+mod collector;
 pub(super) mod parse_errors;
 
 use std::borrow::Cow;

@@ -28,7 +28,7 @@ use db_engine::cluster::{
     ClientProtocol, DatabaseSpec, Durability, EngineKind, Role, ScaleOut, VolumeContent,
 };
 use db_engine::drivers::driver;
-use db_engine::engine::{Exporter, Unsupported};
+use db_engine::engine::{Collector, Exporter, Unsupported};
 use db_engine::secret::{SecretKey, looks_secret};
 use db_engine::users::UserSpec;
 pub use jobs::{JobNode, JobOptions};
@@ -551,6 +551,12 @@ impl Cluster {
         let setting =
             |name: &str| pool.settings.get(name).or(self.settings.get(name)).map(String::as_str);
         (driver(self.engine).info().monitoring.exporter)(pool.role, &setting)
+    }
+
+    /// Returns the engine's collector of metrics, if the stack switches it on.
+    pub fn collector(&self) -> Option<&'static Collector> {
+        let is_on = self.metrics.as_ref().is_some_and(|metrics| metrics.runs_collector);
+        driver(self.engine).info().monitoring.collector.filter(|_| is_on)
     }
 
     /// Returns the name and value of each cluster or pool setting that looks like a secret but is

@@ -1,7 +1,8 @@
 //! An engine's Prometheus exporter, and the alerts and dashboard panels that use its metrics.
 
-use crate::cluster::Role;
+use crate::cluster::{DatabaseSpec, Role};
 use crate::engine::{Setting, Unsupported};
+use crate::workload::Port;
 
 /// The placeholder in a PromQL query for the label matchers that select one cluster's members.
 pub const MEMBERS: &str = "MEMBERS";
@@ -14,9 +15,27 @@ pub struct Monitoring {
     /// Returns the exporter of a member with this role and these settings, or the setting that
     /// prevents a scrape.
     pub exporter: fn(Role, Setting<'_>) -> Result<Exporter, Unsupported>,
-    /// A sentence on what the exporter does not report, if that is important.
+    /// A sentence on what the exporter does not report without the collector, if that is important.
     pub limitation: Option<&'static str>,
     /// The alerts, in addition to those on Prometheus's own `up` metric, which every engine gets.
+    pub alerts: &'static [Alert],
+    pub panels: &'static [Panel],
+    /// The vendor's program that exports what the members' own exporter lacks.
+    pub collector: Option<&'static Collector>,
+}
+
+/// A second exporter in every member's container, which a stack can switch on (TDengine's
+/// taosKeeper). It stores the members' reports in a database of the cluster, so every member
+/// exports the metrics of the whole cluster.
+pub struct Collector {
+    pub title: &'static str,
+    pub port: Port,
+    pub path: &'static str,
+    pub database: &'static str,
+    /// Returns the defaults of that database, for a replica count.
+    pub database_spec: fn(u32) -> DatabaseSpec,
+    /// The settings that decide whether and where the members report.
+    pub settings: &'static [&'static str],
     pub alerts: &'static [Alert],
     pub panels: &'static [Panel],
 }

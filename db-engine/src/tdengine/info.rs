@@ -11,7 +11,9 @@ use crate::engine::{
 };
 use crate::placement::separation::Separation;
 use crate::statement::Statement;
-use crate::tdengine::{backup, lifecycle, options, queries, releases, settings, shows, workload};
+use crate::tdengine::{
+    backup, keeper, lifecycle, options, queries, releases, settings, shows, workload,
+};
 
 /// The number of mnodes that tolerates one failure. It is also TDengine's maximum.
 const MNODES: u32 = 3;
@@ -153,10 +155,10 @@ static MONITORING: Monitoring = Monitoring {
         })
     },
     limitation: Some(
-        "TDengine's members export only taosAdapter's process metrics. Metrics of vgroups, mnodes \
-         and disks require taosKeeper, which tsinfra does not run. Also alert on `tsinfra status \
-         --detailed-exitcode`.",
+        "without `metrics.keeper = true`, the members export only taosAdapter's process metrics. \
+         No rule then covers dnodes, mnodes, vgroups or disks.",
     ),
+    collector: Some(&keeper::KEEPER),
     alerts: &[Alert {
         name: "TDengineAdapterMemoryHigh",
         // `taosadapter_system_mem_percent` is relative to the node's memory (taosdata/taosadapter,

@@ -12,6 +12,7 @@
 use crate::engine::StopDelay;
 
 const START: &str = include_str!("start.sh");
+const KEEPER: &str = include_str!("keeper.sh");
 
 /// The name of the shell function in the start script that keeps a stopping pod alive until the
 /// mnodes have a stable leader.
@@ -38,9 +39,15 @@ kill -TERM 1
 
 /// Returns the container command. Comments and indentation are stripped, so that editing them does
 /// not change the pod template.
-pub fn start_command() -> Vec<String> {
-    let code =
-        START.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+pub fn start_command(runs_keeper: bool) -> Vec<String> {
+    let mut lines = Vec::from_iter(START.trim_end().lines());
+    if runs_keeper {
+        // The last line calls `main`, which never returns.
+        let call = lines.pop();
+        lines.extend(KEEPER.lines().chain(call));
+    }
+    let code = lines.into_iter().map(str::trim);
+    let code = code.filter(|line| !line.is_empty() && !line.starts_with('#'));
     bash(&code.flat_map(|line| [line, "\n"]).collect::<String>())
 }
 

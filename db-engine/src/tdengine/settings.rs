@@ -178,11 +178,6 @@ pub const FIXED: &[(&str, &str)] = &[
     ("ttlChangeOnWrite", SHARED_REASON),
     ("enableWhiteList", SHARED_REASON),
     ("dataDir", "a dnode that starts with an empty directory loses its identity and its data"),
-    (
-        "firstEp",
-        "the first member of the new seed pool would start on an empty volume and bootstrap a \
-         separate cluster",
-    ),
     ("fqdn", "members identify a dnode by its original endpoint"),
     ("serverPort", "members identify a dnode by its original endpoint"),
 ];

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::{ClientProtocol, ClusterSpec, PoolSpec, Role, VolumeContent};
 use crate::engine::{ClientAccess, ClientEndpoint};
+use crate::tdengine::keeper::KEEPER;
 use crate::tdengine::memory;
 use crate::tdengine::queries::DNODE;
 use crate::tdengine::settings::{RESERVED, SUPPORT_VNODES, check_setting_name, env_name};
@@ -56,9 +57,12 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
             repository: releases::for_version(&cluster.version).repository,
             tag: cluster.version.clone(),
         },
-        command: lifecycle::start_command(),
+        command: lifecycle::start_command(cluster.runs_collector),
         env: env(cluster, pool),
-        ports: PORTS.to_vec(),
+        ports: PORTS
+            .into_iter()
+            .chain(cluster.runs_collector.then(|| KEEPER.port.clone()))
+            .collect(),
         // The script starts taosAdapter once taosd has replayed its write-ahead log. The vendor
         // allows an hour for that.
         startup: Probe {

@@ -28,6 +28,7 @@ pub(crate) fn cluster() -> ClusterSpec {
         is_insecure: false,
         serves_tls: false,
         durability: None,
+        runs_collector: false,
     }
 }
 

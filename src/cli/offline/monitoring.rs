@@ -65,8 +65,10 @@ pub(crate) fn alerts(options: &AlertsOptions, env: &CommandEnv) -> Result<Exit, 
             (None, _) => screen.note(&format!(
                 "Note: {address} gets no rules, because it does not set `metrics`."
             )),
-            (_, Some(limitation)) => screen.note(&format!("Note: {address}: {limitation}")),
-            (_, None) => {}
+            (_, Some(limitation)) if cluster.collector().is_none() => {
+                screen.note(&format!("Note: {address}: {limitation}"));
+            }
+            _ => {}
         }
     }
     screen.print(&if options.prometheus_rule {
@@ -81,10 +83,13 @@ pub(crate) fn dashboard(
     options: &DashboardOptions,
     env: &CommandEnv,
 ) -> Result<Exit, CommandError> {
+    // Without a stack, the dashboard has every panel of the engine.
+    let mut has_collector = true;
     let engine = match options.engine {
         Some(engine) => engine,
         None => {
             let stack = env.read_stack(&options.stack.stack)?.stack;
+            has_collector = stack.clusters.values().any(|cluster| cluster.collector().is_some());
             let mut engines = stack.clusters.values().map(|cluster| cluster.engine);
             let only = engines
                 .next()
@@ -99,6 +104,6 @@ pub(crate) fn dashboard(
             })?
         }
     };
-    env.screen.json_pretty(&monitoring::dashboard::json(engine));
+    env.screen.json_pretty(&monitoring::dashboard::json(engine, has_collector));
     Ok(Exit::Success)
 }

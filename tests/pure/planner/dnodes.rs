@@ -152,21 +152,15 @@ fn running_dropped_dnode_is_refused() {
 
 /// On an empty volume, the first endpoint bootstraps its own cluster (recorded behavior).
 #[test]
-fn seed_pool_cannot_change() {
+fn running_seed_pool_keeps_the_seed_node() {
     let world = world(STACK);
-    let (head, pool) = STACK.split_once("[cluster.power.pool.data]").unwrap();
-    let exchanged = format!("{head}[cluster.power.pool.hot]{pool}");
+    let (_, pool) = STACK.split_once("[cluster.power.pool.data]").unwrap();
     let control = pool.replacen("mixed", "control", 1);
-    let with_control = format!("{STACK}\n[cluster.power.pool.ctl]{control}");
-    for (other, first) in [(exchanged, "power-hot-0"), (with_control, "power-ctl-0")] {
-        let plan = plan(&world, &stack(&other));
-        let seed_refusal = plan.refusals.iter().find(|it| it.rule == Rule::Founder);
-        let seed_refusal = seed_refusal.unwrap_or_else(|| panic!("{:#?}", plan.refusals));
-        assert!(
-            seed_refusal.reason.contains("power-data-0") && seed_refusal.reason.contains(first)
-        );
-        assert!(!rules(&plan).contains(&"stale-claim"), "{:#?}", plan.refusals);
-    }
+    let plan = plan(&world, &stack(&format!("{STACK}\n[cluster.power.pool.ctl]{control}")));
+    let seed_refusal = plan.refusals.iter().find(|refusal| refusal.rule == Rule::Founder);
+    let reason = &seed_refusal.unwrap_or_else(|| panic!("{:#?}", plan.refusals)).reason;
+    assert!(reason.contains("power-data-0") && reason.contains("power-ctl-0"), "{reason}");
+    assert!(!rules(&plan).contains(&"stale-claim"), "{:#?}", plan.refusals);
 }
 
 /// Two of three mnodes are a majority, but one of two is not.

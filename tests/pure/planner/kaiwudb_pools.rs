@@ -157,14 +157,14 @@ fn scale_out_after_scale_in_rebalances_with_compute_pool() {
 
 /// The refusal must not advise deleting the PVCs of running members.
 #[test]
-fn renamed_seed_pool_is_refused() {
+fn new_seed_pool_needs_its_own_volumes() {
     let text = WITH_TWO.replace("\"compute\"", "\"storage\"");
     let world = sandbox();
     apply_all(&world, &stack(&text));
     let renamed = plan(&world, &stack(&text.replace("pool.data]", "pool.core]")));
     let rules: Vec<&str> = renamed.refusals.iter().map(|it| it.rule.word()).collect();
     // The existing members occupy the volumes that the renamed pool would need.
-    assert_eq!(rules, ["founder", "volumes"], "{:#?}", renamed.refusals);
+    assert_eq!(rules, ["volumes"], "{:#?}", renamed.refusals);
 }
 
 /// Unready pods look the same after a restart as before `init`. Only the PVCs distinguish the two cases.

@@ -141,7 +141,7 @@ const RULES: &[Rule] = &[
         ("every part of `plan::seen`", &["stale::every_relevant_change_is_reported", "stale::new_objects_are_reported"]),
         ("existing StorageClasses", &["isolated::plan_basis_includes_storage_classes"]),
         ("members and database options", &["isolated::membership_change_makes_plan_stale"]),
-        ("refusal `founder`", &["dnodes::seed_pool_cannot_change"]),
+        ("refusal `founder`", &["dnodes::running_seed_pool_keeps_the_seed_node", "seed_pools::migration_does_not_start_while_a_member_is_down"]),
         ("check before the first write", &["stale::stale_plan_writes_nothing"]),
         ("a plan that only updates the state", &["stale::state_only_plan_can_be_stale"]),
         ("second check under the lock", &["locked::late_write_of_dead_holder_is_detected"]),

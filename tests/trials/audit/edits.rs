@@ -48,10 +48,12 @@ fn collect(table: &Value, keys: Vec<Key>, parent: Option<&Place>, found: &mut Ve
         match key.value_type {
             ValueType::Table(inner) => collect(&table[key.name], inner(), Some(&place), found),
             ValueType::Named(_, inner) => {
-                let databases = ["load0", "root.load0", "fresh"].map(str::to_owned);
-                for name in
-                    if key.name == "database" { databases.into() } else { names(&table[key.name]) }
-                {
+                let entries = match key.name {
+                    "database" => ["load0", "root.load0", "fresh"].map(str::to_owned).into(),
+                    "user" => vec!["ingest".to_owned()],
+                    _ => names(&table[key.name]),
+                };
+                for name in entries {
                     place.path.push(name.clone());
                     collect(&table[key.name][name], inner(), Some(&place), found);
                     place.path.pop();
@@ -108,6 +110,14 @@ fn table_with(dice: &mut Dice, document: &Value, place: &Place) -> Option<Value>
             "{}-plant",
             document["cluster"][&place.path[1]]["version"].as_str()?
         ))),
+        (".cluster.user", "read" | "write") => {
+            let secret = format!("{}-ingest", place.path[1]);
+            json!({ "credentials": { "secret": secret, "generate": true }, name: ["load0"] })
+        }
+        (".cluster.user.credentials", _) => {
+            json!({ "secret": format!("{}-ingest", place.path[1]), "generate": dice.one_in(2) })
+        }
+        (".cluster.metrics", "keeper") => json!({ "discovery": "annotations", "keeper": true }),
         (".cluster.connect", "url") => json!({ "url": "http://127.0.0.1:6041" }),
         (".cluster.pool.storage", "tier") => with(json!(dice.pick(names(&document["storage"])))),
         (".cluster.pool.storage.wal" | ".cluster.pool.storage.logs", "max_size") => {

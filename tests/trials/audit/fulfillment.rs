@@ -94,10 +94,38 @@ fn audit_cluster(world: &SimCluster, document: &Value, name: &str) -> Audit {
         !serves_clients || world.get(&key(Kind::Service, name)).is_some(),
         format!("a Service is missing: {name}"),
     )?;
+    audit_users(world, document, name)?;
     let sets = world.with_prefix(key(Kind::StatefulSet, format!("{name}-")));
     let live = sets.map(|(set, _)| set.name[name.len() + 1..].to_owned());
     live.chain(names(&document["cluster"][name]["pool"]))
         .try_for_each(|pool| audit_pool(world, document, name, &pool))
+}
+
+fn audit_users(world: &SimCluster, document: &Value, cluster: &str) -> Audit {
+    let mut sets = world.with_prefix(key(Kind::StatefulSet, format!("{cluster}-")));
+    if sets.any(|(_, set)| !set["metadata"]["labels"][LABEL_STOPPED].is_null()) {
+        return Ok(());
+    }
+    let state = world.get(&key(
+        Kind::ConfigMap,
+        format!("tsinfra-{}", document["stack"]["name"].as_str().unwrap()),
+    ));
+    let id = state.and_then(|state| state["data"][format!("cluster-id.{cluster}")].as_str());
+    let existing = id.and_then(|id| world.users.get(id));
+    for name in names(&document["cluster"][cluster]["user"]) {
+        let declared = &document["cluster"][cluster]["user"][&name];
+        let user = existing.and_then(|users| users.get(&name));
+        let has = |privilege: &str| {
+            user.is_some_and(|user| user.privileges.iter().any(|held| held.name == privilege))
+        };
+        let writes = !declared["write"].is_null();
+        let reads = writes || !declared["read"].is_null();
+        require(
+            user.is_some() && has("INSERT") == writes && has("SELECT") == reads,
+            format!("a user is missing or has the wrong privileges: {cluster}/{name}"),
+        )?;
+    }
+    Ok(())
 }
 
 fn audit_pool(world: &SimCluster, document: &Value, cluster: &str, pool: &str) -> Audit {

@@ -80,7 +80,7 @@ impl<'a> PasswordSecret<'a> {
     fn owner(&self) -> String {
         match self.user {
             Some(user) => format!("user `{user}` of cluster `{}`", self.cluster),
-            None => format!("cluster `{}`", self.cluster),
+            None => format!("the `credentials` of cluster `{}`", self.cluster),
         }
     }
 

@@ -265,7 +265,7 @@ const NETWORK_TABLES: [Key; 2] = [
     .example("{ clients = [{ namespace = \"ingest\" }] }"),
 ];
 
-const METRICS: [Key; 2] = [
+const METRICS: [Key; 3] = [
     Key::new(
         "discovery",
         ValueType::Keyword(|| Discovery::ALL.map(Discovery::as_str).into()),
@@ -282,6 +282,15 @@ const METRICS: [Key; 2] = [
          `release` label is the name of its Helm release.",
     )
     .example("{ release = \"prometheus\" }"),
+    Key::new(
+        "keeper",
+        ValueType::Bool,
+        "If `true`, each dnode runs taosKeeper, which exports the state of dnodes, mnodes, vgroups \
+         and disks. tsinfra also creates its database `log`. Changing the key restarts all members.",
+    )
+    .only_for(EngineKind::Tdengine)
+    .default("`false`")
+    .example("true"),
 ];
 
 const SOURCES: ValueType = ValueType::List(&ValueType::Table(|| SOURCE.into()));

@@ -8,7 +8,9 @@ use hyper::Uri;
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{Cluster, Expose, Spread, Stack};
 
-use super::{backup, engine_tables, image, inherited, network, pod, pool, timezone, tls, user};
+use super::{
+    backup, collector, engine_tables, image, inherited, network, pod, pool, timezone, tls, user,
+};
 use crate::names::{self, TextError, TextFormat};
 use crate::reader::{TomlTable, Value};
 
@@ -74,14 +76,16 @@ pub(super) fn read(name: String, table: &TomlTable<'_>, stack: &Stack) -> Cluste
         let pool = pool::read(name.clone(), &pool.table_or_empty(), engine, &pod_options);
         cluster.pools.insert(name, pool);
     }
+    let metrics = table.table("metrics");
+    cluster.metrics = network::read_metrics(&metrics);
     // Read this after the pools, because defaults may depend on the number of members.
     engine_tables::read(table, &mut cluster);
     if is_engine_valid {
         cluster.users = user::read(table, &cluster);
+        collector::complete(&metrics, &mut cluster);
     }
     timezone::read(table, &mut cluster);
     cluster.expose = network::read_expose(&table.table("expose"));
-    cluster.metrics = network::read_metrics(&table.table("metrics"));
     cluster.network_policy = table.read("network_policy", network::read_policy);
     cluster.inherited = inherited::read_cluster(&table.table("inherited"), engine);
     cluster.restore = table.read("restore", |value| backup::read_restore(value, stack));

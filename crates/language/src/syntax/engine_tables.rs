@@ -97,7 +97,11 @@ fn read_count(table: &TomlTable<'_>, key: &CountKey) -> Option<u32> {
 fn read_databases(table: &TomlTable<'_>, cluster: &mut Cluster, engine: EngineKind) {
     let keys = driver(engine).info().database_keys;
     for (name, value) in table.read("database", Value::named_entries) {
-        if let Err(Unsupported { reason, help, .. }) = validate_database_name(&name, engine) {
+        // A stack can override the defaults of the collector's database.
+        let is_collected = cluster.collector().is_some_and(|collector| collector.database == name);
+        if let Err(Unsupported { reason, help, .. }) = validate_database_name(&name, engine)
+            && !is_collected
+        {
             let message = format!("invalid database name {}: {reason}", value.name());
             value.report_invalid(message, "invalid name", help);
         } else if let Some(database) = read_database(&value, cluster, keys) {

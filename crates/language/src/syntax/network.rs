@@ -82,7 +82,7 @@ pub(super) fn read_metrics(table: &TomlTable<'_>) -> Option<Metrics> {
         labels.report_invalid(message, "only for a PodMonitor", help);
     }
     let labels = table.read("labels", read_pod_labels);
-    Some(Metrics { discovery: discovery?, labels })
+    Some(Metrics { discovery: discovery?, labels, runs_collector: table.flag("keeper") })
 }
 
 pub(super) fn read_policy(value: &Value<'_>) -> Option<AllowedSources> {

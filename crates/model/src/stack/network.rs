@@ -9,6 +9,9 @@ pub struct Metrics {
     pub discovery: Discovery,
     /// Extra labels of the PodMonitor, by which a Prometheus selects it.
     pub labels: Labels,
+    /// True if the stack sets `keeper`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub runs_collector: bool,
 }
 
 /// How Prometheus finds the members. Using both methods would scrape each member twice.

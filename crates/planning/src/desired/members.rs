@@ -85,6 +85,7 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
         is_insecure: cluster.is_insecure,
         serves_tls: cluster.tls.is_some(),
         durability: cluster.durability,
+        runs_collector: cluster.collector().is_some(),
     }
 }
 
@@ -174,6 +175,18 @@ pub fn default_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
         workload.client_ports.iter().filter_map(|name| port(&workload, name)).collect()
     };
     serving.map(ports).unwrap_or_default()
+}
+
+/// True until a cluster's restore from a backup has been verified.
+pub(super) fn awaits_restore(input: PoolInput<'_>) -> bool {
+    let PoolInput { stack, observed, cluster, .. } = input;
+    let state = observed.inventory.as_ref().and_then(|state| state.clusters.get(&cluster.name));
+    let has_claims = |pool: &String| {
+        observed.claims_of(&stack.stateful_set(&cluster.name, pool)).next().is_some()
+    };
+    let is_new =
+        observed.sets_of(&cluster.name).next().is_none() && !cluster.pools.keys().any(has_claims);
+    cluster.restore.is_some() && (is_new || state.is_some_and(|state| state.restoring.contains("")))
 }
 
 /// Returns whether a pool replicates synchronously or asynchronously: as the stack sets, or else as

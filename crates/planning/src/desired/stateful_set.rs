@@ -30,6 +30,8 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
     let names = stack.pool_names(cluster, pool);
     let durability = members::durability(input);
     let mut spec = ClusterSpec { durability, ..members::spec(stack, cluster) };
+    // The collector would write into a database whose rows the restore has yet to compare.
+    spec.runs_collector = spec.runs_collector && !members::awaits_restore(input);
     if let Some(departing) = seed::departing_seed(stack, observed, cluster) {
         spec.seed_host = departing;
     }

@@ -48,6 +48,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(login::check_missing_secret),
     Check::Stack(login::warn_insecure),
     Check::Stack(login::warn),
+    Check::Cluster(login::warn_collector_login),
     Check::Cluster(clients::note_unexposed),
     Check::Cluster(clients::note_node_port),
     Check::Stack(clients::warn_outputs),

@@ -38,7 +38,8 @@ pub fn rule_file(stack: &Stack) -> String {
         let members: u32 = cluster.pools.values().map(|pool| pool.nodes).sum();
         text += &rule(stack, cluster, &MEMBER_DOWN, "");
         text += &rule(stack, cluster, &MEMBERS_MISSING, &format!(" {members}"));
-        for alert in driver(cluster.engine).info().monitoring.alerts {
+        let collected = cluster.collector().into_iter().flat_map(|collector| collector.alerts);
+        for alert in driver(cluster.engine).info().monitoring.alerts.iter().chain(collected) {
             text += &rule(stack, cluster, alert, "");
         }
     }

@@ -239,6 +239,9 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
         page.line(1, &format!("metrics discovery: {}", metrics.discovery.as_str()));
         page.pairs(1, "PodMonitor labels:", &metrics.labels);
     }
+    if let Some(collector) = cluster.collector() {
+        page.line(1, &format!("{} on port {}", collector.title, collector.port.number));
+    }
     if let Some((_, policy)) = network_policy::object(stack, cluster) {
         page.line(1, &format!("network policy: {}", policy.summary));
     }

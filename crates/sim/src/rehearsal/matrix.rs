@@ -376,10 +376,11 @@ fn replace_pool(stack: &mut Stack) {
     let tiers = &stack.storage;
     let is_local = |pool: &Pool| tiers.get(&pool.data.tier).is_none_or(Tier::is_local);
     let Some(cluster) = stack.clusters.values_mut().last() else { return };
-    // The seed pool cannot be removed.
-    let seed_pool = cluster.bootstrap_pool().map(|pool| pool.name.clone());
-    let mut pools = cluster.pools.values();
-    let old = pools.rfind(|pool| Some(&pool.name) != seed_pool.as_ref() && !is_local(pool));
+    let seed_pool = cluster.bootstrap_pool();
+    let others = cluster.pools.values().filter(|pool| Some(*pool) != seed_pool);
+    // The seed pool is replaced only if it is the cluster's only pool.
+    let only_pool = seed_pool.filter(|_| cluster.pools.len() == 1);
+    let old = others.chain(only_pool).rfind(|pool| !is_local(pool));
     let Some(old) = old.cloned() else { return };
     let name = format!("{}-anew", old.name);
     cluster.pools.remove(&old.name);

@@ -10,7 +10,7 @@ const PROMETHEUS: &str = "PROMETHEUS";
 const USER: &str = "metric_prometheus_reporter_username";
 
 pub(super) static MONITORING: Monitoring =
-    Monitoring { exporter, limitation: None, alerts: &ALERTS, panels: &PANELS };
+    Monitoring { exporter, limitation: None, alerts: &ALERTS, panels: &PANELS, collector: None };
 
 fn exporter(role: Role, setting: Setting<'_>) -> Result<Exporter, Unsupported> {
     let (reporters, port_name, level, default_port) = match role {

@@ -9,6 +9,7 @@ pub(super) static MONITORING: Monitoring = Monitoring {
         let settings = Vec::new();
         Ok(Exporter { port: HTTP_PORT, path: "/_status/vars", uses_certificates: true, settings })
     },
+    collector: None,
     limitation: None,
     alerts: &ALERTS,
     panels: &PANELS,

@@ -73,7 +73,7 @@ impl Container {
         for file in ["calls", "taosd", "taosadapter"] {
             std::fs::write(self.dir.join(file), "").unwrap();
         }
-        let script = lifecycle::start_command()[2].replace("/var/lib/taos", dir);
+        let script = lifecycle::start_command(false)[2].replace("/var/lib/taos", dir);
         let script = script.replace("/etc/", &format!("{dir}/")).replace("/dev/shm", dir);
         let script = format!("{}{FAKES}{scenario}\nmain", script.strip_suffix("main\n").unwrap());
         let finished = Command::new("bash")
@@ -101,9 +101,11 @@ impl Drop for Container {
 #[test]
 fn kubernetes_expands_nothing_in_the_scripts() {
     let names = ["POD_NAME", "TZ", "TAOS_FQDN"].map(|name| (name.to_owned(), "x".to_owned()));
-    for command in
-        [lifecycle::start_command(), lifecycle::readiness_command(), lifecycle::liveness_command()]
-    {
+    for command in [
+        lifecycle::start_command(true),
+        lifecycle::readiness_command(),
+        lifecycle::liveness_command(),
+    ] {
         let script = ("script".to_owned(), command[2].clone());
         assert_eq!(environment(names.iter().cloned().chain([script]))["script"], command[2]);
     }

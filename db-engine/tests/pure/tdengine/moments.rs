@@ -31,6 +31,7 @@ pub(crate) fn spec() -> ClusterSpec {
         is_insecure: false,
         serves_tls: false,
         durability: None,
+        runs_collector: false,
     }
 }
 

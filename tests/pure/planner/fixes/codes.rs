@@ -107,8 +107,11 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
             .expect_fix("delete that object")
             .delete("Service/tsdb/history"),
         Rule::Founder => {
-            user.write_stack(KAIWUDB).apply().edit_stack("pool.data]", "pool.hot]");
-            user.expect_fix("[[moved]] block from cluster.power.pool.data to cluster.power.pool.hot");
+            user.write_stack(TDENGINE).apply().inject(|world, _| {
+                crash(world, "power-data-1", 300);
+                rest(world, 120);
+            });
+            user.edit_stack("pool.data]", "pool.hot]").expect_fix("add a [[moved]] block");
             user.edit_stack("[target]", "[[moved]]\nfrom = \"cluster.power.pool.data\"\nto = \"cluster.power.pool.hot\"\n[target]")
         }
         Rule::Growth => user

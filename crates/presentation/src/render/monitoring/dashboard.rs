@@ -18,9 +18,13 @@ const MATCHERS: &str = r#"tsinfra_dev_stack="$stack",tsinfra_dev_cluster="$clust
 /// The width and height of a panel. Grafana's grid has 24 columns.
 const PANEL_SIZE: (usize, usize) = (12, 8);
 
-pub fn json(engine: EngineKind) -> Value {
+/// `has_collector` adds the panels that need the engine's collector.
+pub fn json(engine: EngineKind, has_collector: bool) -> Value {
+    let monitoring = driver(engine).info().monitoring;
+    let collector = monitoring.collector.filter(|_| has_collector);
+    let collected = collector.into_iter().flat_map(|collector| collector.panels);
     let source = json!({ "type": "prometheus", "uid": "${datasource}" });
-    let panels = std::iter::once(&MEMBERS_UP).chain(driver(engine).info().monitoring.panels);
+    let panels = std::iter::once(&MEMBERS_UP).chain(collected).chain(monitoring.panels);
     let panels = panels.enumerate().map(|(index, panel)| {
         let (width, height) = PANEL_SIZE;
         let query = panel.query.replace(MEMBERS, MATCHERS);

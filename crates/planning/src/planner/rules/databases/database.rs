@@ -87,10 +87,12 @@ pub fn defer_unsafe_changes(
         facts::membership::seed::departing_seed(input, cluster).is_some()
             && pool.members.iter().any(|member| member.entry.is_none())
     });
-    let why = match (down, restarting, joining) {
+    let why = match (down, joining, restarting) {
         (Some(down), ..) => format!("voting member {} is down", host(down)),
-        (_, Some(pool), _) => format!("the members of `{}` are restarting", pool.stateful_set.name),
-        (.., Some(pool)) => format!("the members of `{}` must join first", pool.stateful_set.name),
+        (_, Some(pool), _) => {
+            format!("the members of `{}` must join first", pool.stateful_set.name)
+        }
+        (.., Some(pool)) => format!("the members of `{}` are restarting", pool.stateful_set.name),
         (None, None, None) => return (changes, found),
     };
     if changes.iter().any(is_quorum_change) {

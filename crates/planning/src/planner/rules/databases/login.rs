@@ -144,6 +144,20 @@ pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
     found
 }
 
+/// Warns that a collector keeps the password with which its member started.
+pub fn warn_collector_login(_: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let is_changing = cluster.topology.is_some_and(|topology| topology.login != Login::Declared);
+    if let Some(collector) = cluster.declared.collector().filter(|_| is_changing) {
+        let (title, address) = (collector.title, &cluster.address);
+        found.note(format!(
+            "Warning: {title} in {address} keeps the old password, so its metrics stop. Run \
+             `tsinfra restart STACK {address}` after this apply."
+        ));
+    }
+    found
+}
+
 /// Warns if members go on accepting the old password from their login cache after this plan changes
 /// the password.
 pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {

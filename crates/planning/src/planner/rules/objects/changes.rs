@@ -161,7 +161,7 @@ fn update(
         return None;
     }
     let is_refused = refuse_immutable(input, found, key, &recreation::without_recreated(&fields))
-        | refuse_shrink(input, found, key, expansion::size_change(key, &fields))
+        | refuse_shrink(found, key, expansion::size_change(key, &fields))
         | found.merge_refused(shape::refuse_fixed_settings(input, key, live, &fields))
         | found.merge_refused(quorum::refuse_unsafe_restart(input, key, live, &fields));
     match previewed.map(|previewed| &previewed.result) {
@@ -243,12 +243,7 @@ fn check_conflicts(
 }
 
 /// Refuses to shrink a StatefulSet's storage. Returns whether it refused.
-fn refuse_shrink(
-    input: &PlanInput<'_>,
-    found: &mut Findings,
-    key: &ObjectKey,
-    size_change: SizeChange,
-) -> bool {
+fn refuse_shrink(found: &mut Findings, key: &ObjectKey, size_change: SizeChange) -> bool {
     if size_change == SizeChange::Decrease {
         found.block(
             key,

@@ -15,7 +15,7 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::shares::{self, PlannedMoves};
 use crate::planner::facts::databases::regions::{self, RegionContext, moves};
-use crate::planner::facts::membership::{members, retired_pools};
+use crate::planner::facts::membership::{members, retired_pools, seed};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::removals;
 use crate::planner::steps::rebalance::{
@@ -65,10 +65,9 @@ pub fn forecast_evacuation(
 ) -> Option<EvacuationForecast> {
     with_regions(input, cluster, |context, departing| {
         let shrinks = cluster.pools.iter().any(|pool| members::shrinks(input, pool));
-        if departing.is_empty()
-            || !regions::may_move(input, cluster)
-            || !shrinks && retired_pools::awaits_members(input, cluster)
-        {
+        let is_postponed = retired_pools::awaits_members(input, cluster)
+            || seed::awaits_voter_move(input, cluster);
+        if departing.is_empty() || !regions::may_move(input, cluster) || !shrinks && is_postponed {
             return None;
         }
         let chooses_targets = cluster.engine.info().can_move_groups;

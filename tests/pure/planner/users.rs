@@ -1,0 +1,193 @@
+//! Tests application users: creation, drift, rotation and removal.
+
+use std::collections::BTreeSet;
+
+use db_engine::users::{GrantTarget, UserPrivilege};
+use tsinfra::plan::ChangeOperation;
+use tsinfra::plan::rule::Rule;
+use tsinfra::plan::step::Until;
+use tsinfra::sandbox::{SimUser, SimUsers};
+
+use super::*;
+
+const IOTDB: &str = r#"
+engine = "iotdb"
+version = "2.0.12"
+credentials = { secret = "db-root", generate = true }
+pool.config = { role = "control", nodes = 1, storage = { tier = "disk", size = "5Gi" } }
+"#;
+const TDENGINE: &str = r#"
+engine = "tdengine"
+version = "3.3.6.13"
+database.meters = { replica = 3 }
+"#;
+const KWDB: &str = r#"
+engine = "kaiwudb"
+version = "3.2.1"
+durability = "async"
+database.meters = {}
+"#;
+const INGEST: &str = "user.ingest.credentials = { secret = \"ingest-login\", generate = true }\n";
+const WRITES: &str = "user.ingest.write = [\"meters\"]\n";
+const READS: &str = "user.ingest.read = [\"meters\"]\n";
+
+fn declared(keys: &[&str]) -> Stack {
+    stack(&format!(
+        r#"
+        [stack]
+        name = "plant"
+        [storage.disk]
+        kind = "csi"
+        provisioner = "driver.example"
+        reclaim = "delete"
+        [cluster.db]
+        pool.data = {{ role = "mixed", nodes = 3, storage = {{ tier = "disk", size = "5Gi" }} }}
+        {}"#,
+        keys.concat()
+    ))
+}
+
+fn created(keys: &[&str]) -> (Sandbox, Stack) {
+    let (world, stack) = (sandbox(), declared(keys));
+    apply_all(&world, &stack);
+    (world, stack)
+}
+
+fn users(world: &Sandbox) -> SimUsers {
+    world.snapshot().users.values().next().cloned().unwrap_or_default()
+}
+
+fn edit_users(world: &Sandbox, edit: impl FnOnce(&mut SimUsers)) {
+    world.modify_cluster(|cluster| edit(cluster.users.values_mut().next().unwrap()));
+}
+
+fn privileges(world: &Sandbox) -> BTreeSet<String> {
+    users(world)["ingest"].privileges.iter().map(|privilege| privilege.name.clone()).collect()
+}
+
+fn secret() -> ObjectKey {
+    ObjectKey::namespaced(Kind::Secret, "plant", "ingest-login")
+}
+
+fn titles(plan: &Plan) -> Vec<&str> {
+    let steps = plan.order().unwrap().into_iter().map(|id| &plan.steps[id]);
+    steps.filter(|step| matches!(step.until, Until::User { .. })).map(|step| &*step.title).collect()
+}
+
+#[test]
+fn first_apply_creates_users_with_their_access() {
+    for (keys, expected) in [
+        ([IOTDB, INGEST, WRITES], &["ALTER", "CREATE", "DELETE", "INSERT", "SELECT"][..]),
+        ([KWDB, INGEST, READS], &["SELECT"]),
+        ([TDENGINE, INGEST, ""], &[]),
+    ] {
+        let (world, stack) = created(&keys);
+        assert_eq!(Vec::from_iter(privileges(&world)), expected);
+        assert!(plan(&world, &stack).is_empty());
+    }
+}
+
+#[test]
+fn lower_access_revokes_the_rest() {
+    for engine in [IOTDB, KWDB] {
+        let (world, _) = created(&[engine, INGEST, WRITES]);
+        let plan = apply_all(&world, &declared(&[engine, INGEST, READS]));
+        assert_eq!(Vec::from_iter(privileges(&world)), ["SELECT"]);
+        assert!(plan.notes.iter().any(|note| note.contains("a revoked privilege")), "{plan:#?}");
+    }
+}
+
+#[test]
+fn drift_is_reverted_only_for_declared_users() {
+    let (world, stack) = created(&[IOTDB, INGEST, "user.ingest.read = [\"root.plant\"]"]);
+    let everywhere = UserPrivilege::on(&GrantTarget::object("root.**".to_owned()), &["READ_DATA"]);
+    let stranger =
+        SimUser { password: "own".to_owned(), privileges: everywhere.iter().cloned().collect() };
+    edit_users(&world, |users| {
+        users.insert("analyst".to_owned(), stranger.clone());
+        let ingest = users.get_mut("ingest").unwrap();
+        ingest.privileges.extend(everywhere.clone());
+        ingest.privileges.extend(UserPrivilege::on(&GrantTarget::Role, &["operators"]));
+        ingest.password = "changed".to_owned();
+    });
+    let applied = apply_all(&world, &stack);
+    let expected = [
+        "revoke READ_DATA on root.** from user `ingest`",
+        "revoke role operators from user `ingest`",
+        "grant READ_DATA on root.plant.** to user `ingest`",
+        "set the password of user `ingest` from Secret `ingest-login`",
+    ];
+    assert_eq!(titles(&applied), expected);
+    assert_eq!(users(&world)["analyst"], stranger);
+    assert!(plan(&world, &stack).is_empty());
+}
+
+#[test]
+fn rotation_restarts_nothing_and_needs_no_healthy_cluster() {
+    for engine in [IOTDB, TDENGINE, KWDB] {
+        let (world, stack) = created(&[engine, INGEST]);
+        let before = users(&world)["ingest"].password.clone();
+        world.modify_cluster(|cluster| {
+            cluster.delete(&secret());
+            cluster.crash(
+                &ObjectKey::namespaced(Kind::Pod, "plant", "db-data-2"),
+                Duration::from_secs(86_400),
+            );
+        });
+        rest(&world, 60);
+        let plan = plan(&world, &stack);
+        assert_eq!(titles(&plan), ["set the password of user `ingest` from Secret `ingest-login`"]);
+        assert_eq!(Vec::from_iter(plan.changes.keys()), [&secret()]);
+        run(&world, &plan);
+        assert_ne!(users(&world)["ingest"].password, before, "{engine}");
+    }
+}
+
+#[test]
+fn dropping_a_user_needs_consent() {
+    for keys in [[IOTDB, INGEST, WRITES], [TDENGINE, INGEST, ""], [KWDB, INGEST, WRITES]] {
+        let (world, _) = created(&keys);
+        let without = declared(&keys[..1]);
+        let refusals = plan(&world, &without).refusals;
+        let [refusal] = &refusals[..] else { panic!("{refusals:#?}") };
+        assert_eq!(refusal.consents, ["cluster.db.user.ingest"]);
+
+        let confirmed = plan_for(&world, &without, PlanPurpose::Apply, &refusal.consents);
+        assert_eq!(confirmed.changes[&secret()].operation, ChangeOperation::Delete);
+        assert!(run(&world, &confirmed).is_complete(&confirmed));
+        assert_eq!(users(&world), SimUsers::new());
+
+        // A later user with that name is not the stack's.
+        edit_users(&world, |users| drop(users.insert("ingest".to_owned(), SimUser::default())));
+        let later = plan(&world, &without);
+        assert!(later.is_empty() && later.refusals.is_empty(), "{later:#?}");
+    }
+}
+
+#[test]
+fn community_edition_of_another_image_gets_no_user_with_access() {
+    let image = "image.repository = \"registry.example/tdengine\"\n";
+    let (world, stack) = created(&[TDENGINE, image, INGEST, READS]);
+    assert_eq!(users(&world), SimUsers::new());
+    let refusals = plan(&world, &stack).refusals;
+    let [refusal] = &refusals[..] else { panic!("{refusals:#?}") };
+    assert!(refusal.reason.contains("does not enforce privileges"), "{refusal:#?}");
+}
+
+#[test]
+fn access_to_a_missing_database_is_refused() {
+    let stack = declared(&[KWDB, INGEST, "user.ingest.read = [\"metres\"]"]);
+    let refusals = plan(&sandbox(), &stack).refusals;
+    let [refusal] = &refusals[..] else { panic!("{refusals:#?}") };
+    assert_eq!((refusal.rule, &*refusal.address), (Rule::Database, "cluster.db.user.ingest"));
+}
+
+#[test]
+fn interrupted_creation_continues() {
+    let (world, _) = created(&[KWDB]);
+    let stack = declared(&[KWDB, INGEST, WRITES]);
+    run_until(&world, &plan(&world, &stack), |_| !users(&world).is_empty());
+    assert_eq!(privileges(&world), BTreeSet::new());
+    assert_eq!(titles(&apply_all(&world, &stack)).len(), 1);
+    assert_eq!(privileges(&world).len(), 5);
+}
