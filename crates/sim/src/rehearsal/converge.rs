@@ -144,6 +144,9 @@ fn find_fix(scene: &TrialContext, trial: &Trial<'_>, run: &ActorRun) -> Option<U
     match outcome {
         None if plan.refusals.is_empty() => None,
         None => fix_for_refusals(scene, trial, plan),
+        Some(end) if end.has_timed_out() && scene.has_only_empty_members() => {
+            Some(UserAction::RestoreVolumes)
+        }
         Some(end) if end.has_timed_out() => UserAction::after_timeout(plan),
         Some(end) if !end.is_complete(plan) && was_scaled_in(trial) => {
             UserAction::for_empty_member(plan, &scene.sandbox.cluster())

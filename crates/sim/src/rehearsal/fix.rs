@@ -67,20 +67,28 @@ impl UserAction {
             ([Fix::Command(Subcommand::ApplyTarget(target)), ..], _) => {
                 target.parse().ok().map(Self::Target)
             }
-            ([Fix::Edit(StackChange::SetNodes { pool, nodes }), later @ ..], Rule::ScaleIn) => {
-                let ResourceAddress::Pool(cluster, pool) = pool else { return None };
-                let mut stack = stack.clone();
-                stack.clusters.get_mut(cluster)?.pools.get_mut(pool)?.nodes = *nodes;
+            ([Fix::Edit(StackChange::SetNodes { .. }), later @ ..], Rule::ScaleIn) => {
+                let stack = with_node_counts(stack, &fixes[..1])?;
                 Some(match later {
                     [Fix::Command(Subcommand::Replace(_))] => Self::ReplaceFirst(stack),
                     _ => Self::ApplyFirst(stack),
                 })
             }
+            ([Fix::Edit(StackChange::SetNodes { .. }), ..], Rule::Upgrade | Rule::Downgrade) => {
+                with_node_counts(stack, fixes).map(Self::ApplyFirst)
+            }
             ([Fix::Edit(StackChange::RestorePool(ResourceAddress::Pool(cluster, pool)))], _) => {
                 let Some(previous) = previous else { return Some(Self::NeedsPreviousStack) };
                 let declared = previous.clusters.get(cluster)?.pools.get(pool)?;
                 let mut stack = stack.clone();
-                stack.clusters.get_mut(cluster)?.pools.insert(pool.clone(), declared.clone());
+                let edited = stack.clusters.get_mut(cluster)?;
+                // A cluster has one seed pool, so the old one takes the place of the new one.
+                if previous.clusters.get(cluster)?.bootstrap_pool() == Some(declared)
+                    && let Some(new) = edited.bootstrap_pool().map(|pool| pool.name.clone())
+                {
+                    edited.pools.remove(&new);
+                }
+                edited.pools.insert(pool.clone(), declared.clone());
                 Some(Self::ApplyFirst(stack))
             }
             ([Fix::Edit(StackChange::AddVolumes(tier))], _) => {
@@ -150,6 +158,18 @@ impl UserAction {
     }
 }
 
+/// The stack with the `nodes` that the fixes set.
+fn with_node_counts(stack: &Stack, fixes: &[Fix]) -> Option<Stack> {
+    let mut stack = stack.clone();
+    for fix in fixes {
+        if let Fix::Edit(StackChange::SetNodes { pool, nodes }) = fix {
+            let ResourceAddress::Pool(cluster, pool) = pool else { return None };
+            stack.clusters.get_mut(cluster)?.pools.get_mut(pool)?.nodes = *nodes;
+        }
+    }
+    Some(stack)
+}
+
 /// The stack with one more volume on each node of a local tier.
 fn with_volumes(world: &SimCluster, stack: &Stack, tier: &str) -> Option<Stack> {
     let mut stack = stack.clone();
@@ -181,6 +201,12 @@ impl TrialContext {
         let patch = json!({ "metadata": { "labels": { LABEL_FORCE_REMOVED: "true" } } });
         let _ =
             self.sandbox.modify_cluster(|cluster| cluster.edit_as("kubectl-label", claim, &patch));
+    }
+
+    /// True if all volumes were wiped while the seed node was not a member, so that no different
+    /// database has formed. Only the pods' logs then report the empty volumes.
+    pub(super) fn has_only_empty_members(&self) -> bool {
+        !self.backups.borrow().is_empty() && !self.sandbox.cluster().has_ready_pod()
     }
 
     /// Restores the databases as they were before their volumes were lost, and restarts their

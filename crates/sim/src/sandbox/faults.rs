@@ -41,11 +41,16 @@ impl SimCluster {
         });
     }
 
+    pub(crate) fn has_ready_pod(&self) -> bool {
+        self.of_kind(Kind::Pod).any(|(_, pod)| has_ready_condition(pod))
+    }
+
     /// Restores the databases from an earlier snapshot, and restarts their members.
     pub(crate) fn restore_databases(&mut self, backup: &Self) {
         self.databases.clone_from(&backup.databases);
         for (key, pod) in backup.of_kind(Kind::Pod) {
-            if self.get(key).is_none() {
+            // The snapshot lists the process as running, and a pod without a node never restarts.
+            if self.get(key).is_none_or(|pod| pod["spec"]["nodeName"].is_null()) {
                 databases::notify_exited(self, key, pod);
                 databases::notify_dns_removed(self, key, pod);
             }

@@ -124,7 +124,7 @@ pub(crate) fn replicas(set: &Value) -> u64 {
 pub(crate) fn step_id_fragment(action: &Action, object: &ObjectKey) -> String {
     match action {
         Action::Execute { database, .. } => format!("tell/{}/", database.cluster),
-        Action::Delete { .. } if object.kind == Kind::Pod => format!("/lead/{}", object.name),
+        Action::Restart { .. } => format!("/lead/{}", object.name),
         _ => object.to_string(),
     }
 }

@@ -306,9 +306,11 @@ impl SafetyMonitor {
                     self.report(format!("rule 9: {object} is deleted without `--consent`"));
                 }
                 let sets = self.sets_of(cluster, object, &cluster_name);
-                let data_left =
-                    sets.iter().any(|(key, set)| *key != object && domain(set) == "storing");
-                if domain(live) == "control" && data_left {
+                let is_left = |wanted: &str| {
+                    sets.iter().any(|(key, set)| *key != object && domain(set) == wanted)
+                };
+                let is_replaced = replicas(live) == 0 && is_left("control");
+                if domain(live) == "control" && is_left("storing") && !is_replaced {
                     self.report(format!(
                         "order: {object} is deleted before the storage members that depend on it"
                     ));
