@@ -14,14 +14,16 @@ use crate::stage::{Run, program};
 
 /// An engine, its pools, the page of each member, and for each alert a metric with the series that must make it fire.
 struct Case {
+    name: &'static str,
     engine: &'static str,
     cluster: &'static str,
     pages: &'static [&'static str],
     faults: &'static [(&'static str, &'static str, &'static str)],
 }
 
-const CASES: [Case; 3] = [
+const CASES: [Case; 4] = [
     Case {
+        name: "iotdb",
         engine: "iotdb",
         cluster: "version = \"2.0.5\"\niotdb = { schema_replication = 1, data_replication = 1 }\n\
             pool.config = { role = \"control\", nodes = 1, storage = { tier = \"disk\", size = \"9Gi\" } }\n\
@@ -40,12 +42,29 @@ const CASES: [Case; 3] = [
         ],
     },
     Case {
+        name: "tdengine",
         engine: "tdengine",
         cluster: "version = \"3.3.7.5\"\npool.data = { role = \"mixed\", nodes = 1, storage = { tier = \"disk\", size = \"9Gi\" } }",
         pages: &[include_str!("metrics/tdengine.txt")],
         faults: &[("TDengineAdapterMemoryHigh", "process_resident_memory_bytes", "60000000000x60")],
     },
     Case {
+        name: "taoskeeper",
+        engine: "tdengine",
+        cluster: "version = \"3.3.6.13\"\nmetrics.keeper = true\n\
+            pool.data = { role = \"mixed\", nodes = 1, storage = { tier = \"disk\", size = \"9Gi\" } }",
+        pages: &[include_str!("metrics/taoskeeper.txt")],
+        faults: &[
+            ("TDengineMetricsMissing", "taos_cluster_info_dnodes_total", "3x10 stale"),
+            ("TDengineVgroupsWithoutLeader", "taos_cluster_info_vgroups_alive", "2x60"),
+            ("TDengineDnodesOffline", "taos_cluster_info_dnodes_alive", "2x60"),
+            ("TDengineMnodesOffline", "taos_cluster_info_mnodes_alive", "2x60"),
+            ("TDengineVnodesOffline", "taos_cluster_info_vnodes_alive", "6x60"),
+            ("TDengineDiskAlmostFull", "taos_dnodes_info_disk_used", "260000000000x60"),
+        ],
+    },
+    Case {
+        name: "kaiwudb",
         engine: "kaiwudb",
         cluster: "version = \"3.2.1\"\npool.data = { role = \"mixed\", nodes = 3, storage = { tier = \"disk\", size = \"9Gi\" } }",
         pages: &[include_str!("metrics/kaiwudb.txt"); 3],
@@ -64,7 +83,7 @@ impl Case {
     fn print(&self, folder: &Path, command: &str) -> String {
         let stack = format!(
             "[stack]\nname = \"plant\"\n[storage.disk]\nkind = \"csi\"\nclass = \"disk\"\nreclaim = \"retain\"\n\
-             [cluster.db]\nengine = \"{}\"\nmetrics = {{ discovery = \"annotations\" }}\n{}\n",
+             [cluster.db]\nengine = \"{}\"\nmetrics.discovery = \"annotations\"\n{}\n",
             self.engine, self.cluster
         );
         fs::write(folder.join("stack.toml"), stack).expect("a writable directory");
@@ -146,7 +165,7 @@ fn each_alert_fires_for_its_fault_only() {
             .expect("a writable directory");
         for arguments in [["check", "rules", "rules.yaml"], ["test", "rules", "tests.yaml"]] {
             let run = promtool(folder.path(), &arguments);
-            assert_eq!(run.code, Some(0), "{}: {}", case.engine, run.text);
+            assert_eq!(run.code, Some(0), "{}: {}", case.name, run.text);
         }
     }
 }
@@ -179,7 +198,7 @@ fn every_panel_has_data() {
     let folder = tempfile::tempdir().expect("a directory");
     let targets = CASES.iter().flat_map(|case| {
         case.pages.iter().enumerate().map(|(member, page)| {
-            let labels = json!({ "tsinfra_dev_stack": "plant", "tsinfra_dev_cluster": case.engine, "pod": format!("db-{member}") });
+            let labels = json!({ "tsinfra_dev_stack": "plant", "tsinfra_dev_cluster": case.name, "pod": format!("db-{member}") });
             json!({ "targets": [serve(page)], "labels": labels })
         })
     });
@@ -217,7 +236,7 @@ fn every_panel_has_data() {
         assert!(panels.len() > 2, "{dashboard}");
         for panel in panels {
             let query = panel["targets"][0]["expr"].as_str().expect("a query");
-            let query = query.replace("$stack", "plant").replace("$cluster", case.engine);
+            let query = query.replace("$stack", "plant").replace("$cluster", case.name);
             assert!(has_data(&query), "{query}");
         }
     }

@@ -548,15 +548,29 @@ impl Pool {
 impl Cluster {
     /// Returns the Prometheus exporter of a pool's members, or the setting that prevents a scrape.
     pub fn exporter(&self, pool: &Pool) -> Result<Exporter, Unsupported> {
+        if let Some(collector) = self.collector() {
+            return Ok(collector.exporter());
+        }
         let setting =
             |name: &str| pool.settings.get(name).or(self.settings.get(name)).map(String::as_str);
         (driver(self.engine).info().monitoring.exporter)(pool.role, &setting)
     }
 
+    /// Returns what is wrong with the metrics that the stack enables, unless a collector replaces
+    /// them.
+    pub fn metrics_limitation(&self) -> Option<&'static str> {
+        if self.metrics.as_ref()?.runs_collector {
+            return None;
+        }
+        driver(self.engine).info().monitoring.limitation
+    }
+
     /// Returns the engine's collector of metrics, if the stack switches it on.
     pub fn collector(&self) -> Option<&'static Collector> {
-        let is_on = self.metrics.as_ref().is_some_and(|metrics| metrics.runs_collector);
-        driver(self.engine).info().monitoring.collector.filter(|_| is_on)
+        if !self.metrics.as_ref()?.runs_collector {
+            return None;
+        }
+        driver(self.engine).info().monitoring.collector
     }
 
     /// Returns the name and value of each cluster or pool setting that looks like a secret but is

@@ -15,18 +15,18 @@ pub struct Monitoring {
     /// Returns the exporter of a member with this role and these settings, or the setting that
     /// prevents a scrape.
     pub exporter: fn(Role, Setting<'_>) -> Result<Exporter, Unsupported>,
-    /// A sentence on what the exporter does not report without the collector, if that is important.
+    /// What is wrong with the members' own exporter, and the fix.
     pub limitation: Option<&'static str>,
     /// The alerts, in addition to those on Prometheus's own `up` metric, which every engine gets.
     pub alerts: &'static [Alert],
     pub panels: &'static [Panel],
-    /// The vendor's program that exports what the members' own exporter lacks.
+    /// The vendor's program that can replace the members' own exporter.
     pub collector: Option<&'static Collector>,
 }
 
-/// A second exporter in every member's container, which a stack can switch on (TDengine's
-/// taosKeeper). It stores the members' reports in a database of the cluster, so every member
-/// exports the metrics of the whole cluster.
+/// An exporter in every member's container, which a stack can choose instead of the members' own
+/// (TDengine's taosKeeper). It stores the members' reports in a database of the cluster, so every
+/// member exports the metrics of the whole cluster.
 pub struct Collector {
     pub title: &'static str,
     pub port: Port,
@@ -38,6 +38,17 @@ pub struct Collector {
     pub settings: &'static [&'static str],
     pub alerts: &'static [Alert],
     pub panels: &'static [Panel],
+}
+
+impl Collector {
+    pub fn exporter(&self) -> Exporter {
+        Exporter {
+            port: self.port.number,
+            path: self.path,
+            uses_certificates: false,
+            settings: Vec::new(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

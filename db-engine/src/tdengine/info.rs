@@ -154,9 +154,11 @@ static MONITORING: Monitoring = Monitoring {
             settings,
         })
     },
+    // taosAdapter compresses the page twice: https://github.com/taosdata/TDengine/issues/31299.
     limitation: Some(
-        "without `metrics.keeper = true`, the members export only taosAdapter's process metrics. \
-         No rule then covers dnodes, mnodes, vgroups or disks.",
+        "Prometheus cannot parse taosAdapter's metrics, and reports every member as down, unless \
+         you use `annotations` and a scrape job with `enable_compression: false`. Those metrics \
+         also omit dnodes, mnodes, vgroups and disks. Set `metrics.keeper = true`.",
     ),
     collector: Some(&keeper::KEEPER),
     alerts: &[Alert {

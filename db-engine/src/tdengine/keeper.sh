@@ -11,6 +11,8 @@ has_report_tables() {
 run_keeper() {
   local keeper is_first_start
   export TAOS_KEEPER_TDENGINE_HOST=127.0.0.1 TAOS_KEEPER_TDENGINE_PASSWORD=$password
+  # The alerts need this prefix, which only the vendor's configuration file sets.
+  export TAOS_KEEPER_METRICS_PREFIX=taos
   export TAOS_KEEPER_LOG_ROTATION_SIZE=16MB TAOS_KEEPER_LOG_ROTATION_COUNT=2
   while :; do
     # taosKeeper would create its database with one replica, so it waits for the database that tsinfra creates.

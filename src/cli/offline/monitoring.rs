@@ -3,7 +3,6 @@
 
 use clap::Args;
 use db_engine::cluster::EngineKind;
-use db_engine::drivers::driver;
 
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
@@ -61,14 +60,13 @@ pub(crate) fn alerts(options: &AlertsOptions, env: &CommandEnv) -> Result<Exit, 
     }
     for cluster in stack.clusters.values() {
         let address = stack.cluster_address(&cluster.name);
-        match (&cluster.metrics, driver(cluster.engine).info().monitoring.limitation) {
-            (None, _) => screen.note(&format!(
+        if cluster.metrics.is_none() {
+            screen.note(&format!(
                 "Note: {address} gets no rules, because it does not set `metrics`."
-            )),
-            (_, Some(limitation)) if cluster.collector().is_none() => {
-                screen.note(&format!("Note: {address}: {limitation}"));
-            }
-            _ => {}
+            ));
+        }
+        if let Some(limitation) = cluster.metrics_limitation() {
+            screen.note(&format!("Warning: in {address}, {limitation}"));
         }
     }
     screen.print(&if options.prometheus_rule {
@@ -83,27 +81,21 @@ pub(crate) fn dashboard(
     options: &DashboardOptions,
     env: &CommandEnv,
 ) -> Result<Exit, CommandError> {
-    // Without a stack, the dashboard has every panel of the engine.
-    let mut has_collector = true;
-    let engine = match options.engine {
-        Some(engine) => engine,
-        None => {
-            let stack = env.read_stack(&options.stack.stack)?.stack;
-            has_collector = stack.clusters.values().any(|cluster| cluster.collector().is_some());
-            let mut engines = stack.clusters.values().map(|cluster| cluster.engine);
-            let only = engines
-                .next()
-                .filter(|first| engines.all(|engine| engine.as_str() == first.as_str()));
-            only.ok_or_else(|| {
-                CommandError::new(
-                    "the stack does not use exactly one database engine, and a dashboard is for \
-                     one engine",
-                    "choose the engine with `--engine iotdb`, `--engine tdengine` or `--engine \
-                     kaiwudb`",
-                )
-            })?
-        }
-    };
-    env.screen.json_pretty(&monitoring::dashboard::json(engine, has_collector));
+    if let Some(engine) = options.engine {
+        env.screen.json_pretty(&monitoring::dashboard::json(engine, &[]));
+        return Ok(Exit::Success);
+    }
+    let stack = env.read_stack(&options.stack.stack)?.stack;
+    let mut engines = stack.clusters.values().map(|cluster| cluster.engine);
+    let only =
+        engines.next().filter(|first| engines.all(|engine| engine.as_str() == first.as_str()));
+    let engine = only.ok_or_else(|| {
+        CommandError::new(
+            "the stack does not use exactly one database engine, and a dashboard is for one engine",
+            "choose the engine with `--engine iotdb`, `--engine tdengine` or `--engine kaiwudb`",
+        )
+    })?;
+    let clusters = Vec::from_iter(stack.clusters.values());
+    env.screen.json_pretty(&monitoring::dashboard::json(engine, &clusters));
     Ok(Exit::Success)
 }

@@ -43,9 +43,21 @@ fn prometheus_can_reach_the_keeper() {
         set.contains("taoskeeper &") && set.contains(r#""containerPort":6043,"name":"keeper""#),
         "{set}"
     );
-    assert!(manifest(&stack, Kind::PodMonitor, "db").contains(r#""port":"keeper""#));
+    let monitor = manifest(&stack, Kind::PodMonitor, "db");
+    assert!(monitor.contains(r#"Endpoints":[{"path":"/metrics","port":"keeper"}]"#), "{monitor}");
     assert!(manifest(&stack, Kind::NetworkPolicy, "db").contains(r#""port":6043"#));
     assert!(render::monitoring::rule_file(&stack).contains("TDengineVgroupsWithoutLeader"));
+}
+
+#[test]
+fn plan_warns_about_a_pod_monitor_without_the_keeper() {
+    let warns = |stack: &Stack| {
+        plan(&sandbox(), stack).notes.iter().any(|note| note.contains("enable_compression"))
+    };
+    let mut stack = declared(3, "");
+    assert!(!warns(&stack));
+    stack.clusters.get_mut("db").unwrap().metrics.as_mut().unwrap().runs_collector = false;
+    assert!(warns(&stack));
 }
 
 #[test]

@@ -285,8 +285,9 @@ const METRICS: [Key; 3] = [
     Key::new(
         "keeper",
         ValueType::Bool,
-        "If `true`, each dnode runs taosKeeper, which exports the state of dnodes, mnodes, vgroups \
-         and disks. tsinfra also creates its database `log`. Changing the key restarts all members.",
+        "If `true`, each dnode runs taosKeeper, and Prometheus scrapes it instead of taosAdapter. \
+         It exports the state of dnodes, mnodes, vgroups and disks. tsinfra also creates its \
+         database `log`. Changing the key restarts all members.",
     )
     .only_for(EngineKind::Tdengine)
     .default("`false`")

@@ -203,9 +203,13 @@ fn change_cluster(
     replacement: Option<&MemberReplacement<'_>>,
 ) -> Option<EvacuationForecast> {
     let restore = restore::due(input, plan, cluster);
-    if let Some(collector) = cluster.declared.collector().filter(|_| restore.is_some()) {
-        let (title, address) = (collector.title, &cluster.address);
-        let text = format!("After the restore, the next plan restarts {address} with {title}.");
+    if restore.is_some()
+        && let Some(collector) = cluster.declared.collector()
+    {
+        let text = format!(
+            "After the restore, the next plan restarts {} with {}.",
+            cluster.address, collector.title
+        );
         plan.findings.defer_for(cluster.sets(), text);
     }
     if let Some(request) = restore.as_ref().filter(|request| request.files.is_some()) {

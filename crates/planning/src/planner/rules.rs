@@ -49,6 +49,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(login::warn_insecure),
     Check::Stack(login::warn),
     Check::Cluster(login::warn_collector_login),
+    Check::Cluster(clients::warn_unreadable_metrics),
     Check::Cluster(clients::note_unexposed),
     Check::Cluster(clients::note_node_port),
     Check::Stack(clients::warn_outputs),

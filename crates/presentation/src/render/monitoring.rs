@@ -38,8 +38,8 @@ pub fn rule_file(stack: &Stack) -> String {
         let members: u32 = cluster.pools.values().map(|pool| pool.nodes).sum();
         text += &rule(stack, cluster, &MEMBER_DOWN, "");
         text += &rule(stack, cluster, &MEMBERS_MISSING, &format!(" {members}"));
-        let collected = cluster.collector().into_iter().flat_map(|collector| collector.alerts);
-        for alert in driver(cluster.engine).info().monitoring.alerts.iter().chain(collected) {
+        let exported = driver(cluster.engine).info().monitoring.alerts;
+        for alert in cluster.collector().map_or(exported, |collector| collector.alerts) {
             text += &rule(stack, cluster, alert, "");
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::engine::{Collector, Exporter};
+use db_engine::engine::Exporter;
 use db_engine::workload::{Port, Workload};
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK, ObjectKey};
@@ -30,11 +30,8 @@ pub fn annotations(stack: &Stack, cluster: &Cluster, pool: &Pool) -> BTreeMap<St
         return BTreeMap::new();
     };
     let scheme = ca_secret(stack, cluster, &exporter).map_or("http", |_| "https");
-    // Annotations name one port, and the collector has the more important metrics.
-    let collector = cluster.collector();
-    let port = collector.map_or(exporter.port, |collector| collector.port.number).to_string();
-    let path = collector.map_or(exporter.path, |collector| collector.path);
-    let values = [("scrape", "true"), ("port", &port), ("path", path), ("scheme", scheme)];
+    let port = exporter.port.to_string();
+    let values = [("scrape", "true"), ("port", &port), ("path", exporter.path), ("scheme", scheme)];
     values.map(|(name, value)| (format!("prometheus.io/{name}"), value.to_owned())).into()
 }
 
@@ -62,10 +59,6 @@ pub fn pod_monitor(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, Desir
             .map_or(PORT_NAME, |port| port.name);
         endpoints.insert(name, endpoint(stack, cluster, name, &exporter));
         ports.insert(exporter.port.to_string());
-    }
-    if let Some(Collector { port, path, .. }) = cluster.collector() {
-        endpoints.insert(port.name, json!({ "port": port.name, "path": path }));
-        ports.insert(port.number.to_string());
     }
     let fields = json!({
         "spec": {

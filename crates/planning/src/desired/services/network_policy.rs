@@ -30,8 +30,7 @@ pub fn object(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, DesiredObj
     // policy.
     client_ports.extend(cluster.url.as_ref().map(|_| members::database(stack, cluster).port));
     let exporters = cluster.pools.values().filter_map(|pool| cluster.exporter(pool).ok());
-    let mut metrics_ports: BTreeSet<u16> = exporters.map(|exporter| exporter.port).collect();
-    metrics_ports.extend(cluster.collector().map(|collector| collector.port.number));
+    let metrics_ports: BTreeSet<u16> = exporters.map(|exporter| exporter.port).collect();
     let mut ingress = vec![json!({ "from": [{ "podSelector": members }, jobs] })];
     let mut admitted = vec!["members".to_owned()];
     for (noun, sources, ports) in [

@@ -5,6 +5,7 @@ use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::engine::{MEMBERS, Panel};
 use serde_json::{Value, json};
+use tsinfra_model::stack::Cluster;
 
 const MEMBERS_UP: Panel = Panel::new(
     "Members that Prometheus can scrape",
@@ -18,13 +19,18 @@ const MATCHERS: &str = r#"tsinfra_dev_stack="$stack",tsinfra_dev_cluster="$clust
 /// The width and height of a panel. Grafana's grid has 24 columns.
 const PANEL_SIZE: (usize, usize) = (12, 8);
 
-/// `has_collector` adds the panels that need the engine's collector.
-pub fn json(engine: EngineKind, has_collector: bool) -> Value {
+/// Returns the panels for these clusters of the engine. Without clusters, returns all of its panels.
+pub fn json(engine: EngineKind, clusters: &[&Cluster]) -> Value {
     let monitoring = driver(engine).info().monitoring;
-    let collector = monitoring.collector.filter(|_| has_collector);
+    let is_needed = |has_collector: bool| {
+        let mut choices = clusters.iter().map(|cluster| cluster.collector().is_some());
+        clusters.is_empty() || choices.any(|choice| choice == has_collector)
+    };
+    let collector = monitoring.collector.filter(|_| is_needed(true));
     let collected = collector.into_iter().flat_map(|collector| collector.panels);
+    let exported = if is_needed(false) { monitoring.panels } else { &[] };
     let source = json!({ "type": "prometheus", "uid": "${datasource}" });
-    let panels = std::iter::once(&MEMBERS_UP).chain(collected).chain(monitoring.panels);
+    let panels = std::iter::once(&MEMBERS_UP).chain(collected).chain(exported);
     let panels = panels.enumerate().map(|(index, panel)| {
         let (width, height) = PANEL_SIZE;
         let query = panel.query.replace(MEMBERS, MATCHERS);

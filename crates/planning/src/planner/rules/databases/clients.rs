@@ -3,7 +3,7 @@
 use db_engine::drivers::driver;
 use tsinfra_model::names;
 use tsinfra_model::stack::addresses::ResourceAddress;
-use tsinfra_model::stack::{ExposeKind, Pool};
+use tsinfra_model::stack::{Discovery, ExposeKind, Pool};
 
 use crate::desired::services::network_policy;
 use crate::desired::{members, services};
@@ -95,6 +95,19 @@ pub fn warn_new_network_policy(input: &PlanInput<'_>, cluster: &ClusterModel<'_>
             cluster.address
         );
         found.note_for([&key], warning);
+    }
+    found
+}
+
+/// Warns about a PodMonitor for an exporter that needs a special scrape job. With annotations, the
+/// user writes that job.
+pub fn warn_unreadable_metrics(_: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let discovery = cluster.declared.metrics.as_ref().map(|metrics| metrics.discovery);
+    if discovery == Some(Discovery::PodMonitor)
+        && let Some(limitation) = cluster.declared.metrics_limitation()
+    {
+        found.note_for(cluster.sets(), format!("Warning: in {}, {limitation}", cluster.address));
     }
     found
 }

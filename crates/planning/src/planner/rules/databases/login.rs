@@ -148,8 +148,9 @@ pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
 pub fn warn_collector_login(_: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let is_changing = cluster.topology.is_some_and(|topology| topology.login != Login::Declared);
-    if let Some(collector) = cluster.declared.collector().filter(|_| is_changing) {
-        let (title, address) = (collector.title, &cluster.address);
+    if is_changing && let Some(collector) = cluster.declared.collector() {
+        let title = collector.title;
+        let address = &cluster.address;
         found.note(format!(
             "Warning: {title} in {address} keeps the old password, so its metrics stop. Run \
              `tsinfra restart STACK {address}` after this apply."
