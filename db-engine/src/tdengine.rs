@@ -97,6 +97,11 @@ impl Protocol for Tdengine {
         Request::Http(HttpRequest { path, content_type: "text/plain", body, parse_response })
     }
 
+    /// "Vnode is closed or removed" and "Sync leader is unreachable".
+    fn is_leader_change(&self, code: i64) -> bool {
+        matches!(code, 0x0503 | 0x090C)
+    }
+
     fn is_login_denied(&self, code: i64) -> bool {
         rest::LOGIN_DENIED.contains(&code)
     }

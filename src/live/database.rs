@@ -137,7 +137,16 @@ pub(crate) async fn read_replica_map(
     let engine = driver(scope.engine);
     let statements = engine.replica_map_statements(topology);
     let read = async |_: &mut Session<'_>, answers: Vec<Answer>, _| {
-        engine.read_replica_map(&answers, topology).map_err(QueryError::all_members)
+        let replica_map = engine.read_replica_map(&answers, topology);
+        let is_leader_change = |answer: &Answer| match answer {
+            Answer::Refused { code, .. } => engine.is_leader_change(*code),
+            _ => false,
+        };
+        // Every group has a leader, so the leader has just changed or this member's route is old.
+        if topology.busy_reason().is_none() && answers.iter().any(is_leader_change) {
+            return replica_map.map_err(QueryError::member);
+        }
+        replica_map.map_err(QueryError::all_members)
     };
     query_any_member(api, scope, objects, &statements, read).await
 }

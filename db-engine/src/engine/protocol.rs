@@ -21,6 +21,11 @@ pub trait Protocol: HasEngineInfo {
         false
     }
 
+    /// True if a query fails with this code only while its region group elects a leader or moves.
+    fn is_leader_change(&self, _code: i64) -> bool {
+        false
+    }
+
     /// Whether this error message means that the cluster has not been bootstrapped yet.
     fn is_uninitialized_error(&self, _message: &str) -> bool {
         false

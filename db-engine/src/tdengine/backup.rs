@@ -109,11 +109,6 @@ impl Backups for TdengineBackups {
         }
     }
 
-    /// "Vnode is closed or removed" and "Sync leader is unreachable".
-    fn is_leader_change(&self, code: i64) -> bool {
-        matches!(code, 0x0503 | 0x090C)
-    }
-
     fn migrate(&self, definitions: &mut Definitions) {
         databases::recover_replica_counts(definitions);
     }

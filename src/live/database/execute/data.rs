@@ -339,7 +339,7 @@ async fn read<T>(
                 let answer = send(session, &query).await?;
                 // The read is then repeated like one without a connection. No table is at fault.
                 if let Answer::Refused { code, message } = &answer
-                    && engine.is_leader_change(*code)
+                    && session.engine.is_leader_change(*code)
                 {
                     return Err(
                         QueryError::member(format!("`{}`: {message}", query.redacted())).into()
