@@ -17,7 +17,7 @@ pub(crate) use answers::gather;
 pub use answers::{AnswerTable, Answers, QueryResult, Unanswered};
 pub use definitions::{
     ColumnShape, DatabaseDefinition, DatabaseShape, Definition, DefinitionPart, Definitions,
-    OmittedRows, RestoreStage, TableShape, TableWidth, ValueKind,
+    Omission, OmittedRows, RestoreStage, TableShape, TableWidth, ValueKind,
 };
 pub use export::{
     ExportMethod, ExportUnit, FileExport, LoadPosition, Slice, SliceExport, Unexportable,
@@ -80,11 +80,6 @@ pub trait Backups: Sync {
             ExportMethod::Files(_) => FingerprintMethod::Statistics,
             ExportMethod::Slices(_) => FingerprintMethod::Checksums,
         }
-    }
-
-    /// True if a query fails with this code only while its region group elects a leader or moves.
-    fn is_leader_change(&self, _code: i64) -> bool {
-        false
     }
 
     /// Converts the definitions that an earlier release of tsinfra has stored.

@@ -258,11 +258,14 @@ impl DatabaseDefinition {
 
 impl Definitions {
     /// Lists the objects that a restore of the cluster, or of one database, does not bring back.
-    pub fn not_restorable(&self, engine: &dyn Backups, database: Option<&str>) -> Vec<String> {
-        let mut items = self.omitted.clone();
-        items.retain(|item| !engine.is_general_omission(item));
-        if let Some(name) = database {
-            items.retain(|item| has_word(item, name));
+    pub fn not_restorable(&self, engine: &dyn Backups, database: Option<&str>) -> Vec<Omission> {
+        let mut items = Vec::new();
+        for text in self.omitted.iter().filter(|text| !engine.is_general_omission(text)) {
+            if database.is_none_or(|name| has_word(text, name)) {
+                items.push(Omission { text: text.clone(), password_of: None });
+            }
+        }
+        if database.is_some() {
             return items;
         }
         for user in &self.global {
@@ -270,10 +273,12 @@ impl Definitions {
                 user.parts.as_slice()
             {
                 let statement = engine.change_password(start);
-                items.push(format!(
-                    "the password of {} ({statement}PASSWORD')",
-                    user.key.replacen("user/", "user ", 1)
-                ));
+                let title = user.key.replacen("user/", "user ", 1);
+                let name = title.trim_start_matches("user ").trim_matches(['`', '"']);
+                items.push(Omission {
+                    text: format!("the password of {title} ({statement}PASSWORD')"),
+                    password_of: Some(name.to_owned()),
+                });
             }
         }
         items
@@ -281,6 +286,23 @@ impl Definitions {
 
     pub fn database(&self, name: &str) -> Option<&DatabaseDefinition> {
         self.databases.iter().find(|database| database.name == name)
+    }
+}
+
+/// An object that a restore does not bring back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct Omission {
+    pub text: String,
+    /// The user's name, if the object is a password.
+    #[serde(skip)]
+    pub password_of: Option<String>,
+}
+
+impl Omission {
+    /// Returns false for the password of a declared user, which the next plan sets.
+    pub fn needs_attention(&self, declared_users: &BTreeSet<String>) -> bool {
+        self.password_of.as_ref().is_none_or(|user| !declared_users.contains(user))
     }
 }
 

@@ -365,3 +365,12 @@ fn table_census_has_the_numbers_of_a_real_server() {
     assert_eq!(census(json!([[0, null, null]])).unwrap(), None);
     assert!(census(json!([[1, null, null]])).is_err());
 }
+
+#[test]
+fn password_of_a_declared_user_needs_no_attention() {
+    let definitions = definitions();
+    let omissions = definitions.not_restorable(backups(), None);
+    let password = omissions.iter().find(|omission| omission.password_of.is_some()).unwrap();
+    assert!(password.needs_attention(&["other".to_owned()].into()));
+    assert!(!password.needs_attention(&["reader".to_owned()].into()), "{password:?}");
+}

@@ -154,5 +154,6 @@ fn restore_of_one_database_lists_only_its_omissions() {
     let mut definitions = stored().definitions;
     definitions.omitted = ["the view root.m.v", "the view root.meters.v"].map(str::to_owned).into();
     let engine = db_engine::drivers::driver(db_engine::cluster::EngineKind::Iotdb).info().backups;
-    assert_eq!(definitions.not_restorable(engine.unwrap(), Some("root.m")), ["the view root.m.v"]);
+    let omissions = definitions.not_restorable(engine.unwrap(), Some("root.m"));
+    assert_eq!(json!(omissions), json!(["the view root.m.v"]));
 }

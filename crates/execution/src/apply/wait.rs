@@ -78,7 +78,9 @@ pub fn scope(until: &Until, plan: &Plan) -> ReadScope {
             events_in,
             ..database(cluster)
         },
-        Until::User { cluster, .. } => ReadScope { users: user_scopes(until, plan), ..database(cluster) },
+        Until::User { cluster, .. } => {
+            ReadScope { users: user_scopes(until, plan), ..database(cluster) }
+        }
         // Data may move for hours, and pods are irrelevant to that.
         Until::MemberRemoved { cluster, .. } | Until::Database { cluster, .. } => database(cluster),
     };

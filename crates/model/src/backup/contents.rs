@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use db_engine::backup::DatabaseShape;
+use db_engine::backup::{DatabaseShape, Omission};
 use db_engine::cluster::{EngineKind, version_numbers};
 use serde::Serialize;
 
@@ -43,7 +43,7 @@ pub struct BackupContents {
     #[serde(skip)]
     pub shapes: BTreeMap<String, DatabaseShape>,
     /// The objects that the restore does not bring back.
-    pub omitted: Vec<String>,
+    pub omitted: Vec<Omission>,
 }
 
 /// The reason that a backup does not fit a restore.

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use db_engine::backup::cluster_files::RecordedMember;
 use db_engine::backup::fingerprint::StableFingerprint;
 use db_engine::backup::{
-    DatabaseDefinition, Definitions, ExportUnit, FingerprintMethod, TimeRange,
+    DatabaseDefinition, Definitions, ExportUnit, FingerprintMethod, Omission, TimeRange,
 };
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
@@ -190,7 +190,7 @@ impl BackupManifest {
     }
 
     /// Lists the objects that a restore of the cluster, or of a `part`, does not bring back.
-    pub fn not_restorable(&self, part: Option<&DatabaseRestore>) -> Vec<String> {
+    pub fn not_restorable(&self, part: Option<&DatabaseRestore>) -> Vec<Omission> {
         let Some(engine) = driver(self.engine).info().backups else { return Vec::new() };
         self.definitions.not_restorable(engine, part.map(|part| part.database.as_str()))
     }

@@ -142,6 +142,9 @@ pub struct RestorePolicy {
     pub accepts_gaps: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<Box<FileRestore>>,
+    /// The declared users, whose passwords the next plan sets.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub users: BTreeSet<String>,
 }
 
 impl RestorePolicy {

@@ -235,3 +235,12 @@ proptest::proptest! {
         crate::backup::read_damaged(&Iotdb, &ANSWERS, damage);
     }
 }
+
+#[test]
+fn password_of_a_declared_user_needs_no_attention() {
+    let definitions = read("backup-2.0.12", |answers| Iotdb.definitions(answers));
+    let omissions = definitions.not_restorable(&Iotdb, None);
+    let password = omissions.iter().find(|omission| omission.password_of.is_some()).unwrap();
+    assert!(password.needs_attention(&["other".to_owned()].into()));
+    assert!(!password.needs_attention(&["reader".to_owned()].into()), "{password:?}");
+}

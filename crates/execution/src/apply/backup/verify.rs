@@ -67,7 +67,9 @@ pub(super) async fn run(
         expiring_values(run, &restore).await?
     };
     define(run, &member, &mut restore, RestoreStage::Last, live).await?;
-    let mut omitted = restore.manifest.not_restorable(restore.part.as_ref());
+    let mut omissions = restore.manifest.not_restorable(restore.part.as_ref());
+    omissions.retain(|omission| omission.needs_attention(&restore.policy.users));
+    let mut omitted = Vec::from_iter(omissions.into_iter().map(|omission| omission.text));
     omitted.extend(fewer_replicas(&restore));
     let RestoreProgress { manifest, not_restored, client_tables, gaps, .. } = restore;
     Ok(BackupResult::Restored {

@@ -353,11 +353,14 @@ fn describe_gaps(
     let mut found = Findings::default();
     let Some(contents) = restores::found_backup(input, cluster.name) else { return found };
     let mut note = |text: String| found.note_for(cluster.sets(), text);
-    for omission in contents.omitted.iter().take(OMISSIONS_SHOWN) {
+    let users = cluster.declared.users.keys().cloned().collect();
+    let omitted = contents.omitted.iter().filter(|omission| omission.needs_attention(&users));
+    let omitted = Vec::from_iter(omitted.map(|omission| &omission.text));
+    for omission in omitted.iter().take(OMISSIONS_SHOWN) {
         note(format!("Warning: the restore does not bring back {}.", escape_untrusted(omission)));
     }
-    if contents.omitted.len() > OMISSIONS_SHOWN {
-        note(format!("The result lists all {} omitted objects.", contents.omitted.len()));
+    if omitted.len() > OMISSIONS_SHOWN {
+        note(format!("The result lists all {} omitted objects.", omitted.len()));
     }
     if let Some(part) = part
         && let Some(oldest) = contents.oldest_rows.get(&part.database)

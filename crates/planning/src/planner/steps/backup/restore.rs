@@ -124,7 +124,8 @@ fn policy(
     }
     let files = files.cloned().map(Box::new);
     let RestoredReplicas { declared, storage_members } = restores::replica_counts(cluster);
-    RestorePolicy { replicas: declared, storage_members, accepts_gaps, files }
+    let users = cluster.declared.users.keys().cloned().collect();
+    RestorePolicy { replicas: declared, storage_members, accepts_gaps, files, users }
 }
 
 /// Adds the steps from the start of the Jobs to their end, and returns the last one.
