@@ -134,6 +134,8 @@ set_password() {
     esac
     pause 1
   done
+  # If taosd has exited, its log has the cause.
+  kill -0 "$server" 2> /dev/null || exit 1
   while read -r line; do
     [[ $line != *'DB error'* ]] || log "${line//"$password"/****}"
   done <<< "$output"

@@ -26,7 +26,7 @@ use super::model::{Desired, PoolInput};
 
 /// The current revision of tsinfra's pod templates. Raise it with any change that alters the
 /// template of an unchanged stack.
-const REVISION: &str = "8";
+const REVISION: &str = "9";
 
 /// The container fields that only tsinfra and `pod.patch` determine. A changed patch also changes
 /// an annotation.
