@@ -68,6 +68,14 @@ pub(crate) fn minimal() -> Vec<TrialOperation> {
     all
 }
 
+/// The migrations of a seed pool. They span several plans, so they get a search of their own.
+pub(crate) fn seed_pool_migrations() -> Vec<TrialOperation> {
+    let mut all = operations("tdengine");
+    all.extend(operations("kaiwudb-production"));
+    all.retain(|operation| operation.name.ends_with(": exchange"));
+    all
+}
+
 /// The operations in which tsinfra creates or wipes the directories of local volumes.
 pub(crate) fn directories() -> Vec<TrialOperation> {
     let mut all = prepared(&prepared_text());

@@ -7,7 +7,7 @@ use crate::replay::{assert_cases_pass, assert_sample_passes, regressions, sample
 use crate::search::search;
 use crate::seed::seed;
 use crate::subject::{StoredCase, Subject};
-use crate::{backups, examples, imports, maintenance, rows, separation, zones};
+use crate::{backups, examples, imports, maintenance, rows, separation, users, zones};
 
 fn subjects(operations: impl IntoIterator<Item = impl Into<Subject>>) -> Vec<Subject> {
     operations.into_iter().map(Into::into).collect()
@@ -93,6 +93,8 @@ families_with_a_sample! {
     shared_nodes: separation::operations(),
     #[ignore = ".ci/run fast"]
     three_zones: zones::subjects(),
+    #[ignore = ".ci/run fast"]
+    application_users: users::operations(),
 }
 
 variants! {
@@ -104,6 +106,7 @@ variants! {
     modules_cloud: examples::operations("modules-cloud"),
     modules_local: examples::operations("modules-local"),
     two_sites: examples::operations("two-sites"),
+    seed_pools: examples::seed_pool_migrations(),
     imported: imports::later_operations(),
 }
 

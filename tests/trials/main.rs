@@ -25,6 +25,7 @@ mod separation;
 mod simulated;
 mod subject;
 mod unattended;
+mod users;
 mod zones;
 
 /// With the system allocator, allocation took 25% of a trial's time.

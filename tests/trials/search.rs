@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::placement::random::SplitMix;
 use tsinfra::rehearsal::faults::schedule::{FaultSchedule, NamedFault};
 use tsinfra::rehearsal::soak::map_parallel;
+use tsinfra::rehearsal::trial::TrialReport;
 
 use crate::case_file::CaseFile;
 use crate::minimize::minimize;
@@ -66,27 +67,39 @@ pub(crate) fn search(subjects: &[Subject], seed: u64, file: &CaseFile) -> Vec<St
     });
     let mut messages = Vec::new();
     let mut known = BTreeSet::new();
-    for (Attempt { subject, faults }, report) in attempts.iter().zip(reports) {
+    for (attempt, report) in attempts.iter().zip(reports) {
         let Some(report) = report else { continue };
         // One bug usually shows at many requests.
-        if !known.insert(format!("{}: {:?}", subject.name, report.violations)) {
+        if !known.insert(format!("{}: {:?}", attempt.subject.name, report.violations)) {
             continue;
         }
-        let fails = |named: &[NamedFault]| {
-            let report = subject.run(FaultSchedule::Named(named.to_vec()));
-            !report.violations.is_empty() && report.injected.len() == named.len()
-        };
-        let case = StoredCase {
-            operation: subject.name.clone(),
-            faults: minimize(report.injected, fails),
-        };
-        messages.push(match case.check(subjects) {
-            Err(error) => file.store_failure(&case, &error.to_string()),
-            // A trial that panics does not report the names of its faults.
-            Ok(()) => {
-                format!("not stored: `{}` with {faults:?}: {:?}", subject.name, report.violations)
-            }
-        });
+        // The stack of a test's thread is too small for an operation with a backup.
+        messages.extend(map_parallel(&[report], |report| store(subjects, attempt, report, file)));
     }
     messages
+}
+
+/// Minimizes a failure and stores it. Returns its message.
+fn store(
+    subjects: &[Subject],
+    attempt: &Attempt<'_>,
+    report: &TrialReport,
+    file: &CaseFile,
+) -> String {
+    let Attempt { subject, faults } = attempt;
+    let fails = |named: &[NamedFault]| {
+        let report = subject.run(FaultSchedule::Named(named.to_vec()));
+        !report.violations.is_empty() && report.injected.len() == named.len()
+    };
+    let case = StoredCase {
+        operation: subject.name.clone(),
+        faults: minimize(report.injected.clone(), fails),
+    };
+    match case.check(subjects) {
+        Err(error) => file.store_failure(&case, &error.to_string()),
+        // A trial that panics does not report the names of its faults.
+        Ok(()) => {
+            format!("not stored: `{}` with {faults:?}: {:?}", subject.name, report.violations)
+        }
+    }
 }

@@ -38,8 +38,13 @@ fn fault_free_operations_break_no_rule() {
     // Replicas move to pods on CSI volumes in a second plan, when their nodes are known.
     let second_plans =
         ["iotdb-cloud: exchange", "iotdb-cloud: scale out with migration", "quickstart: exchange"];
+    // A new seed pool also needs one plan for the mnodes, and one for the restart.
+    let expected = |name: &str| match name {
+        "tdengine: exchange" => 3,
+        _ => usize::from(second_plans.contains(&name)),
+    };
     let broken = all().iter().map(summarize).filter(|(name, violations, follow_ups)| {
-        !violations.is_empty() || *follow_ups != usize::from(second_plans.contains(&name.as_str()))
+        !violations.is_empty() || *follow_ups != expected(name)
     });
     assert_eq!(broken.collect::<Vec<_>>(), Vec::new());
     for operation in all().iter().filter(|operation| !operation.baseline.follow_ups.is_empty()) {

@@ -104,8 +104,7 @@ pub struct EngineInfo {
     /// The start of the command-line argument that passes a member's zone, if the database places
     /// replicas by zone.
     pub zone_argument: Option<&'static str>,
-    /// True if new members can join only through the pool that bootstrapped the cluster. That pool
-    /// then cannot be removed.
+    /// True if new members can join only through the pool that bootstrapped the cluster.
     pub joins_through_seed_pool: bool,
     /// True if a pool of control members (metadata voters) can be scaled in.
     pub can_remove_voters: bool,

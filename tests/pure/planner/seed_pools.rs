@@ -8,7 +8,7 @@ use super::interrupted::pass;
 use super::wal_volumes::world;
 use super::*;
 
-const TDENGINE: &str = "engine = \"tdengine\"\nversion = \"3.3.6.13\"\ndatabase.load0.replica = 3";
+const TDENGINE: &str = "engine = \"tdengine\"\nversion = \"3.3.6.13\"\ndatabase.meters.replica = 3";
 const KWDB: &str = "engine = \"kaiwudb\"\nversion = \"3.2.1\"\ndurability = \"async\"";
 
 fn pool(name: &str, role: &str, tier: &str) -> String {
@@ -79,6 +79,28 @@ fn migration_does_not_start_while_a_member_is_down() {
         world.sandbox.modify_cluster(|cluster| cluster.crash(&member, Duration::from_secs(86_400)));
         pass(&world, 120);
         let refusals = plan(&world, &stack(&text(engine, &pool("new", "mixed", "fast")))).refusals;
+        assert!(refusals.iter().any(|refusal| refusal.rule == Rule::Founder), "{refusals:#?}");
+    }
+}
+
+/// The members still name the deleted seed node, but nothing could join through it.
+#[test]
+fn deleted_seed_pool_cannot_return_before_the_last_restart() {
+    for engine in [TDENGINE, KWDB] {
+        let before = text(engine, &pool("old", "mixed", "slow"));
+        let world = world(&before);
+        let after = stack(&text(engine, &pool("new", "mixed", "fast")));
+        let consents = ["same-node", "same-zone"].map(|risk| format!("cluster.db.{risk}"));
+        world.plan_with_colocation(&after);
+        let has_old_pool =
+            || world.sandbox.snapshot().get(&within(Kind::StatefulSet, "db-old")).is_some();
+        for _ in 0..6 {
+            if has_old_pool() {
+                run(&world, &plan_for(&world, &after, PlanPurpose::Apply, &consents));
+            }
+        }
+        assert!(!has_old_pool() && !plan(&world, &after).is_empty(), "{engine}");
+        let refusals = plan(&world, &stack(&before)).refusals;
         assert!(refusals.iter().any(|refusal| refusal.rule == Rule::Founder), "{refusals:#?}");
     }
 }

@@ -2,6 +2,8 @@
 //! bootstrapped it. If that member lost its data and contacted itself, it would bootstrap a second
 //! cluster, so it contacts a peer until it has rejoined.
 
+use std::collections::BTreeSet;
+
 use db_engine::drivers::driver;
 use db_engine::engine::{Topology, host};
 use db_engine::process::environment;
@@ -73,9 +75,9 @@ pub fn with_seed_address(set: &Value, variable: &str, address: &str) -> Value {
     set
 }
 
-/// Returns the seed node of a pool that the stack has replaced, while that pool's StatefulSet
-/// exists. All members join through it until then, because no member of the new pool is part of the
-/// cluster at first. An engine with a seed variable uses [`temporary_seed_address`] instead.
+/// Returns the seed node of a pool that the stack has replaced, while that pool has a StatefulSet,
+/// a pod or a PVC. All members join through it until then, because no member of the new pool is
+/// part of the cluster at first. An engine with a seed variable uses [`temporary_seed_address`].
 pub fn departing_seed(stack: &Stack, observed: &Observed, cluster: &Cluster) -> Option<String> {
     if driver(cluster.engine).info().seed_variable.is_some() {
         return None;
@@ -83,17 +85,19 @@ pub fn departing_seed(stack: &Stack, observed: &Observed, cluster: &Cluster) -> 
     let is_declared = |set: &ObjectKey| {
         cluster.pools.keys().any(|pool| stack.stateful_set(&cluster.name, pool) == *set)
     };
-    for (set, live) in observed.sets_of(&cluster.name) {
-        if is_declared(set) || live.label(LABEL_STACK) != Some(&stack.name) {
-            continue;
-        }
-        // Only the template of a seed pool has the address of its own first member.
-        let first = members::address(stack, &set.name, 0);
-        if live.as_set().template().0.to_string().contains(&first) {
-            return Some(first);
-        }
-    }
-    None
+    let objects = || {
+        let all = observed.objects.of_cluster(&cluster.name);
+        all.filter(|(_, live)| live.label(LABEL_STACK) == Some(&stack.name))
+    };
+    let sets = objects().filter_map(|(key, _)| stack.names.set_of(key));
+    let undeclared: BTreeSet<ObjectKey> = sets.filter(|set| !is_declared(set)).collect();
+    // A seed node is the only first member whose address the pods receive.
+    let is_named = |address: &String| {
+        let mut users =
+            objects().filter(|(key, _)| matches!(key.kind, Kind::StatefulSet | Kind::Pod));
+        users.any(|(_, live)| live.value["spec"].to_string().contains(address))
+    };
+    undeclared.iter().map(|set| members::address(stack, &set.name, 0)).find(is_named)
 }
 
 /// Returns another member's address for the bootstrap pool to join through, until the database

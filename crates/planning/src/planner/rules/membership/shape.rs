@@ -11,6 +11,7 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{FieldChange, PlanPurpose};
 use tsinfra_model::wording::replica_count;
 
+use crate::desired::DesiredPool;
 use crate::desired::{DesiredCluster, labels, members, seed};
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
@@ -246,40 +247,59 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
     found
 }
 
-/// Refuses to start the replacement of a seed pool unless every member runs. New members could not
-/// join otherwise, or the old ones could not leave.
+/// Refuses to start the replacement of a seed pool unless every member runs, and to continue it
+/// if the old pool has been stopped. New members could not join otherwise, or the old ones could
+/// not leave.
 fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
-    let new_pool = cluster.seed_pool().filter(|pool| pool.live.is_none());
-    let Some((departing, pool)) = departing_seed(input, cluster).zip(new_pool) else {
-        return Findings::default();
+    let mut found = Findings::default();
+    let Some((departing, new)) = departing_seed(input, cluster).zip(cluster.seed_pool()) else {
+        return found;
     };
-    let is_healthy = cluster.topology.is_some_and(|topology| {
-        topology.running(&departing).is_ok()
-            && topology.members.keys().all(|address| topology.running(address).is_ok())
-    });
-    if is_healthy {
-        return Findings::default();
+    let is_old =
+        |pool: &DesiredPool| members::address(input.stack, &pool.stateful_set.name, 0) == departing;
+    let Some(old) = retired_pools::pools(input, cluster).into_iter().find(is_old) else {
+        return found;
+    };
+    // A pool that has lost only its StatefulSet must get it back, so that its members run again.
+    let has_begun =
+        new.live.is_some() || new.members.iter().any(|member| !member.claims.is_empty());
+    let can_continue = match cluster.topology {
+        Some(topology) => {
+            has_begun || topology.running(&departing).is_ok() && topology.all_running()
+        }
+        None => has_begun && retired_pools::exists(input, &old.stateful_set),
+    };
+    if can_continue {
+        return found;
     }
-    Findings::blocked(
+    let old = input.stack.pool_address(cluster.name, &old.name);
+    found.block_with_fixes(
         &cluster.address,
         Rule::Founder,
         format!(
             "{} can replace the pool of the seed node {} only while the database reports every \
              member as running",
-            pool.address,
+            new.address,
             host(&departing)
         ),
-        "revert the change, and recover the database first (see `tsinfra status STACK`). If you \
-         only renamed the pool, add a [[moved]] block",
-    )
+        format!(
+            "declare {old} instead of the new pool, and recover the database first (see `tsinfra \
+             status STACK`). If you only renamed the pool, add a [[moved]] block"
+        ),
+        [StackChange::RestorePool(old)],
+    );
+    found
 }
 
 /// Refuses a new seed pool whose members have no old seed node to join through.
 fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
-    let pool = cluster.pools.iter().find(|pool| pool.is_seed);
-    let Some(pool) = pool.filter(|_| cluster.engine.info().joins_through_seed_pool) else { return };
-    if retired_pools::exists(input, &pool.stateful_set) || departing_seed(input, cluster).is_some()
-    {
+    // `check_new_voter_pool` covers an engine with a seed variable.
+    if cluster.engine.info().seed_variable.is_some() || departing_seed(input, cluster).is_some() {
+        return;
+    }
+    let Some(pool) = cluster.seed_pool() else { return };
+    let has_joined = pool.members.iter().any(|member| member.claim_with_member_id().is_some());
+    if has_joined || retired_pools::exists(input, &pool.stateful_set) {
         return;
     }
     let retired = retired_pools::pools(input, cluster);
@@ -294,8 +314,8 @@ fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluste
                 pool.title
             ),
             format!(
-                "keep the pool under its old name. If you only renamed the pool, add a [[moved]] \
-                 block from {old} to {new}"
+                "declare {old} instead of this pool, and apply. You can migrate back after that \
+                 apply has finished"
             ),
         );
     }
