@@ -146,7 +146,9 @@ fn read_privileges(answers: &Answers, user: &str) -> QueryResult<HeldPrivileges>
         let query = Statement::read(format!("LIST PRIVILEGES OF USER {}", identifier(user)));
         let listed = answers.table(&query.with_table_dialect())?;
         for [role, scope, name, grant_option] in listed.texts(columns)? {
-            if let Some((database, table)) = scope.split_once('.').filter(|_| role.is_empty()) {
+            if role.is_empty()
+                && let Some((database, table)) = scope.split_once('.')
+            {
                 add(table_target(database, table), name, &grant_option);
             }
         }

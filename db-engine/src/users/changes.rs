@@ -170,7 +170,8 @@ impl UserChanges<'_> {
     ) -> Vec<UserChange> {
         let change = |batch: PrivilegeBatch| {
             let GrantTarget::Object { sql, dialect } = &batch.target else { return None };
-            let (names, grantee) = (batch.names(), self.engine.grantee(self.user, *dialect));
+            let names = batch.names();
+            let grantee = self.engine.grantee(self.user, *dialect);
             let text = format!("GRANT {names} ON {sql} TO {grantee}");
             Some(UserChange {
                 name: format!("grant/{sql}/{names}"),

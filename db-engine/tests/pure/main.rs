@@ -44,5 +44,6 @@ mod tdengine;
 mod tdengine_backup;
 mod tdengine_sim;
 mod topology;
+mod users;
 mod zero_weight;
 mod why;

@@ -90,6 +90,11 @@ pub(crate) fn incidents() -> Vec<RecordedLine> {
     lines(include_str!("recorded/incidents.jsonl"))
 }
 
+/// The users `grafana` and `ingest` of each engine.
+pub(crate) fn users() -> Vec<RecordedLine> {
+    lines(include_str!("recorded/users.jsonl"))
+}
+
 fn lines(file: &str) -> Vec<RecordedLine> {
     file.lines().map(|line| RecordedLine { fields: serde_json::from_str(line).unwrap() }).collect()
 }

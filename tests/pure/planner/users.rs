@@ -191,3 +191,13 @@ fn interrupted_creation_continues() {
     assert_eq!(titles(&apply_all(&world, &stack)).len(), 1);
     assert_eq!(privileges(&world).len(), 5);
 }
+
+#[test]
+fn iotdb_warns_about_access_to_a_missing_database() {
+    let warns = |keys: &[&str]| {
+        let plan = plan(&sandbox(), &declared(keys));
+        plan.notes.iter().any(|note| note.contains("`meters`, which does not exist yet"))
+    };
+    assert!(warns(&[IOTDB, INGEST, WRITES]));
+    assert!(!warns(&[IOTDB, INGEST, WRITES, "database.meters = {}"]));
+}

@@ -107,7 +107,8 @@ impl<'a> PasswordSecret<'a> {
 pub(super) fn check_passwords(stack: &Stack, findings: &ErrorLog) {
     let mut earlier: BTreeMap<&str, PasswordSecret<'_>> = BTreeMap::new();
     for secret in stack.clusters.values().flat_map(PasswordSecret::all) {
-        let (name, span) = (secret.name, secret.span(findings));
+        let name = secret.name;
+        let span = secret.span(findings);
         let first = earlier.get(name);
         if let Some((first, error)) = first.zip(first.and_then(|first| secret.conflict_with(first)))
         {

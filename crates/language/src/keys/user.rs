@@ -5,16 +5,16 @@ use super::key::{Key, ValueType};
 pub(super) const USERS: Key = Key::new(
     "user",
     ValueType::Named("USER", || USER.into()),
-    "Declares a database user for an application. tsinfra creates the user, sets its password from \
-     a Secret, and revokes every privilege that the stack does not declare. Removing the table \
-     drops the user, and requires `--consent`. tsinfra never changes an undeclared user.",
+    "Declares a database user for an application. tsinfra creates the user, and revokes every \
+     privilege that the stack does not declare. Removing the table drops the user, and requires \
+     `--consent`. tsinfra never changes an undeclared user.",
 );
 
 const USER: [Key; 3] = [
     Key::new(
         "credentials",
         ValueType::Table(|| CREDENTIALS.into()),
-        "Names the Secret with the user's password. To rotate the password, change the Secret and \
+        "Names the Secret with the user's credentials. To rotate them, change the Secret and \
          apply. No member restarts.",
     )
     .required()

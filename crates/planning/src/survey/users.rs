@@ -12,8 +12,11 @@ use crate::desired::members;
 /// Returns the users that the stack declares, and those that an earlier apply has declared. Only an
 /// apply changes users, so that a user's Secret never blocks a restart or a replacement.
 pub(super) fn scopes(stack: &Stack, observed: &Observed, operation: &Operation) -> Vec<UserScope> {
+    if *operation != Operation::Apply {
+        return Vec::new();
+    }
     let mut scopes = Vec::new();
-    for cluster in stack.clusters.values().filter(|_| *operation == Operation::Apply) {
+    for cluster in stack.clusters.values() {
         let state = observed.inventory.as_ref().and_then(|state| state.clusters.get(&cluster.name));
         let mut users = BTreeMap::new();
         for name in state.into_iter().flat_map(|state| &state.users) {

@@ -97,7 +97,7 @@ impl UserCheck<'_> {
         None
     }
 
-    /// A plan without steps would report that the users match the stack, so it is refused.
+    /// Refuses a plan without steps, which would report that the users match the stack.
     fn report_unknown(self, found: &mut Findings, subject: &str, why: &str, has_other_work: bool) {
         let Self { input, cluster, .. } = self;
         if input.observed.shutdown(&input.stack.name, cluster.name).is_some() {
@@ -115,7 +115,8 @@ impl UserCheck<'_> {
     }
 
     fn changes(self, found: &mut Findings, existing: &DatabaseUsers) -> PendingUsers {
-        let (engine, declared) = (self.engine, &self.cluster.declared.users);
+        let engine = self.engine;
+        let declared = &self.cluster.declared.users;
         let mut pending = PendingUsers::new();
         for (user, spec) in declared {
             if self.check_access(found, user, spec) {
@@ -145,7 +146,8 @@ impl UserCheck<'_> {
 
     /// Returns true if this plan can give a user its declared access.
     fn check_access(self, found: &mut Findings, user: &str, spec: &UserSpec) -> bool {
-        let (cluster, address) = (self.cluster, self.address(user));
+        let cluster = self.cluster;
+        let address = self.address(user);
         let edition = cluster.topology.map(|topology| topology.edition.as_str());
         if let Err(unsupported) = self.engine.check_edition(edition)
             && !spec.access.is_empty()
@@ -164,10 +166,17 @@ impl UserCheck<'_> {
             cluster.declared.databases.contains_key(*database)
                 || cluster.topology.is_some_and(|topology| topology.has_database(database))
         };
-        let missing = spec.access.keys().find(|database| !exists(database));
-        let Some(database) = missing.filter(|_| self.engine.rules().grants_need_database) else {
+        let Some(database) = spec.access.keys().find(|database| !exists(database)) else {
             return true;
         };
+        if !self.engine.rules().grants_need_database {
+            let text = format!(
+                "Warning: {address} has access to database `{database}`, which does not exist yet. \
+                 Check the name."
+            );
+            found.note_for(cluster.sets(), text);
+            return true;
+        }
         found.block(
             address,
             Rule::Database,
@@ -184,7 +193,8 @@ impl UserCheck<'_> {
         existing: &DatabaseUsers,
         changes: &[UserChange],
     ) {
-        let (cluster, address) = (self.cluster, self.address(user));
+        let cluster = self.cluster;
+        let address = self.address(user);
         if !existing.accounts.contains_key(user) {
             let edition = cluster.topology.map(|topology| topology.edition.as_str());
             if let Err(unsupported) = self.engine.check_edition(edition) {
