@@ -110,8 +110,8 @@ fn refused_replacement_is_not_suggested() {
     let next = next(folder);
     let (why, command) =
         (next["why"].as_str().expect("a reason"), next["command"].as_str().expect("a value"));
-    let refusal = "must be replaced. tsinfra cannot replace the member yet, because a database has a replica \
-                   count of 3, but the number of storage dnodes would drop to 2";
+    let refusal = "must be replaced. tsinfra cannot replace the member yet, because database `metering` has a \
+                   replica count of 3, but the number of storage dnodes would drop to 2";
     assert!(why.contains(refusal), "{why}");
     assert_eq!(command, "tsinfra plan 'my stack.toml' --sandbox");
 }

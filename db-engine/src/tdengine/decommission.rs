@@ -124,9 +124,12 @@ pub(super) fn check_enough_remain(
     let remaining = topology.members.iter().filter(stores).count();
     let replicas = topology.max_replicas().max(1);
     if remaining < usize::try_from(replicas).unwrap_or(usize::MAX) {
+        let largest = topology.databases.iter().find(|(_, database)| database.replicas == replicas);
+        let subject =
+            largest.map_or("a database".to_owned(), |(name, _)| format!("database `{name}`"));
         return Err(Unsupported::new(
             format!(
-                "a database has a replica count of {replicas}, but the number of storage dnodes \
+                "{subject} has a replica count of {replicas}, but the number of storage dnodes \
                  would drop to {remaining}"
             ),
             "keep or add more storage members",

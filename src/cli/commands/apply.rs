@@ -172,7 +172,7 @@ fn apply_saved_plan(
     let CommandEnv { target, screen } = terminal.env;
     if target.sandbox || target.context.is_some() || target.namespace.is_some() {
         return Err(CommandError::new(
-            "cannot change the target of a saved plan",
+            "cannot select a target, because a saved plan records its own",
             "remove --sandbox, --context and --namespace, or create a new plan with these options",
         ));
     }

@@ -59,7 +59,9 @@ fn unformatted_text(starter: &StarterOptions) -> String {
     let members = starter.redundancy.members();
     let is_throwaway = *profile == StarterProfile::Throwaway;
     let is_production = *profile == StarterProfile::Production;
-    let (driver, title, word) = (driver(*engine), engine.title(), engine.as_str());
+    let driver = driver(*engine);
+    let title = engine.title();
+    let word = engine.as_str();
     let pools = sizing::pools(starter);
     let volume_kind = match disks {
         VolumeSource::Local(_) => "local volumes",
@@ -148,7 +150,8 @@ fn security(engine: EngineKind) -> String {
 /// Returns the `[storage.TIER]` TOML table for one tier, with enough volumes for the pool that uses
 /// the tier.
 fn storage(starter: &StarterOptions, pool: &StarterPool, reclaim: &str) -> String {
-    let (word, members) = (starter.engine.as_str(), starter.redundancy.members());
+    let word = starter.engine.as_str();
+    let members = starter.redundancy.members();
     let StarterPool { tier, volume_size: size, .. } = pool;
     let mut text = format!("\n[storage.{tier}]\n");
     match &starter.disks {

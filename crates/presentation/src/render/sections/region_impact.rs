@@ -45,8 +45,9 @@ pub(crate) fn format_impact(plan: &Plan, impact: &RegionImpact, is_full: bool) -
     } else {
         "the data is unbalanced".to_owned()
     };
+    let holders = if *members == 1 { "member holds" } else { "members hold" };
     let head = format!(
-        "{} in cluster.{cluster}: {} members hold {} replicas of {} {}s{size}; {change}.",
+        "{} in cluster.{cluster}: {} {holders} {} replicas of {} {}s{size}; {change}.",
         capitalized(&format!("{}s", terms.shard)),
         format_thousands(*members),
         format_thousands(*replicas),

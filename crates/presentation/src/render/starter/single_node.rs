@@ -27,13 +27,13 @@ data_replication = 1
         EngineKind::Tdengine => {
             "\
 # To survive a failure later, set `nodes = 3`, and `replica = 3` for each database.
-# Permanent: the tier of pool `data`, the time zone, and the `vgroups` of each database.
+# Permanent: the time zone, and the `vgroups` of each database.
 "
         }
         EngineKind::Kaiwudb(_) => {
             "\
 # To survive a failure later, set `nodes = 3`. KaiwuDB then copies the data to the new members.
-# Permanent: the tier of pool `data`. A cluster of three members cannot return to one.
+# Permanent: one member cannot change its tier, and three members cannot return to one.
 "
         }
     };

@@ -38,7 +38,8 @@ pub(super) struct StarterPool {
 impl StarterPool {
     /// Returns the value of the pool's `resources` key.
     pub(super) fn resources(&self) -> String {
-        let (cpu, memory) = (CPU_MILLI / 1000, Quantity::from_bytes(self.memory_bytes));
+        let cpu = CPU_MILLI / 1000;
+        let memory = Quantity::from_bytes(self.memory_bytes);
         let limits = format!("{{ cpu = \"{cpu}\", memory = \"{memory}\" }}");
         if self.cpu_request_milli == CPU_MILLI {
             return limits;

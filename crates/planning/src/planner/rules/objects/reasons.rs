@@ -136,6 +136,11 @@ fn field_reason(
         {
             Some("its selector must match every running member, and no deleted one".to_owned())
         }
+        Kind::Service
+            if field.path.starts_with(".spec.ports") && live.label(LABEL_POOL).is_some() =>
+        {
+            Some("its ports must match those of the members".to_owned())
+        }
         Kind::Service if field.path.starts_with(".spec") => {
             let cluster = stack.cluster_address(cluster?);
             Some(format!("the stack changes how cluster `{}` is exposed", cluster.name()))
