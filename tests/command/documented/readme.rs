@@ -1,6 +1,4 @@
-//! The README's first screen shows the quick-start stack, its real plan, and two commands.
-
-use toml::Table;
+//! The README's first screen shows a stack, the real plan of its scale-out, and two commands.
 
 use super::{folder, is_matching_output, printed, read};
 
@@ -11,12 +9,19 @@ fn block<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn the_readme_shows_the_quick_start_stack_and_its_plan() {
-    let stack: Table = read("stacks/quickstart.toml").parse().expect("TOML");
-    let plan = printed(folder().path(), r#"tsinfra plan "$CHECKOUT/stacks/quickstart.toml""#);
+fn the_readme_shows_a_stack_and_the_plan_of_its_scale_out() {
+    let readme = read("README.md");
+    let stack = block(&readme, "toml");
+    let (site, after) = (folder(), stack.join("\n"));
+    let file = site.path().join("plant.toml");
+    std::fs::write(&file, after.replace("4 # was 3", "3")).unwrap();
+    printed(site.path(), "tsinfra apply plant.toml --sandbox --auto-approve");
+    printed(site.path(), "tsinfra load plant.toml --sandbox --databases 1 --groups 6");
+    std::fs::write(&file, after).unwrap();
+    let plan = printed(site.path(), "tsinfra plan plant.toml --sandbox");
     for name in ["README.md", "README.zh-CN.md"] {
         let page = read(name);
-        assert_eq!(block(&page, "toml").join("\n").parse::<Table>().as_ref(), Ok(&stack), "{name}");
+        assert_eq!(block(&page, "toml"), stack, "{name}");
         let shown = block(&page, "text");
         assert!(shown.len() > 5, "{name}");
         assert!(
