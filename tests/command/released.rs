@@ -140,6 +140,19 @@ fn upgrade_from_revision_4_restarts_nothing() {
     }
 }
 
+/// Written by 0.3.0, for a stack with the users `ingest` and `legacy`.
+#[test]
+fn state_keeps_the_declared_users() {
+    let folder = with_sandbox("users.json");
+    let before = pods(&folder);
+    let arguments = ["apply", &released("users.toml"), "--sandbox", "--auto-approve"];
+    let consent = ["--consent", "cluster.db.user.legacy"];
+    let applied = run(folder.path(), &[&arguments[..], &consent].concat());
+    assert!(out(&applied).contains("drop user `legacy`"), "{}{}", out(&applied), err(&applied));
+    assert_converges(&folder, "users.toml");
+    assert_eq!(pods(&folder), before);
+}
+
 /// State 1.10, written by the first apply after the upgrade from 1f4affb8.
 #[test]
 fn pending_restarts_and_durability_are_preserved() {
