@@ -90,7 +90,7 @@ const STACK: [Key; 8] = [
          version.",
     )
     .default("any version")
-    .example("\">=0.1, <0.3\""),
+    .example("\">=0.2, <0.4\""),
 ];
 
 const TARGET: [Key; 3] = [
