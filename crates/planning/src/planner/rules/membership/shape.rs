@@ -5,14 +5,15 @@ use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
 use db_engine::engine::{OutageCause, TopologyMember, host};
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, ObjectKey};
+use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::fix::{Fix, StackChange};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{FieldChange, PlanPurpose};
 use tsinfra_model::wording::replica_count;
 
-use crate::desired::DesiredPool;
-use crate::desired::{DesiredCluster, labels, members, seed};
+use crate::desired::deferred::was_scaled_externally;
+use crate::desired::{DesiredCluster, DesiredPool, labels, members, seed};
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
@@ -248,7 +249,7 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
 }
 
 /// Refuses to start the replacement of a seed pool unless every member runs, and to continue it
-/// if the old pool has been stopped. New members could not join otherwise, or the old ones could
+/// if old members have been stopped. New members could not join otherwise, or the old ones could
 /// not leave.
 fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
@@ -267,7 +268,7 @@ fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Fi
         Some(topology) => {
             has_begun || topology.running(&departing).is_ok() && topology.all_running()
         }
-        None => has_begun && retired_pools::exists(input, &old.stateful_set),
+        None => has_begun && !has_stopped_member(input, &old.stateful_set),
     };
     if can_continue {
         return found;
@@ -289,6 +290,22 @@ fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Fi
         [StackChange::RestorePool(old)],
     );
     found
+}
+
+/// True if a StatefulSet was deleted or scaled down outside tsinfra, and has left a PVC without a
+/// pod. tsinfra itself stops only members that it has decommissioned.
+fn has_stopped_member(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
+    let live = input.observed.objects.get(set);
+    if live.is_some_and(|live| !was_scaled_externally(live)) {
+        return false;
+    }
+    let replicas = live.and_then(|live| live.as_set().replicas());
+    input.observed.claims_of(set).any(|(claim, live)| {
+        let Some((_, ordinal)) = input.stack.names.owner_of_claim(claim) else { return false };
+        !live.is_terminating()
+            && i64::from(ordinal) >= replicas.unwrap_or(0)
+            && !input.observed.objects.contains_key(&names::pod(set, ordinal))
+    })
 }
 
 /// Refuses a new seed pool whose members have no old seed node to join through.
