@@ -198,7 +198,13 @@ async fn apply(
         let plan = Arc::new(survey::plan_selection(&world, request, selection).await.ok()?);
         execute_plan(&world, request, selection, plan, executor).await.ok()
     };
-    let run = world.run_until_killed(run).await.flatten()?;
+    // A fix can revert a migration, and its apply then removes the new pool.
+    let declare =
+        |stack| scene.monitor.borrow_mut().declare_pools(&scene.sandbox.snapshot(), stack);
+    declare(request.stack);
+    let run = world.run_until_killed(run).await.flatten();
+    declare(trial.stack);
+    let run = run?;
     if let Some(failure) = run.failure() {
         scene.log(&format!("{name}: {failure}"));
     }

@@ -21,9 +21,10 @@ use tsinfra_model::k8s::object::{
     ANNOTATION_ONLINE_REVISIONS, ANNOTATION_PENDING_RESTART, Kind, LABEL_CLUSTER, LABEL_DOMAIN,
     LABEL_FORCE_REMOVED, LABEL_STACK, LABEL_TIER, ObjectKey, annotation,
 };
+use tsinfra_model::names::NameIndex;
 use tsinfra_model::plan::actions::labels::Relabeling;
 use tsinfra_model::plan::step::Action;
-use tsinfra_model::stack::addresses::ResourceAddress;
+use tsinfra_model::stack::addresses::{RenameMap, ResourceAddress};
 use tsinfra_model::stack::{Cluster as Declared, Reclaim, Stack};
 use tsinfra_planning::planner::facts::membership::residents::VACATING;
 use tsinfra_planning::survey::names::with_initial_names;
@@ -36,15 +37,27 @@ use crate::rehearsal::monitors::queries::{
 use crate::sandbox::SimCluster;
 use crate::sandbox::values::{at, is_ready, is_terminating, label, list, text, uid};
 
-impl SafetyMonitor {
-    pub fn new(cluster: &SimCluster, stack: &Stack) -> Self {
-        let (index, renames) = match read_inventory(cluster, &stack.namespace, &stack.name) {
-            Some(inventory) => (inventory.pools, inventory.names),
+/// The names in a stack's state, or those that its first apply stores.
+struct StoredNames {
+    index: NameIndex,
+    renames: RenameMap,
+}
+
+impl StoredNames {
+    fn read(cluster: &SimCluster, stack: &Stack) -> Self {
+        match read_inventory(cluster, &stack.namespace, &stack.name) {
+            Some(inventory) => Self { index: inventory.pools, renames: inventory.names },
             None => {
                 let initial = with_initial_names(stack);
-                (initial.names, initial.renames)
+                Self { index: initial.names, renames: initial.renames }
             }
-        };
+        }
+    }
+}
+
+impl SafetyMonitor {
+    pub fn new(cluster: &SimCluster, stack: &Stack) -> Self {
+        let StoredNames { index, renames } = StoredNames::read(cluster, stack);
         let original_name =
             |address: &ResourceAddress| renames.original_address(address).name().to_owned();
         let retained = stack.storage.values().filter(|tier| tier.reclaim == Reclaim::Retain);
@@ -55,13 +68,6 @@ impl SafetyMonitor {
             moved.filter(|from| stack.final_address(from).is_some_and(|to| retained.contains(&to)));
         let original = retained.iter().map(|tier| renames.original_address(tier));
         let retained = retained.iter().chain(moved).cloned().chain(original);
-        let pools = stack.clusters.iter().flat_map(|(cluster, declared)| {
-            declared.pools.keys().map(move |pool| ResourceAddress::pool(cluster, pool))
-        });
-        let declared = pools.filter_map(|pool| match renames.original_address(&pool) {
-            ResourceAddress::Pool(cluster, pool) => Some(index.set_name(&cluster, &pool)),
-            ResourceAddress::Tier(_) | ResourceAddress::Cluster(_) => None,
-        });
         let has_control_pool =
             |cluster: &&Declared| cluster.pools.values().any(|pool| pool.role == Role::Control);
         let original = |cluster: &Declared| original_name(&ResourceAddress::cluster(&cluster.name));
@@ -71,9 +77,8 @@ impl SafetyMonitor {
         let prepared = prepared.map(|tier| original_name(&ResourceAddress::tier(&tier.name)));
         let mut rules = Self {
             stack: stack.name.clone(),
-            names: index.clone(),
+            names: index,
             namespace: stack.namespace.clone(),
-            declared: declared.collect(),
             with_control_pool: voting.collect(),
             engines: engines.collect(),
             separation: state::SeparationMonitor::new(stack, original),
@@ -81,12 +86,26 @@ impl SafetyMonitor {
             prepared_tiers: prepared.collect(),
             ..Self::default()
         };
+        rules.declare_pools(cluster, stack);
         rules.track_foreign(cluster, |key| {
             !matches!(key.kind, Kind::Node | Kind::Pod | Kind::PersistentVolume)
         });
         rules.track_bootstrapped(cluster);
         rules.check_invariants(cluster);
         rules
+    }
+
+    /// Records the pools of the stack that the user applies from now on.
+    pub(crate) fn declare_pools(&mut self, cluster: &SimCluster, stack: &Stack) {
+        let StoredNames { index, renames } = StoredNames::read(cluster, stack);
+        let pools = stack.clusters.iter().flat_map(|(cluster, declared)| {
+            declared.pools.keys().map(move |pool| ResourceAddress::pool(cluster, pool))
+        });
+        let sets = pools.filter_map(|pool| match renames.original_address(&pool) {
+            ResourceAddress::Pool(cluster, pool) => Some(index.set_name(&cluster, &pool)),
+            ResourceAddress::Tier(_) | ResourceAddress::Cluster(_) => None,
+        });
+        self.declared = sets.collect();
     }
 
     /// Records the selected objects that the stack does not own, so that any later change to them
