@@ -75,10 +75,21 @@ pub fn with_seed_address(set: &Value, variable: &str, address: &str) -> Value {
     set
 }
 
+/// The seed node of a pool that the stack has replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DepartingSeed {
+    pub stateful_set: ObjectKey,
+    pub address: String,
+}
+
 /// Returns the seed node of a pool that the stack has replaced, while that pool has a StatefulSet,
 /// a pod or a PVC. All members join through it until then, because no member of the new pool is
 /// part of the cluster at first. An engine with a seed variable uses [`temporary_seed_address`].
-pub fn departing_seed(stack: &Stack, observed: &Observed, cluster: &Cluster) -> Option<String> {
+pub fn departing_seed(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &Cluster,
+) -> Option<DepartingSeed> {
     if driver(cluster.engine).info().seed_variable.is_some() {
         return None;
     }
@@ -92,12 +103,16 @@ pub fn departing_seed(stack: &Stack, observed: &Observed, cluster: &Cluster) -> 
     let sets = objects().filter_map(|(key, _)| stack.names.set_of(key));
     let undeclared: BTreeSet<ObjectKey> = sets.filter(|set| !is_declared(set)).collect();
     // A seed node is the only first member whose address the pods receive.
-    let is_named = |address: &String| {
+    let is_named = |seed: &DepartingSeed| {
         let mut users =
             objects().filter(|(key, _)| matches!(key.kind, Kind::StatefulSet | Kind::Pod));
-        users.any(|(_, live)| live.value["spec"].to_string().contains(address))
+        users.any(|(_, live)| live.value["spec"].to_string().contains(&seed.address))
     };
-    undeclared.iter().map(|set| members::address(stack, &set.name, 0)).find(is_named)
+    let first_member = |stateful_set: ObjectKey| DepartingSeed {
+        address: members::address(stack, &stateful_set.name, 0),
+        stateful_set,
+    };
+    undeclared.into_iter().map(first_member).find(is_named)
 }
 
 /// Returns another member's address for the bootstrap pool to join through, until the database

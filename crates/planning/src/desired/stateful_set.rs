@@ -33,7 +33,7 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
     // The collector would write into a database whose rows the restore has yet to compare.
     spec.runs_collector = spec.runs_collector && !members::awaits_restore(input);
     if let Some(departing) = seed::departing_seed(stack, observed, cluster) {
-        spec.seed_host = departing;
+        spec.seed_host = departing.address;
     }
     let workload = members::workload_for(&spec, stack, cluster, pool);
     let spread = spread::when_unsatisfiable(input, hosts);

@@ -14,6 +14,7 @@ use tsinfra_model::stack::{Cluster, Stack};
 
 use super::member::{MemberModel, labeled_pods};
 use super::pool::PoolModel;
+use crate::desired::seed::{DepartingSeed, departing_seed};
 use crate::desired::{Desired, DesiredCluster};
 
 pub struct ClusterModel<'a> {
@@ -31,6 +32,8 @@ pub struct ClusterModel<'a> {
     pub outage: Option<&'a Outage>,
     /// The pools in start order.
     pub pools: Vec<PoolModel<'a>>,
+    /// Set while the seed pool migrates to a new pool.
+    pub departing_seed: Option<DepartingSeed>,
     observed: &'a Observed,
 }
 
@@ -57,6 +60,7 @@ impl<'a> ClusterModel<'a> {
                 _ => None,
             },
             pools: desired.pools.iter().filter_map(join).collect(),
+            departing_seed: departing_seed(stack, observed, declared),
             observed,
         })
     }

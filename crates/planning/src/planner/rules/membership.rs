@@ -7,6 +7,7 @@ pub mod capacity;
 pub mod memory;
 pub mod region_memory;
 pub mod removals;
+pub mod seed_pool;
 pub mod shape;
 pub mod node_fit;
 pub mod grace_wait;

@@ -135,7 +135,7 @@ pub fn is_deferred(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     let responds = cluster.topology.is_some();
     !responds && !cluster.pools.iter().all(all_ready)
         || awaits_members(input, cluster)
-        || seed::awaits_voter_move(input, cluster)
+        || seed::awaits_voter_move(cluster)
         || !awaited_pods(input, cluster).is_empty()
 }
 

@@ -27,17 +27,12 @@ pub fn uses_temporary_seed(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool 
     .is_some()
 }
 
-/// Returns the seed node of a pool that the stack has replaced, while that pool exists.
-pub fn departing_seed(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Option<String> {
-    seed::departing_seed(input.stack, input.observed, cluster.declared)
-}
-
 /// True if the mnodes must move from a replaced seed pool before that pool is drained. With a
 /// member down, the drain is checked instead, so that the plan explains the obstacle.
-pub fn awaits_voter_move(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+pub fn awaits_voter_move(cluster: &ClusterModel<'_>) -> bool {
     let Some(topology) = cluster.topology else { return false };
     cluster.engine.info().voters_count().is_some()
-        && departing_seed(input, cluster).is_some()
+        && cluster.departing_seed.is_some()
         && topology.all_running()
         && topology.voters.keys().any(|address| !cluster.declares(address))
 }

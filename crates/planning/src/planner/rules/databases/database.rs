@@ -84,8 +84,7 @@ pub fn defer_unsafe_changes(
     }
     // The new voters must be created in the order of their IDs, which they get when they join.
     let joining = cluster.seed_pool().filter(|pool| {
-        facts::membership::seed::departing_seed(input, cluster).is_some()
-            && pool.members.iter().any(|member| member.entry.is_none())
+        cluster.departing_seed.is_some() && pool.members.iter().any(|member| member.entry.is_none())
     });
     let why = match (down, joining, restarting) {
         (Some(down), ..) => format!("voting member {} is down", host(down)),

@@ -149,9 +149,9 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
                 help,
             );
         } else if retired_pools::is_deferred(input, cluster)
-            && (pool.role != Role::Control || seed::awaits_voter_move(input, cluster))
+            && (pool.role != Role::Control || seed::awaits_voter_move(cluster))
         {
-            let when = if seed::awaits_voter_move(input, cluster) {
+            let when = if seed::awaits_voter_move(cluster) {
                 "once the new pool has the metadata quorum"
             } else if retired_pools::awaited_pods(input, cluster).is_empty() {
                 "once all other members are running and the database responds"
@@ -182,11 +182,11 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
             );
         }
     }
-    if let Some(departing) = seed::departing_seed(input, cluster) {
+    if let Some(departing) = &cluster.departing_seed {
         let text = format!(
             "{} is the seed node until its pool is deleted. The last plan then restarts the \
              members of {} one at a time, with the new seed node.",
-            host(&departing),
+            host(&departing.address),
             cluster.address
         );
         found.defer_for(cluster.sets(), text);

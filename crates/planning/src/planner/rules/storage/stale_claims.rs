@@ -15,14 +15,13 @@ use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
-use crate::planner::facts::membership::seed::departing_seed;
 use crate::planner::facts::membership::{deleted_members, members, missing_seed, orphans};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::retained_data;
 use crate::planner::facts::storage::{claims, missing_volumes};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::membership::shape;
+use crate::planner::rules::membership::{seed_pool, shape};
 use crate::planner::rules::storage::lost_claims;
 
 /// Refuses PVCs that belong to another stack or pool, to a removed member, or to a cluster whose
@@ -165,9 +164,9 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
 
 fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
     // `kept_data` reports data that was deleted on purpose.
-    if found.merge_refused(shape::refuse_seed_change(input, cluster))
+    if found.merge_refused(seed_pool::refuse_seed_change(input, cluster))
         || !deleted_members::missing_members(input, cluster).is_empty()
-        || departing_seed(input, cluster).is_some()
+        || cluster.departing_seed.is_some()
     {
         return;
     }

@@ -65,8 +65,8 @@ pub fn forecast_evacuation(
 ) -> Option<EvacuationForecast> {
     with_regions(input, cluster, |context, departing| {
         let shrinks = cluster.pools.iter().any(|pool| members::shrinks(input, pool));
-        let is_postponed = retired_pools::awaits_members(input, cluster)
-            || seed::awaits_voter_move(input, cluster);
+        let is_postponed =
+            retired_pools::awaits_members(input, cluster) || seed::awaits_voter_move(cluster);
         if departing.is_empty() || !regions::may_move(input, cluster) || !shrinks && is_postponed {
             return None;
         }

@@ -1,0 +1,230 @@
+//! Refuses plans whose new members would bootstrap or join a second cluster (safety rule 10).
+
+use db_engine::engine::host;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::plan::fix::StackChange;
+use tsinfra_model::plan::rule::Rule;
+
+use crate::desired::deferred::was_scaled_externally;
+use crate::desired::{DesiredPool, members, seed};
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
+use crate::planner::facts::databases::database;
+use crate::planner::facts::membership::missing_seed::has_other_voters;
+use crate::planner::facts::membership::seed::uses_temporary_seed;
+use crate::planner::facts::membership::{orphans, retired_pools};
+use crate::planner::facts::objects::ownership;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+
+/// The progress of a seed pool, in the order in which an apply reaches the stages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum SeedPoolStage {
+    Absent,
+    /// Only PVCs exist, and none has a member ID.
+    HasClaims,
+    /// The StatefulSet or its orphaned pods exist, and no PVC has a member ID.
+    Started,
+    /// A member other than the seed node has joined the cluster.
+    PeerJoined,
+    SeedJoined,
+}
+
+impl SeedPoolStage {
+    fn new(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Self {
+        match pool.members.iter().position(|member| member.claim_with_member_id().is_some()) {
+            Some(0) => Self::SeedJoined,
+            Some(_) => Self::PeerJoined,
+            None if retired_pools::exists(input, &pool.stateful_set) => Self::Started,
+            None if pool.members.iter().any(|member| !member.claims.is_empty()) => Self::HasClaims,
+            None => Self::Absent,
+        }
+    }
+}
+
+pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = refuse_seed_change(input, cluster);
+    found.merge(check_seed_migration(input, cluster));
+    check_seed_pool(input, &mut found, cluster);
+    check_new_voter_pool(input, &mut found, cluster);
+    check_empty_seed(input, &mut found, cluster);
+    found
+}
+
+/// Refuses to change the seed node, because the new seed would start empty and bootstrap a second
+/// cluster (safety rule 10).
+pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let Some(variable) = cluster.engine.info().fixed_seed_variable else { return found };
+    let departing = cluster.departing_seed.as_ref().map(|seed| &seed.address);
+    let wanted = members::spec(input.stack, cluster.declared).seed_host;
+    let stage = cluster.seed_pool().map(|pool| SeedPoolStage::new(input, pool));
+    let is_replaced = |seed: &String| {
+        let pod = ObjectKey::namespaced(Kind::Pod, &input.stack.namespace, host(seed));
+        let set = input.stack.names.set_of(&pod);
+        let is_deleted = set.is_some_and(|set| {
+            input.desired.pool_of(&set).is_none() && !retired_pools::exists(input, &set)
+        });
+        departing == Some(seed) || is_deleted && stage == Some(SeedPoolStage::SeedJoined)
+    };
+    let named = database::live_sets_of(input, cluster.name);
+    let of_sets = named.filter_map(|(_, live)| seed::seed_address(&live.value, variable));
+    let orphaned = ownership::pods_of_cluster(input, cluster.name)
+        .filter(|(_, pod)| orphans::is_orphaned(pod));
+    let of_pods = orphaned
+        .filter_map(|(_, pod)| seed::expanded_seed(pod.as_pod(), &input.stack.namespace, variable));
+    let mut seeds = of_sets.map(str::to_owned).chain(of_pods);
+    let Some(first) = seeds.find(|first| *first != wanted && !is_replaced(first)) else {
+        return found;
+    };
+    let was = host(&first);
+    let would_be = host(&wanted);
+    found.block(
+        &cluster.address,
+        Rule::Founder,
+        format!(
+            "this plan would change the seed node from {was} to {would_be}, which would start \
+             empty and bootstrap a second cluster"
+        ),
+        format!(
+            "keep the pool of {was} unchanged, and do not add a `control` pool to a cluster that \
+             has a `mixed` pool. If you only renamed the pool, add a [[moved]] block"
+        ),
+    );
+    found
+}
+
+/// Refuses to start the replacement of a seed pool unless every member runs, and to continue it
+/// if old members have been stopped. New members could not join otherwise, or the old ones could
+/// not leave.
+fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let Some((departing, new)) = cluster.departing_seed.as_ref().zip(cluster.seed_pool()) else {
+        return found;
+    };
+    let is_old = |pool: &DesiredPool| pool.stateful_set == departing.stateful_set;
+    let Some(old) = retired_pools::pools(input, cluster).into_iter().find(is_old) else {
+        return found;
+    };
+    // A pool that has lost only its StatefulSet must get it back, so that its members run again.
+    let has_begun = SeedPoolStage::new(input, new) > SeedPoolStage::Absent;
+    let can_continue = match cluster.topology {
+        Some(topology) => {
+            has_begun || topology.running(&departing.address).is_ok() && topology.all_running()
+        }
+        None => has_begun && !has_stopped_member(input, &old.stateful_set),
+    };
+    if can_continue {
+        return found;
+    }
+    let old = input.stack.pool_address(cluster.name, &old.name);
+    found.block_with_fixes(
+        &cluster.address,
+        Rule::Founder,
+        format!(
+            "{} can replace the pool of the seed node {} only while the database reports every \
+             member as running",
+            new.address,
+            host(&departing.address)
+        ),
+        format!(
+            "declare {old} instead of the new pool, and recover the database first (see `tsinfra \
+             status STACK`). If you only renamed the pool, add a [[moved]] block"
+        ),
+        [StackChange::RestorePool(old)],
+    );
+    found
+}
+
+/// True if a StatefulSet was deleted or scaled down outside tsinfra, and has left a PVC without a
+/// pod. tsinfra itself stops only members that it has decommissioned.
+fn has_stopped_member(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
+    let live = input.observed.objects.get(set);
+    if live.is_some_and(|live| !was_scaled_externally(live)) {
+        return false;
+    }
+    let replicas = live.and_then(|live| live.as_set().replicas());
+    input.observed.claims_of(set).any(|(claim, live)| {
+        let Some((_, ordinal)) = input.stack.names.owner_of_claim(claim) else { return false };
+        !live.is_terminating()
+            && i64::from(ordinal) >= replicas.unwrap_or(0)
+            && !input.observed.objects.contains_key(&names::pod(set, ordinal))
+    })
+}
+
+/// Refuses a new seed pool whose members have no old seed node to join through.
+fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
+    // `check_new_voter_pool` covers an engine with a seed variable.
+    if cluster.engine.info().seed_variable.is_some() || cluster.departing_seed.is_some() {
+        return;
+    }
+    let Some(pool) = cluster.seed_pool() else { return };
+    if SeedPoolStage::new(input, pool) >= SeedPoolStage::Started {
+        return;
+    }
+    let retired = retired_pools::pools(input, cluster);
+    if let Some(old) = retired.iter().find(|old| retired_pools::exists(input, &old.stateful_set)) {
+        let [old, new] =
+            [&old.name, &pool.name].map(|name| input.stack.pool_address(cluster.name, name));
+        found.block(
+            &new,
+            Rule::Founder,
+            format!(
+                "the {}s of this pool would try to join only each other, not the members of {old}",
+                pool.title
+            ),
+            format!(
+                "declare {old} instead of this pool, and apply. You can migrate back after that \
+                 apply has finished"
+            ),
+        );
+    }
+}
+
+/// Refuses a new pool of voters that has no running voter of the old pool to join through.
+fn check_new_voter_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
+    let Some(pool) = cluster.seed_pool() else { return };
+    if cluster.engine.info().seed_variable.is_some()
+        && SeedPoolStage::new(input, pool) == SeedPoolStage::Absent
+        && has_other_voters(input, cluster.name, None)
+        && !uses_temporary_seed(input, pool)
+    {
+        found.block(
+            &cluster.address,
+            Rule::Founder,
+            format!(
+                "{} would bootstrap a second cluster, because the database reports no running {} \
+                 to join through",
+                pool.address, pool.title
+            ),
+            "revert the change, and recover the database first (see `tsinfra status STACK`)",
+        );
+    }
+}
+
+/// Refuses new members that may join a second cluster. If the database responds, its ID and its
+/// member list decide instead.
+fn check_empty_seed(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
+    if cluster.topology.is_some() || cluster.engine.info().seed_variable.is_none() {
+        return;
+    }
+    let Some(pool) = cluster.seed_pool().filter(|pool| !uses_temporary_seed(input, pool)) else {
+        return;
+    };
+    let Some(seed) = pool.members.first().filter(|seed| seed.has_replaced_volumes()) else {
+        return;
+    };
+    let has_data = cluster.members().any(|member| member.claim_with_member_id().is_some());
+    if has_data && let Some(new) = cluster.members().find(|member| member.claims.is_empty()) {
+        found.block(
+            &cluster.address,
+            Rule::Founder,
+            format!(
+                "{} could join a second cluster, because the seed node {} has a new volume",
+                new.key.name, seed.key.name
+            ),
+            "revert the change, and recover the database first (see `tsinfra status STACK`)",
+        );
+    }
+}
