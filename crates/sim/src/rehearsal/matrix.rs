@@ -377,10 +377,9 @@ fn replace_pool(stack: &mut Stack) {
     let is_local = |pool: &Pool| tiers.get(&pool.data.tier).is_none_or(Tier::is_local);
     let Some(cluster) = stack.clusters.values_mut().last() else { return };
     let seed_pool = cluster.bootstrap_pool();
-    let others = cluster.pools.values().filter(|pool| Some(*pool) != seed_pool);
     // The seed pool is replaced only if it is the cluster's only pool.
-    let only_pool = seed_pool.filter(|_| cluster.pools.len() == 1);
-    let old = others.chain(only_pool).rfind(|pool| !is_local(pool));
+    let is_replaceable = |pool: &Pool| Some(pool) != seed_pool || cluster.pools.len() == 1;
+    let old = cluster.pools.values().rfind(|pool| is_replaceable(pool) && !is_local(pool));
     let Some(old) = old.cloned() else { return };
     let name = format!("{}-anew", old.name);
     cluster.pools.remove(&old.name);

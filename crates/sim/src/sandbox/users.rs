@@ -1,6 +1,7 @@
 //! The application users of the simulated databases. All engines share this model, because their
 //! statements differ only in quoting and keywords.
 
+use db_engine::engine::Outage;
 use db_engine::statement::{Parameter, Statement};
 use db_engine::users::{DatabaseUsers, GrantExtent, GrantTarget, PasswordStatus, UserPrivilege};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -31,11 +32,11 @@ fn password(cluster: &SimCluster, scope: &DatabaseScope, secret: &str) -> String
     format!("{}/{}", text(found, "/metadata/uid"), text(found, "/data/password"))
 }
 
-fn cluster_id(cluster: &SimCluster, scope: &DatabaseScope) -> Result<String, String> {
+fn cluster_id(cluster: &SimCluster, scope: &DatabaseScope) -> Result<String, Outage> {
     match databases::view(cluster, scope) {
         DatabaseView::Available(topology) => Ok(topology.cluster_id),
-        DatabaseView::Unreachable { why } => Err(why.message),
-        DatabaseView::Absent => Err("no member is ready".to_owned()),
+        DatabaseView::Unreachable { why } => Err(why),
+        DatabaseView::Absent => Err("no member is ready".to_owned().into()),
     }
 }
 
@@ -64,7 +65,8 @@ pub(super) fn view(cluster: &SimCluster, scope: &UserScope) -> UserView {
             TestedPassword { secret: secret.to_owned(), status: status(name, secret) },
         )
     });
-    UserView { passwords: passwords.collect(), existing: id.map(|_| existing) }
+    let existing = id.map(|_| existing).map_err(|outage| outage.message);
+    UserView { passwords: passwords.collect(), existing }
 }
 
 /// Copies the users of a real database.
@@ -92,7 +94,7 @@ pub(super) fn execute(
     let rejected = |why: String| SimApiError::Invalid(format!("`{}`: {why}", statement.redacted()));
     let id = match cluster_id(cluster, scope) {
         Ok(id) => id,
-        Err(why) => return Some(Err(rejected(why))),
+        Err(outage) => return Some(Err(rejected(outage.message))),
     };
     let mut users = cluster.users.get(&id).cloned().unwrap_or_default();
     match (parsed, users.get_mut(name)) {

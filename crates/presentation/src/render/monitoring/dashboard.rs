@@ -26,8 +26,10 @@ pub fn json(engine: EngineKind, clusters: &[&Cluster]) -> Value {
         let mut choices = clusters.iter().map(|cluster| cluster.collector().is_some());
         clusters.is_empty() || choices.any(|choice| choice == has_collector)
     };
-    let collector = monitoring.collector.filter(|_| is_needed(true));
-    let collected = collector.into_iter().flat_map(|collector| collector.panels);
+    let collected = match monitoring.collector {
+        Some(collector) if is_needed(true) => collector.panels,
+        _ => &[],
+    };
     let exported = if is_needed(false) { monitoring.panels } else { &[] };
     let source = json!({ "type": "prometheus", "uid": "${datasource}" });
     let panels = std::iter::once(&MEMBERS_UP).chain(collected).chain(exported);

@@ -198,9 +198,6 @@ pub fn warn(cluster: &ClusterModel<'_>, spec: &ClusterSpec, topology: &Topology)
     found
 }
 
-/// Databases that TDengine's own tools create.
-const TOOL_DATABASES: [&str; 2] = ["log", "audit"];
-
 /// Lists undeclared databases when the plan creates a new one, because the user may have intended a
 /// rename.
 pub fn report_undeclared(cluster: &ClusterModel<'_>, topology: &Topology) -> Findings {
@@ -209,9 +206,9 @@ pub fn report_undeclared(cluster: &ClusterModel<'_>, topology: &Topology) -> Fin
     let existing: BTreeSet<&String> =
         topology.databases.keys().chain(topology.database_options.keys()).collect();
     let new = wanted.find(|name| !existing.contains(name));
-    let is_undeclared = |name: &&str| {
-        !cluster.declared.databases.contains_key(*name) && !TOOL_DATABASES.contains(name)
-    };
+    let reserved = cluster.engine.info().database_keys.reserved_names;
+    let is_undeclared =
+        |name: &&str| !cluster.declared.databases.contains_key(*name) && !reserved.contains(name);
     let mut undeclared: Vec<&str> =
         existing.into_iter().map(String::as_str).filter(is_undeclared).collect();
     // Always show the most likely rename first.
