@@ -34,7 +34,9 @@ use std::time::Duration;
 
 use connections::MemberConnections;
 use db_engine::drivers::driver;
-use db_engine::engine::{DiagnosisStep, Login, Outage, ResponseError, Topology, TopologyPart};
+use db_engine::engine::{
+    DiagnosisStep, Engine, Login, Outage, ResponseError, Topology, TopologyPart,
+};
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::statement::{Answer, Statement};
 use errors::{
@@ -137,18 +139,26 @@ pub(crate) async fn read_replica_map(
     let engine = driver(scope.engine);
     let statements = engine.replica_map_statements(topology);
     let read = async |_: &mut Session<'_>, answers: Vec<Answer>, _| {
-        let replica_map = engine.read_replica_map(&answers, topology);
-        let is_leader_change = |answer: &Answer| match answer {
-            Answer::Refused { code, .. } => engine.is_leader_change(*code),
-            _ => false,
-        };
-        // Every group has a leader, so the leader has just changed or this member's route is old.
-        if topology.busy_reason().is_none() && answers.iter().any(is_leader_change) {
-            return replica_map.map_err(QueryError::member);
-        }
-        replica_map.map_err(QueryError::all_members)
+        parse_replica_map(engine, &answers, topology)
     };
     query_any_member(api, scope, objects, &statements, read).await
+}
+
+fn parse_replica_map(
+    engine: &dyn Engine,
+    answers: &[Answer],
+    topology: &Topology,
+) -> Result<ReplicaMap, QueryError> {
+    let replica_map = engine.read_replica_map(answers, topology);
+    let is_leader_change = |answer: &Answer| match answer {
+        Answer::Refused { code, .. } => engine.is_leader_change(*code),
+        _ => false,
+    };
+    // Every group has a leader, so the leader has just changed or this member's route is old.
+    if topology.busy_reason().is_none() && answers.iter().any(is_leader_change) {
+        return replica_map.map_err(QueryError::member);
+    }
+    replica_map.map_err(QueryError::all_members)
 }
 
 /// Adds the followers' progress to a topology, if the engine has separate queries for it.
@@ -340,6 +350,23 @@ mod tests {
         let failures = [("a-0", "refused"), ("a-1", "late"), ("a-2", "refused")];
         let failures = failures.map(|(pod, why)| (pod.to_owned(), why.to_owned()));
         assert_eq!(summarize_errors(&failures), "a-1: late; a-0, a-2: refused");
+    }
+
+    #[test]
+    fn only_a_leader_change_in_an_idle_database_is_retried_on_another_member() {
+        let engine = driver(EngineKind::Tdengine);
+        let is_retried = |code: i64, topology: &Topology| {
+            let refused = Answer::Refused { code, message: "refused".to_owned() };
+            let answers = vec![refused; engine.replica_map_statements(topology).len()];
+            let error = parse_replica_map(engine, &answers, topology).expect_err("no map");
+            matches!(error, QueryError::Member(_))
+        };
+        let (leader_unreachable, syntax_error) = (0x090C, 0x2600);
+        let mut topology = Topology::default();
+        assert!(is_retried(leader_unreachable, &topology));
+        assert!(!is_retried(syntax_error, &topology));
+        topology.leaderless.extend(["vgroup 2 has no leader".to_owned()]);
+        assert!(!is_retried(leader_unreachable, &topology));
     }
 
     fn scope(credentials: Option<&str>) -> DatabaseScope {
