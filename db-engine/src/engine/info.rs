@@ -120,6 +120,9 @@ pub struct EngineInfo {
     /// `apply` then waits until the members' replica counts (`TopologyMember::regions`) are
     /// balanced.
     pub rebalances_automatically: bool,
+    /// The replica count that the system data gets when storage members join. No scale-in can go
+    /// below it, so a smaller cluster cannot return to its size.
+    pub system_replicas: Option<u32>,
     /// True if a statement can move a region group to chosen members. tsinfra then drains members
     /// with explicit moves.
     pub can_move_groups: bool,

@@ -105,6 +105,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     restart_command: None,
     leader_caches_addresses: true,
     rebalances_automatically: false,
+    system_replicas: None,
     can_move_groups: true,
     needs_quorum_to_stop: false,
     drains_compute_members: false,

@@ -17,7 +17,7 @@ use crate::statement::{Answer, Statement};
 
 /// The minimum replica count of system ranges, whatever other zones set. A decommission must leave
 /// at least this many nodes.
-const MIN_SYSTEM_REPLICAS: u32 = 3;
+pub(super) const MIN_SYSTEM_REPLICAS: u32 = 3;
 
 /// The start of the command that runs KaiwuDB's replica allocator on one range. The caller appends
 /// the range ID.

@@ -96,6 +96,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         restart_command: None,
         leader_caches_addresses: false,
         rebalances_automatically: true,
+        system_replicas: Some(super::decommission::MIN_SYSTEM_REPLICAS),
         can_move_groups: false,
         // A draining node retries the update of its liveness record forever (`drainNode` in
         // `pkg/server/drain.go`).

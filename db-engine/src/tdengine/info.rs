@@ -128,6 +128,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     restart_command: Some(lifecycle::restart_command()),
     leader_caches_addresses: false,
     rebalances_automatically: false,
+    system_replicas: None,
     can_move_groups: true,
     needs_quorum_to_stop: false,
     drains_compute_members: false,

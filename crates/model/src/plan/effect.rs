@@ -76,6 +76,8 @@ pub enum Reversibility {
     ForcedRemoval,
     Expansion,
     GroupSplit,
+    /// A scale-out from fewer members than any scale-in can leave.
+    FirstScaleOut,
     /// A shorter retention, which takes effect with the next scheduled backup.
     BackupExpiry,
 }
@@ -152,9 +154,10 @@ impl Effect {
             | Reversibility::ForcedRemoval
             | Reversibility::GroupSplit => true,
             // A full disk must not wait for a backup.
-            Reversibility::Expansion | Reversibility::BackupExpiry | Reversibility::Reversible => {
-                false
-            }
+            Reversibility::Expansion
+            | Reversibility::FirstScaleOut
+            | Reversibility::BackupExpiry
+            | Reversibility::Reversible => false,
         }
     }
 
@@ -190,6 +193,7 @@ impl Reversibility {
             }
             Self::Expansion => "a volume cannot shrink",
             Self::GroupSplit => "vgroups cannot be merged",
+            Self::FirstScaleOut => "the cluster cannot return to its current size",
             Self::BackupExpiry => "the next scheduled backup then deletes backups",
         })
     }

@@ -161,6 +161,9 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
     let starts_members = pool.members.iter().any(|member| member.pod.is_none());
     if starts_members {
         effect.reversibility = ReleaseChange::new(input, cluster, pool).of_new_pods();
+        if effect.reversibility == Reversibility::Reversible && is_first_scale_out(cluster, pool) {
+            effect.reversibility = Reversibility::FirstScaleOut;
+        }
     }
     let has_data = cluster.topology.is_some()
         || database::stored_id(input, cluster.name).is_some()
@@ -177,6 +180,24 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
         effect.weakens = Some(Protection::Durability);
     }
     effect
+}
+
+/// True if a pool adds storage members to a cluster that is smaller than any scale-in can leave it.
+fn is_first_scale_out(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) -> bool {
+    let Some((topology, minimum)) = cluster.topology.zip(cluster.engine.info().system_replicas)
+    else {
+        return false;
+    };
+    let is_compute = |address: &String| {
+        cluster
+            .pools
+            .iter()
+            .any(|pool| !pool.role.stores_data() && pool.addresses.contains(address))
+    };
+    let current = topology.members.keys().filter(|address| !is_compute(address)).count();
+    pool.role.stores_data()
+        && pool.members.iter().any(|member| member.entry.is_none())
+        && u32::try_from(current).is_ok_and(|current| current < minimum)
 }
 
 /// True if a database change shortens the retention period and so deletes existing rows.
