@@ -78,13 +78,17 @@ fn single_node_stack_grows_to_three_members() {
         if engine == "tdengine" {
             edit("# Stores data", "[cluster.db.database.load0]\nreplica = 3\n# Stores data");
         }
-        tsinfra("apply --auto-approve", 0);
+        let growth = tsinfra("apply --auto-approve", 0);
+        assert_eq!(growth.contains("cannot return"), engine == "kaiwudb", "{growth}");
+        assert_eq!(growth.contains("other steps copy data"), engine == "tdengine", "{growth}");
         tsinfra("plan --detailed-exitcode", 0);
         let status = tsinfra("status --detailed-exitcode", 0);
         assert_eq!(status.contains("tolerance: any"), survives, "{status}");
 
         if engine == "kaiwudb" {
-            edit("nodes     = 3", "nodes     = 1");
+            edit("nodes     = 3", "nodes     = 4");
+            assert!(!tsinfra("plan", 0).contains("cannot return"));
+            edit("nodes     = 4", "nodes     = 1");
             assert!(tsinfra("plan", 4).contains("ranges have 3 replicas"));
         }
     }

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use db_engine::drivers::driver;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::region_impact::{GrowthForecast, MoveSummary, RegionImpact};
+use tsinfra_model::plan::step::Step;
 use tsinfra_model::wording::{
     approximate_duration, capitalized, format_permille, format_thousands,
 };
@@ -190,9 +191,18 @@ fn write_moves(text: &mut String, plan: &Plan, impact: &RegionImpact, moving: &M
             format!("{moved} will move, so that the members are {balanced}.{time}")
         }
         (_, true) => return,
+        (_, false) if copies_data(plan, impact) => {
+            "No replica will move, but other steps copy data between members.".to_owned()
+        }
         (_, false) => format!("This plan moves no data to {}.", new_members_phrase(impact.joining)),
     };
     write_indented(text, &line);
+}
+
+/// True if a step copies data in the cluster of `impact`, for example to add replicas.
+fn copies_data(plan: &Plan, impact: &RegionImpact) -> bool {
+    let copying = plan.steps.values().filter(|step| step.effect.moves_data());
+    copying.filter_map(Step::database).any(|cluster| plan.called(cluster) == impact.cluster)
 }
 
 /// Formats the number and total size of the replicas to move, such as `70 replicas (6.2 GiB)`.
