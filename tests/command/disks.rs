@@ -138,3 +138,18 @@ fn advised_member_count_relieves_every_zone() {
     let text = unwrap_lines(&succeed(dir, "status"));
     assert!(text.contains("nodes = 9"), "{text}");
 }
+
+#[test]
+fn members_of_a_replaced_pool_show_their_usage() {
+    let folder = folder();
+    let dir = folder.path();
+    let tdengine = STACK.replace("\"iotdb\"", "\"tdengine\"").replace("2.0.12", "3.3.6.13");
+    apply(dir, &tdengine);
+    fs::write(dir.join("stack.toml"), tdengine.replace("pool.data ", "pool.next "))
+        .expect("written");
+    let status = status(dir);
+    let members = status["clusters"]["db"]["members"].as_array().expect("members");
+    let old = members.iter().find(|member| member["name"] == "db-data-0").expect("listed");
+    assert_eq!(old["disks"][0]["source"], members[0]["disks"][0]["source"], "{old}");
+    assert!(old["disks"][0]["used_percent"].is_u64(), "{old}");
+}

@@ -10,7 +10,9 @@ use super::StackSurvey;
 pub async fn read(world: &dyn World, survey: &mut StackSurvey) -> Result<(), ReadError> {
     let mut scope = ReadScope::default();
     for cluster in &survey.model().clusters {
-        for member in cluster.members().filter(|member| member.has_ready_pod()) {
+        // A member that the stack no longer declares keeps filling its disk until it is drained.
+        let members = cluster.all_members().into_iter().map(|(_, member)| member);
+        for member in members.filter(|member| member.has_ready_pod()) {
             scope.mounts.extend(member.claims.iter().filter_map(|(claim, _)| {
                 Some(((*claim).clone(), VolumeMount::find(member.pod?, claim)?))
             }));
