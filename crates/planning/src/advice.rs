@@ -380,6 +380,16 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
         _ if target == Connection::Sandbox && (member.has_topology || !member.has_ready_pod()) => {
             Advice::new(&survey.stack, invocation, format!("{why}."), Subcommand::Apply)
         }
+        // The events show only the failed probe. A member on an empty volume logs why it waits.
+        Some(pod) if pod.as_pod().started_at().is_some() && !pod.pod_state().passes_probe() => {
+            let why = format!("{why}. To find the cause, read its log:");
+            Advice::new(
+                &survey.stack,
+                invocation,
+                why,
+                Fix::Kubectl(KubectlCall::Other(format!("logs {name}"))),
+            )
+        }
         _ => Advice::new(
             &survey.stack,
             invocation,

@@ -148,14 +148,19 @@ fn stuck_pod_needs_attention() {
             "lastState": { "terminated": { "exitCode": 1 } },
         }]);
         survey.observed.objects.insert(key, pod);
+        // The sandbox has no logs.
+        survey.stack.target =
+            tsinfra::stack::Target::Kubernetes { kubeconfig: None, context: None };
         survey.observed.time = tsinfra::backup::parse_time(&at("10:10")).unwrap();
         let advice = advice::next(&survey, Some(&plan(&world, &stack)), &called, &at("10:10"));
-        advice.map(|advice| advice.why).unwrap_or_default()
+        advice.map(|advice| format!("{} {}", advice.why, advice.command)).unwrap_or_default()
     };
     assert_eq!(why(("10:09", "10:08"), 1), "");
     assert!(why(("10:09", "10:08"), 2).contains("keeps restarting"));
     assert!(why(("09:00", "10:09"), 0).contains("its readiness probe fails"));
-    assert!(why(("10:01", "10:00"), 0).contains("has not been ready for 10 minutes"));
+    let stuck = why(("10:01", "10:00"), 0);
+    assert!(stuck.contains("has not been ready for 10 minutes"), "{stuck}");
+    assert!(stuck.ends_with("logs history-data-1"), "{stuck}");
 }
 
 #[test]

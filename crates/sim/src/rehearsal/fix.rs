@@ -204,7 +204,7 @@ impl TrialContext {
     }
 
     /// True if all volumes were wiped while the seed node was not a member, so that no different
-    /// database has formed. Only the pods' logs then report the empty volumes.
+    /// database has formed. `status` then points to the pods' logs, which report the empty volumes.
     pub(super) fn has_only_empty_members(&self) -> bool {
         !self.backups.borrow().is_empty() && !self.sandbox.cluster().has_ready_pod()
     }
