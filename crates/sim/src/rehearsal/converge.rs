@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
-use tsinfra_model::plan::{Plan, Refusal};
+use tsinfra_model::plan::{Plan, PlanPurpose, Refusal};
 use tsinfra_model::stack::Stack;
 use tsinfra_planning::survey;
 use tsinfra_planning::survey::PlanRequest;
@@ -170,7 +170,16 @@ fn fix_for_refusals(scene: &TrialContext, trial: &Trial<'_>, plan: &Plan) -> Opt
     let was_scaled_out = trial.faults.kinds().contains(&Fault::Autoscaled);
     let for_dropped =
         || plan.refusals.iter().find_map(UserAction::for_dropped_member).filter(|_| was_scaled_out);
-    plan.refusals.iter().find_map(usual).or_else(for_leftovers).or_else(for_dropped)
+    // Without the state and its StatefulSets, a module's cluster has only the name of its objects.
+    let has_lost_names = plan.purpose == PlanPurpose::Destroy
+        && trial.faults.kinds().contains(&Fault::RecordDeleted);
+    let for_unnamed = || UserAction::for_undeclared_clusters(plan).filter(|_| has_lost_names);
+    plan.refusals
+        .iter()
+        .find_map(usual)
+        .or_else(for_leftovers)
+        .or_else(for_dropped)
+        .or_else(for_unnamed)
 }
 
 /// True if a user scaled a pool in by hand. Nothing else may leave an unused PVC or member that

@@ -146,6 +146,13 @@ impl UserAction {
         })
     }
 
+    /// Returns the consents to delete the clusters that the stack file does not declare.
+    pub(super) fn for_undeclared_clusters(plan: &Plan) -> Option<Self> {
+        let refusals = plan.refusals.iter().filter(|refusal| refusal.rule == Rule::Consent);
+        let consents = Vec::from_iter(refusals.flat_map(|refusal| refusal.consents.clone()));
+        (!consents.is_empty()).then_some(Self::Consent(consents))
+    }
+
     /// Returns the action that a plan suggests if its apply times out.
     pub(super) fn after_timeout(plan: &Plan) -> Option<Self> {
         plan.remedies.values().find_map(|remedy| match &remedy.fix {
