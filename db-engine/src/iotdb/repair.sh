@@ -44,6 +44,7 @@ link_all() {
                 number=$((number + 1))
                 target=$work/${pair%:*}/$number-$number-0-0.tsfile
                 ln "$file" "$target"
+                drop_unused_schemas "$target"
                 for extra in resource mods mods2; do
                     [[ ! -e $file.$extra ]] || cp "$file.$extra" "$target.$extra"
                 done

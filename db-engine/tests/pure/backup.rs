@@ -1,6 +1,7 @@
 //! Tests the time ranges and the comparison of fingerprints, and IoTDB's part of a backup.
 
 mod dropped;
+mod unused_schemas;
 mod iotdb;
 mod scale;
 mod windows;

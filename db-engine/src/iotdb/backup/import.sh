@@ -27,6 +27,7 @@ arrange)
             for extension in '' .resource .mods .mods2; do
                 [[ ! -e $file$extension ]] || mv "$file$extension" "$load/$number-$number-0-0.tsfile$extension"
             done
+            drop_unused_schemas "$load/$number-$number-0-0.tsfile"
             ln "$load/$number-"* "$load-all/"
         done <<<"$list"
     done

@@ -41,10 +41,13 @@ T CREATE DATABASE hall
 T CREATE TABLE hall.machine(site STRING TAG, model STRING ATTRIBUTE, n INT64 FIELD) WITH (TTL=3153600000000)
 T CREATE TABLE hall.empty(site STRING TAG, n INT64 FIELD)
 T CREATE TABLE hall.gone(site STRING TAG, n INT64 FIELD)
-T CREATE TABLE hall.kept(site STRING TAG, n INT64 FIELD, old INT64 FIELD)
+T CREATE TABLE hall.kept(site STRING TAG, n INT32 FIELD, old INT64 FIELD)
+T CREATE TABLE hall.early(site STRING TAG, n INT64 FIELD)
 T CREATE TABLE hall.named(site STRING TAG, "taken at" TIMESTAMP TIME, n INT64 FIELD)
 T INSERT INTO hall.named("taken at", site, n) VALUES (1772323199999, 's0', 1), (1772323200000, 's0', 2)
 T INSERT INTO hall.kept(time, site, n, old) VALUES (1, 's0', 1, 2)
+T INSERT INTO hall.early(time, site, n) VALUES (1, 's0', 1), (1, 's1', 1), (1, 's2', 1), (1, 's3', 1), (1, 's4', 1), (1, 's5', 1)
+T DROP TABLE hall.early
 T INSERT INTO hall.machine(time, site, model, n) VALUES (1772323199999, 's0', 'm''0', 1), (1772323200000, 's0', 'm''0', 2), (1772927999999, 's1', 'm1', 3), (1772928000000, 's1', 'm1', 4)
 T INSERT INTO hall.gone(time, site, n) VALUES (1772323200000, 's0', 1)
 FLUSH
@@ -53,6 +56,7 @@ DELETE FROM root.site.north.d1.temp WHERE time = 10
 DELETE TIMESERIES root.site.north.gone.v
 T DROP TABLE hall.gone
 T ALTER TABLE hall.kept DROP COLUMN old
+T ALTER TABLE hall.kept ALTER COLUMN n SET DATA TYPE INT64
 SET TTL TO root.site.north.meters.** 3153600000000
 CREATE USER anna 'anna_Pw_123456'
 CREATE ROLE readers
