@@ -52,6 +52,38 @@ pub(crate) fn compare(wanted: &Dump, found: &Dump) -> Result<(), String> {
     if differences.is_empty() { Ok(()) } else { Err(differences.join("\n")) }
 }
 
+/// Removes the rows of IoTDB's tables that have no field value and were not restored, and returns
+/// their number. The manual lists this limit: `LOAD` can skip a row whose columns were all dropped.
+pub(crate) fn remove_skipped_rows(wanted: &mut Dump, found: &Dump) -> usize {
+    // The fields follow the time and the only tag.
+    let has_no_value = |row: &str| {
+        let cells: Vec<Value> = serde_json::from_str(row).unwrap_or_default();
+        cells.len() > 2 && cells[2..].iter().all(Value::is_null)
+    };
+    let mut removed = 0;
+    for (query, rows) in wanted {
+        if query.starts_with("SELECT * FROM \"") {
+            let before = rows.len();
+            rows.retain(|row| !has_no_value(row) || found[query].binary_search(row).is_ok());
+            removed += before - rows.len();
+        }
+    }
+    removed
+}
+
+#[test]
+fn only_a_table_row_without_values_may_be_skipped() {
+    let is_accepted = |query: &str, row: &str| {
+        let mut wanted = Dump::from([(query.to_owned(), vec![row.to_owned()])]);
+        let found = Dump::from([(query.to_owned(), Vec::new())]);
+        remove_skipped_rows(&mut wanted, &found);
+        compare(&wanted, &found).is_ok()
+    };
+    assert!(is_accepted(r#"SELECT * FROM "a"."b""#, r#"[1,"site",null,null]"#));
+    assert!(!is_accepted(r#"SELECT * FROM "a"."b""#, r#"[1,"site",null,0]"#));
+    assert!(!is_accepted("SELECT * FROM root.a.b", "[1,5,null]"));
+}
+
 #[test]
 fn only_the_order_of_rows_and_series_may_differ() {
     let dump = |columns: [&str; 3], rows: &str| {

@@ -118,11 +118,16 @@ pub(crate) async fn run(deployment: &mut Deployment<'_>) -> Result<(), Error> {
     if has_stamps && !output.contains("with unchanged files") {
         return Err("the last backup has skipped no window".into());
     }
-    let source = dump::read(&client, &script.queries).await?;
+    let mut source = dump::read(&client, &script.queries).await?;
 
     deployment.replace_with_copy().await?;
     let client = deployment.client().ok_or("the sandbox serves no clients")?;
-    dump::compare(&source, &dump::read(&client, &script.queries).await?)?;
+    let restored = dump::read(&client, &script.queries).await?;
+    if deployment.engine.kind == EngineKind::Iotdb {
+        let skipped = dump::remove_skipped_rows(&mut source, &restored);
+        println!("{skipped} rows without values were not restored");
+    }
+    dump::compare(&source, &restored)?;
     let rows: usize = source.values().map(Vec::len).sum();
     println!("{histories} histories were restored exactly: {rows} rows compared");
     if rejected > 0 {
