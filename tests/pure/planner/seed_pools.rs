@@ -104,3 +104,30 @@ fn deleted_seed_pool_cannot_return_before_the_last_restart() {
         assert!(refusals.iter().any(|refusal| refusal.rule == Rule::Founder), "{refusals:#?}");
     }
 }
+
+#[test]
+fn both_pools_start_again_after_their_stateful_sets_are_deleted() {
+    for engine in [TDENGINE, KWDB] {
+        let world = world(&text(engine, &pool("old", "mixed", "slow")));
+        let new = pool("new", "mixed", "fast");
+        let after = stack(&text(engine, &new));
+        let id = cluster_id(&world, &stack(&text(engine, &pool("old", "mixed", "slow"))));
+        let mut first = plan(&world, &after);
+        let is_creation = |id: &str| id.starts_with("create/") || id.starts_with("identify/");
+        let graph = tsinfra::plan::graph::StepGraph::new(&first.steps);
+        let kept =
+            graph.with_dependencies(first.steps.keys().filter(|id| is_creation(&id.to_string())));
+        first.steps.retain(|id, _| kept.contains(id));
+        run(&world, &first);
+        for set in ["db-old", "db-new"] {
+            world.sandbox.modify_cluster(|cluster| cluster.delete(&within(Kind::StatefulSet, set)));
+        }
+        pass(&world, 600);
+        let refusals = plan(&world, &after).refusals;
+        assert!(refusals[0].help.contains("give it the role `storage`"), "{refusals:#?}");
+
+        let both = stack(&text(engine, &(new + &pool("old", "storage", "slow"))));
+        apply_all(&world, &both);
+        assert_eq!(cluster_id(&world, &both), id);
+    }
+}

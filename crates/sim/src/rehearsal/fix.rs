@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::cluster::Role;
 use db_engine::engine::host;
 use db_engine::simulated::Simulated;
 use serde_json::json;
@@ -79,16 +80,19 @@ impl UserAction {
             }
             ([Fix::Edit(StackChange::RestorePool(ResourceAddress::Pool(cluster, pool)))], _) => {
                 let Some(previous) = previous else { return Some(Self::NeedsPreviousStack) };
-                let declared = previous.clusters.get(cluster)?.pools.get(pool)?;
+                let original = previous.clusters.get(cluster)?;
+                let mut declared = original.pools.get(pool)?.clone();
                 let mut stack = stack.clone();
                 let edited = stack.clusters.get_mut(cluster)?;
-                // A cluster has one seed pool, so the old one takes the place of the new one.
-                if previous.clusters.get(cluster)?.bootstrap_pool() == Some(declared)
-                    && let Some(new) = edited.bootstrap_pool().map(|pool| pool.name.clone())
-                {
-                    edited.pools.remove(&new);
+                // A cluster has one seed pool.
+                if original.bootstrap_pool() == Some(&declared) {
+                    if refusal.help.contains("give it the role `storage`") {
+                        declared.role = Role::Storage;
+                    } else if let Some(new) = edited.bootstrap_pool() {
+                        edited.pools.remove(&new.name.clone());
+                    }
                 }
-                edited.pools.insert(pool.clone(), declared.clone());
+                edited.pools.insert(pool.clone(), declared);
                 Some(Self::ApplyFirst(stack))
             }
             ([Fix::Edit(StackChange::AddVolumes(tier))], _) => {

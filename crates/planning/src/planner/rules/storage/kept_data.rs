@@ -175,6 +175,17 @@ fn refuse_undeclared_pools(
             retained.entry(pool).or_default().push(key.to_string());
         }
     }
+    // During a seed pool migration, two pools have data, but a stack can have only one seed pool.
+    let joined_seed_pool = cluster.seed_pool().filter(|pool| {
+        cluster.engine.info().seed_variable.is_none()
+            && pool.members.iter().any(|member| member.claim_with_member_id().is_some())
+    });
+    let role_advice = joined_seed_pool.map_or_else(String::new, |seed_pool| {
+        format!(
+            " If the pool was the seed pool, give it the role `storage`, and keep [{}].",
+            seed_pool.address
+        )
+    });
     for (pool, claims) in retained {
         let address = input.stack.pool_address(cluster.name, pool);
         found.block_with_fixes(
@@ -187,8 +198,8 @@ fn refuse_undeclared_pools(
             ),
             format!(
                 "put [{address}] back into the stack, or delete the pool's PVCs if you do not \
-                 need their data (no other copy is known). To rename the pool, apply it under its \
-                 old name first, then add a [[moved]] block"
+                 need their data (no other copy is known).{role_advice} To rename the pool, apply \
+                 it under its old name first, then add a [[moved]] block"
             ),
             [StackChange::RestorePool(address.clone())],
         );
