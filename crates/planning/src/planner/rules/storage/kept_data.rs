@@ -176,8 +176,10 @@ fn refuse_undeclared_pools(
         }
     }
     // During a seed pool migration, two pools have data, but a stack can have only one seed pool.
+    // If any member still names the old seed node, the old pool must return as the seed pool.
     let joined_seed_pool = cluster.seed_pool().filter(|pool| {
         cluster.engine.info().seed_variable.is_none()
+            && cluster.departing_seed.is_none()
             && pool.members.iter().any(|member| member.claim_with_member_id().is_some())
     });
     let role_advice = joined_seed_pool.map_or_else(String::new, |seed_pool| {
