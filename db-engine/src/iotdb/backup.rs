@@ -29,7 +29,11 @@ use crate::topology::MemberState;
 
 const STAGING: &str = "/iotdb/data/tsinfra/backup";
 const EXPORT: &str = concat!(include_str!("files.sh"), include_str!("backup/export.sh"));
-const IMPORT: &str = concat!(include_str!("tables.sh"), include_str!("backup/import.sh"));
+const IMPORT: &str = concat!(
+    include_str!("numbers.sh"),
+    include_str!("tables.sh"),
+    include_str!("backup/import.sh")
+);
 
 impl Backups for Iotdb {
     fn staging_directory(&self) -> &'static str {

@@ -11,7 +11,8 @@ use crate::iotdb::backup::sql;
 use crate::iotdb::databases::is_tree_model;
 use crate::statement::{Answer, Recipient, Statement};
 
-const SCRIPT: &str = concat!(include_str!("tables.sh"), include_str!("repair.sh"));
+const SCRIPT: &str =
+    concat!(include_str!("numbers.sh"), include_str!("tables.sh"), include_str!("repair.sh"));
 
 /// The first word of a statement that runs the repair script, [`script`], instead of SQL.
 pub const PROGRAM: &str = "repair-files";

@@ -7,23 +7,12 @@
 
 # Awk functions that read the output of `od`. `taken` counts the bytes. While `is_copying` is set, they are added to `copy`, as escapes.
 # shellcheck disable=SC2016
-decoders='
+decoders=$numbers'
     function byte() {
         while (++at > NF) { if ((getline) <= 0) exit; at = 0 }
         taken++
         if (is_copying) copy = copy sprintf("\\0%03o", $at)
         return +$at
-    }
-    function signed(count,  value) {
-        value = byte()
-        if (value > 127) value -= 256
-        while (--count > 0) value = value * 256 + byte()
-        return value
-    }
-    function varint(  value, scale, last) {
-        scale = 1
-        do { last = byte(); value += last % 128 * scale; scale *= 128 } while (last > 127)
-        return value
     }
     function segment(  size, bytes) {
         for (size = int(varint() / 2); size > 0; size--) bytes = bytes "," byte()

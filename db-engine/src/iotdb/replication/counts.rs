@@ -13,6 +13,8 @@ use crate::replication::comparison::{BucketCounts, ComparisonStatements, Replica
 use crate::rows::Rows;
 use crate::statement::{Answer, QuerySpec, Statement};
 
+const SCRIPT: &str = concat!(include_str!("../numbers.sh"), include_str!("counts.sh"));
+
 /// The first word of a statement that runs the script instead of SQL.
 pub const PROGRAM: &str = "count-values";
 
@@ -65,7 +67,7 @@ pub(super) fn expires_rows(database: &str, response: &Answer) -> bool {
 
 /// Returns the pod command if the statement invokes the script.
 pub(in crate::iotdb) fn command(statement: &Statement) -> Option<PodCommand> {
-    let argv = script_argv(statement, PROGRAM, include_str!("counts.sh"))?;
+    let argv = script_argv(statement, PROGRAM, SCRIPT)?;
     Some(PodCommand { container: "datanode", argv, parse_response })
 }
 

@@ -20,7 +20,7 @@ done
 #
 # The format is that of TsFile versions 3 and 4 (`TsFileIOWriter` of apache/tsfile). The footer has the root of a device index
 # for each table. A leaf of that index points to a node for each device, which points to the statistics of its series.
-read_index='
+read_index=$numbers'
 function fail() { print "\ncannot read the index of " ENVIRON["FILE"] >"/dev/stderr"; exit 1 }
 function seek(from, to) {
     if (from >= position && to <= limit) return skip(from - position)
@@ -33,17 +33,6 @@ function skip(count) {
     for (at += count; at > NF; ) { at -= NF; if ((od | getline) <= 0) fail() }
 }
 function byte() { skip(1); return +$at }
-function number(size,  value) {
-    value = byte()
-    if (value > 127) value -= 256
-    while (--size) value = value * 256 + byte()
-    return value
-}
-function varint(  value, scale, last) {
-    scale = 1
-    do { last = byte(); value += last % 128 * scale; scale *= 128 } while (last > 127)
-    return value
-}
 function name(hash,  size) {
     for (size = int(varint() / 2); size > 0; size--) hash = (hash * 65599 + byte()) % 2147483647
     return (hash * 65599 + 46) % 2147483647
@@ -54,8 +43,8 @@ function device(  segments, hash) {
 }
 function node(id,  child) {
     children[id] = varint()
-    for (child = 0; child < children[id]; child++) { hashes[id, child] = device(); offsets[id, child] = number(8) }
-    offsets[id, child] = number(8)
+    for (child = 0; child < children[id]; child++) { hashes[id, child] = device(); offsets[id, child] = signed(8) }
+    offsets[id, child] = signed(8)
     types[id] = byte()
 }
 function walk(id, depth,  child, last, entries, from, to) {
@@ -71,8 +60,8 @@ function walk(id, depth,  child, last, entries, from, to) {
     }
     for (child = 0; child < last; child++) {
         seek(offsets[id, child], offsets[id, last])
-        for (entries = varint(); entries > 0; entries--) { name(); to[child] = number(8); if (!(child in from)) from[child] = to[child] }
-        to[child] = number(8)
+        for (entries = varint(); entries > 0; entries--) { name(); to[child] = signed(8); if (!(child in from)) from[child] = to[child] }
+        to[child] = signed(8)
         if (byte() != 3) fail()
     }
     for (child = 0; child < last; child++) {
@@ -81,9 +70,9 @@ function walk(id, depth,  child, last, entries, from, to) {
     }
 }
 function series(hash,  type, chunks, count, start, end, texts) {
-    skip(1); hash = name(hash); type = byte(); chunks = varint(); count = varint(); start = number(8); end = number(8)
+    skip(1); hash = name(hash); type = byte(); chunks = varint(); count = varint(); start = signed(8); end = signed(8)
     if (type > 12) fail()
-    for (texts = type == 5 ? 2 : type == 11 ? 4 : 0; texts > 0; texts--) skip(number(4))
+    for (texts = type == 5 ? 2 : type == 11 ? 4 : 0; texts > 0; texts--) skip(signed(4))
     skip(sizes[type + 1] + chunks)
     if (type != 6 && count > 0)
         printf "%d %s %d %.0f %.0f %.0f %d\n", (partition % 16 + 16) % 16 * 4096 + hash % 4096, partition, hash, start, end, count, distinct
@@ -92,7 +81,7 @@ BEGIN {
     split("10 24 40 24 40 0 0 0 40 24 0 0 0", sizes)
     seek(6, 7); version = byte()
     if (version != 3 && version != 4) fail()
-    seek(size - 10, size - 6); footer = number(4)
+    seek(size - 10, size - 6); footer = signed(4)
     seek(size - 10 - footer, size - 10)
     tables = version == 3 ? 1 : varint()
     for (table = 0; table < tables; table++) { if (version == 4) name(); node("root" table) }
