@@ -111,3 +111,17 @@ fn file_with_only_dropped_tables_is_skipped() {
     let contents: Vec<Vec<u8>> = volume.batch("4").iter().map(|it| fs::read(it).unwrap()).collect();
     assert_eq!(contents, extensions.map(|it| recorded("mixed", it)));
 }
+
+#[test]
+fn schema_without_rows_is_removed_only_from_the_loaded_copy() {
+    let file = "one/sequence/hall/4/0/1-1-0-0.tsfile";
+    let volume = Volume::with_files("unused", &[file, &format!("{file}.resource")]);
+    let original = include_bytes!("recorded/dropped/unused.tsfile");
+    fs::write(volume.0.join(file), original).unwrap();
+    volume.link("4");
+    let batch = volume.batch("4");
+    assert_eq!(batch.len(), 2, "{batch:?}");
+    let loaded = include_bytes!("recorded/dropped/unused-loaded.tsfile");
+    assert_eq!(fs::read(&batch[0]).unwrap(), loaded);
+    assert_eq!(fs::read(volume.0.join(file)).unwrap(), original);
+}
