@@ -361,7 +361,8 @@ mod tests {
             let error = parse_replica_map(engine, &answers, topology).expect_err("no map");
             matches!(error, QueryError::Member(_))
         };
-        let (leader_unreachable, syntax_error) = (0x090C, 0x2600);
+        let leader_unreachable = 0x090C;
+        let syntax_error = 0x2600;
         let mut topology = Topology::default();
         assert!(is_retried(leader_unreachable, &topology));
         assert!(!is_retried(syntax_error, &topology));

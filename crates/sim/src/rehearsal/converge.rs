@@ -160,26 +160,27 @@ fn fix_for_refusals(scene: &TrialContext, trial: &Trial<'_>, plan: &Plan) -> Opt
     scene.log(&describe_refusals(plan));
     let world = scene.sandbox.snapshot();
     let usual = |refusal| UserAction::from_refusal(refusal, &world, trial.stack, trial.previous);
-    let for_leftovers = || {
+    if let Some(action) = plan.refusals.iter().find_map(usual) {
+        return Some(action);
+    }
+    if was_scaled_in(trial) {
         let unused =
             plan.refusals.iter().find_map(|refusal| UserAction::for_unused_claim(refusal, &world));
-        unused
-            .or_else(|| UserAction::for_empty_member(plan, &world))
-            .filter(|_| was_scaled_in(trial))
-    };
-    let was_scaled_out = trial.faults.kinds().contains(&Fault::Autoscaled);
-    let for_dropped =
-        || plan.refusals.iter().find_map(UserAction::for_dropped_member).filter(|_| was_scaled_out);
+        if let Some(action) = unused.or_else(|| UserAction::for_empty_member(plan, &world)) {
+            return Some(action);
+        }
+    }
+    let faults = trial.faults.kinds();
+    if faults.contains(&Fault::Autoscaled)
+        && let Some(action) = plan.refusals.iter().find_map(UserAction::for_dropped_member)
+    {
+        return Some(action);
+    }
     // Without the state and its StatefulSets, a module's cluster has only the name of its objects.
-    let has_lost_names = plan.purpose == PlanPurpose::Destroy
-        && trial.faults.kinds().contains(&Fault::RecordDeleted);
-    let for_unnamed = || UserAction::for_undeclared_clusters(plan).filter(|_| has_lost_names);
-    plan.refusals
-        .iter()
-        .find_map(usual)
-        .or_else(for_leftovers)
-        .or_else(for_dropped)
-        .or_else(for_unnamed)
+    if plan.purpose == PlanPurpose::Destroy && faults.contains(&Fault::RecordDeleted) {
+        return UserAction::for_undeclared_clusters(plan);
+    }
+    None
 }
 
 /// True if a user scaled a pool in by hand. Nothing else may leave an unused PVC or member that

@@ -53,11 +53,25 @@ impl StoredNames {
             }
         }
     }
+
+    /// Returns the names of the StatefulSets of the stack's pools.
+    fn stateful_sets(&self, stack: &Stack) -> BTreeSet<String> {
+        let pools = stack.clusters.iter().flat_map(|(cluster, declared)| {
+            declared.pools.keys().map(move |pool| ResourceAddress::pool(cluster, pool))
+        });
+        let sets = pools.filter_map(|pool| match self.renames.original_address(&pool) {
+            ResourceAddress::Pool(cluster, pool) => Some(self.index.set_name(&cluster, &pool)),
+            ResourceAddress::Tier(_) | ResourceAddress::Cluster(_) => None,
+        });
+        sets.collect()
+    }
 }
 
 impl SafetyMonitor {
     pub fn new(cluster: &SimCluster, stack: &Stack) -> Self {
-        let StoredNames { index, renames } = StoredNames::read(cluster, stack);
+        let names = StoredNames::read(cluster, stack);
+        let declared = names.stateful_sets(stack);
+        let StoredNames { index, renames } = names;
         let original_name =
             |address: &ResourceAddress| renames.original_address(address).name().to_owned();
         let retained = stack.storage.values().filter(|tier| tier.reclaim == Reclaim::Retain);
@@ -84,9 +98,9 @@ impl SafetyMonitor {
             separation: state::SeparationMonitor::new(stack, original),
             retained_tiers: retained.map(|tier| tier.name().to_owned()).collect(),
             prepared_tiers: prepared.collect(),
+            declared,
             ..Self::default()
         };
-        rules.declare_pools(cluster, stack);
         rules.track_foreign(cluster, |key| {
             !matches!(key.kind, Kind::Node | Kind::Pod | Kind::PersistentVolume)
         });
@@ -97,15 +111,7 @@ impl SafetyMonitor {
 
     /// Records the pools of the stack that the user applies from now on.
     pub(crate) fn declare_pools(&mut self, cluster: &SimCluster, stack: &Stack) {
-        let StoredNames { index, renames } = StoredNames::read(cluster, stack);
-        let pools = stack.clusters.iter().flat_map(|(cluster, declared)| {
-            declared.pools.keys().map(move |pool| ResourceAddress::pool(cluster, pool))
-        });
-        let sets = pools.filter_map(|pool| match renames.original_address(&pool) {
-            ResourceAddress::Pool(cluster, pool) => Some(index.set_name(&cluster, &pool)),
-            ResourceAddress::Tier(_) | ResourceAddress::Cluster(_) => None,
-        });
-        self.declared = sets.collect();
+        self.declared = StoredNames::read(cluster, stack).stateful_sets(stack);
     }
 
     /// Records the selected objects that the stack does not own, so that any later change to them
