@@ -129,7 +129,7 @@ pub(crate) async fn run(deployment: &mut Deployment<'_>) -> Result<(), Error> {
     }
     dump::compare(&source, &restored)?;
     let rows: usize = source.values().map(Vec::len).sum();
-    println!("{histories} histories were restored exactly: {rows} rows compared");
+    println!("all {rows} compared rows of {histories} histories match");
     if rejected > 0 {
         return Err(format!("the database rejected {rejected} statements of the histories").into());
     }
