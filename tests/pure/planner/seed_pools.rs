@@ -1,6 +1,7 @@
 //! Tests the migration of the pool that bootstrapped a TDengine or KaiwuDB cluster.
 
 use db_engine::placement::replica_map::Load;
+use tsinfra::plan::fix::{Fix, StackChange};
 use tsinfra::plan::rule::Rule;
 
 use super::injected_faults::within;
@@ -105,29 +106,85 @@ fn deleted_seed_pool_cannot_return_before_the_last_restart() {
     }
 }
 
+/// Starts the migration from `old` to `new`, and deletes both StatefulSets once both pools have data.
+fn lose_both_stateful_sets(world: &MonitoredWorld, after: &Stack) {
+    world.plan_with_colocation(after);
+    let consents = ["same-node", "same-zone"].map(|risk| format!("cluster.db.{risk}"));
+    let mut first = plan_for(world, after, PlanPurpose::Apply, &consents);
+    let is_creation = |id: &str| id.starts_with("create/") || id.starts_with("identify/");
+    let graph = tsinfra::plan::graph::StepGraph::new(&first.steps);
+    let kept =
+        graph.with_dependencies(first.steps.keys().filter(|id| is_creation(&id.to_string())));
+    first.steps.retain(|id, _| kept.contains(id));
+    run(world, &first);
+    for set in ["db-old", "db-new"] {
+        world.sandbox.modify_cluster(|cluster| cluster.delete(&within(Kind::StatefulSet, set)));
+    }
+    pass(world, 600);
+}
+
+#[track_caller]
+fn assert_advises(world: &MonitoredWorld, stack: &Stack, change: StackChange) {
+    let refusals = plan(world, stack).refusals;
+    let expected = [Fix::Edit(change)];
+    assert!(!refusals.is_empty());
+    assert!(refusals.iter().all(|refusal| refusal.fixes == expected), "{refusals:#?}");
+}
+
 #[test]
 fn both_pools_start_again_after_their_stateful_sets_are_deleted() {
     for engine in [TDENGINE, KWDB] {
-        let world = world(&text(engine, &pool("old", "mixed", "slow")));
+        let before = text(engine, &pool("old", "mixed", "slow"));
+        let world = world(&before);
+        let id = cluster_id(&world, &stack(&before));
         let new = pool("new", "mixed", "fast");
         let after = stack(&text(engine, &new));
-        let id = cluster_id(&world, &stack(&text(engine, &pool("old", "mixed", "slow"))));
-        let mut first = plan(&world, &after);
-        let is_creation = |id: &str| id.starts_with("create/") || id.starts_with("identify/");
-        let graph = tsinfra::plan::graph::StepGraph::new(&first.steps);
-        let kept =
-            graph.with_dependencies(first.steps.keys().filter(|id| is_creation(&id.to_string())));
-        first.steps.retain(|id, _| kept.contains(id));
-        run(&world, &first);
-        for set in ["db-old", "db-new"] {
-            world.sandbox.modify_cluster(|cluster| cluster.delete(&within(Kind::StatefulSet, set)));
-        }
-        pass(&world, 600);
-        let refusals = plan(&world, &after).refusals;
-        assert!(refusals[0].help.contains("give it the role `storage`"), "{refusals:#?}");
+        lose_both_stateful_sets(&world, &after);
+        let old = after.pool_address("db", "old");
+        assert_advises(&world, &after, StackChange::RestoreBesideSeedPool(old));
+        assert!(plan(&world, &after).refusals[0].help.contains("give it the role `storage`"));
 
         let both = stack(&text(engine, &(new + &pool("old", "storage", "slow"))));
         apply_all(&world, &both);
         assert_eq!(cluster_id(&world, &both), id);
+    }
+}
+
+#[test]
+fn old_seed_pool_returns_if_a_third_pool_still_names_its_seed_node() {
+    for engine in [TDENGINE, KWDB] {
+        let cold = pool("cold", "storage", "slow");
+        let original = pool("old", "mixed", "slow") + &cold;
+        let world = world(&text(engine, &original));
+        let before = stack(&text(engine, &original));
+        let id = cluster_id(&world, &before);
+        let after = stack(&text(engine, &(pool("new", "mixed", "fast") + &cold)));
+        lose_both_stateful_sets(&world, &after);
+        let [old, new] = ["old", "new"].map(|pool| after.pool_address("db", pool));
+        assert_advises(&world, &after, StackChange::RestorePool(old));
+        assert_advises(&world, &before, StackChange::RestoreBesideSeedPool(new));
+
+        let all = stack(&text(engine, &(original + &pool("new", "storage", "fast"))));
+        apply_all(&world, &all);
+        assert_eq!(cluster_id(&world, &all), id);
+    }
+}
+
+#[test]
+fn only_a_scale_out_from_one_kaiwudb_member_is_irreversible() {
+    for (engine, current, is_irreversible) in [
+        (KWDB, 1, true),
+        (KWDB, 3, false),
+        ("engine = \"tdengine\"\nversion = \"3.3.6.13\"", 1, false),
+    ] {
+        let sized = |nodes: u32| {
+            let pool = pool("data", "mixed", "slow");
+            text(engine, &pool.replace("nodes = 3", &format!("nodes = {nodes}")))
+        };
+        let plan = plan(&world(&sized(current)), &stack(&sized(current + 2)));
+        assert!(plan.refusals.is_empty() && !plan.is_empty(), "{plan:#?}");
+        let reason = plan.impact().irreversible.map(|step| step.reason);
+        let expected = is_irreversible.then_some("the cluster cannot return to its current size");
+        assert_eq!(reason.as_deref(), expected, "{engine}, {current}");
     }
 }

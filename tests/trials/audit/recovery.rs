@@ -191,7 +191,8 @@ impl Engineer<'_> {
                     return self.edit(&StackChange::AddVolumes(ResourceAddress::Tier(tier)));
                 }
             }
-            StackChange::RestorePool(ResourceAddress::Pool(cluster, pool)) => {
+            StackChange::RestorePool(ResourceAddress::Pool(cluster, pool))
+            | StackChange::RestoreBesideSeedPool(ResourceAddress::Pool(cluster, pool)) => {
                 let mut earlier =
                     self.versions.iter().map(|version| &version["cluster"][cluster]["pool"]);
                 let pools = earlier

@@ -78,6 +78,9 @@ pub enum StackChange {
     },
     /// Declares a removed pool again.
     RestorePool(ResourceAddress),
+    /// Declares a removed pool again, and keeps the stack's seed pool. A cluster has one seed pool,
+    /// so a former seed pool gets the role `storage`.
+    RestoreBesideSeedPool(ResourceAddress),
     /// Adds volumes to a local tier.
     AddVolumes(ResourceAddress),
     SetReplicas {
@@ -206,6 +209,10 @@ impl fmt::Display for StackChange {
         match self {
             Self::SetNodes { nodes, .. } => write!(f, "set nodes = {nodes}"),
             Self::RestorePool(pool) => write!(f, "put [{pool}] back into the stack"),
+            Self::RestoreBesideSeedPool(pool) => write!(
+                f,
+                "put [{pool}] back into the stack, with the role `storage` if it was the seed pool"
+            ),
             Self::AddVolumes(tier) => write!(f, "add volumes to {tier}"),
             Self::SetReplicas { cluster, database, replicas } => {
                 write!(f, "set `replica = {replicas}` in [{cluster}.database.{database}]")

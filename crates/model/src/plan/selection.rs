@@ -383,7 +383,10 @@ pub fn refusal_subject(entry: &Refusal, owners: &ObjectOwners) -> Option<Address
 fn concerns_all_pools(entry: &Refusal) -> bool {
     match entry.rule {
         Rule::Founder => true,
-        Rule::KeptClaims => matches!(entry.fixes[..], [Fix::Edit(StackChange::RestorePool(_))]),
+        Rule::KeptClaims => matches!(
+            entry.fixes[..],
+            [Fix::Edit(StackChange::RestorePool(_) | StackChange::RestoreBesideSeedPool(_))]
+        ),
         _ => false,
     }
 }

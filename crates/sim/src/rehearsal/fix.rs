@@ -78,23 +78,14 @@ impl UserAction {
             ([Fix::Edit(StackChange::SetNodes { .. }), ..], Rule::Upgrade | Rule::Downgrade) => {
                 with_node_counts(stack, fixes).map(Self::ApplyFirst)
             }
-            ([Fix::Edit(StackChange::RestorePool(ResourceAddress::Pool(cluster, pool)))], _) => {
-                let Some(previous) = previous else { return Some(Self::NeedsPreviousStack) };
-                let original = previous.clusters.get(cluster)?;
-                let mut declared = original.pools.get(pool)?.clone();
-                let mut stack = stack.clone();
-                let edited = stack.clusters.get_mut(cluster)?;
-                // A cluster has one seed pool.
-                if original.bootstrap_pool() == Some(&declared) {
-                    if refusal.help.contains("give it the role `storage`") {
-                        declared.role = Role::Storage;
-                    } else if let Some(new) = edited.bootstrap_pool() {
-                        edited.pools.remove(&new.name.clone());
-                    }
-                }
-                edited.pools.insert(pool.clone(), declared);
-                Some(Self::ApplyFirst(stack))
-            }
+            ([Fix::Edit(StackChange::RestorePool(pool))], _) => match previous {
+                Some(previous) => with_restored_pool(stack, previous, pool).map(Self::ApplyFirst),
+                None => Some(Self::NeedsPreviousStack),
+            },
+            ([Fix::Edit(StackChange::RestoreBesideSeedPool(pool))], _) => match previous {
+                Some(previous) => with_added_pool(stack, previous, pool).map(Self::ApplyFirst),
+                None => Some(Self::NeedsPreviousStack),
+            },
             ([Fix::Edit(StackChange::AddVolumes(tier))], _) => {
                 with_volumes(world, stack, tier.name()).map(Self::Edit)
             }
@@ -177,6 +168,43 @@ fn with_node_counts(stack: &Stack, fixes: &[Fix]) -> Option<Stack> {
             let ResourceAddress::Pool(cluster, pool) = pool else { return None };
             stack.clusters.get_mut(cluster)?.pools.get_mut(pool)?.nodes = *nodes;
         }
+    }
+    Some(stack)
+}
+
+/// The stack with a pool of the previous stack. A former seed pool replaces the stack's seed pool.
+fn with_restored_pool(stack: &Stack, previous: &Stack, pool: &ResourceAddress) -> Option<Stack> {
+    let ResourceAddress::Pool(cluster, pool) = pool else { return None };
+    let original = previous.clusters.get(cluster)?;
+    let declared = original.pools.get(pool)?;
+    let mut stack = stack.clone();
+    let edited = stack.clusters.get_mut(cluster)?;
+    if original.bootstrap_pool() == Some(declared)
+        && let Some(new) = edited.bootstrap_pool()
+    {
+        edited.pools.remove(&new.name.clone());
+    }
+    edited.pools.insert(pool.clone(), declared.clone());
+    Some(stack)
+}
+
+/// The stack with the refused pool, in a role other than that of the seed pool.
+fn with_added_pool(stack: &Stack, previous: &Stack, pool: &ResourceAddress) -> Option<Stack> {
+    let ResourceAddress::Pool(cluster, pool) = pool else { return None };
+    let original = previous.clusters.get(cluster)?;
+    let mut stack = stack.clone();
+    let edited = stack.clusters.get_mut(cluster)?;
+    if let Some(new) = edited.pools.get_mut(pool) {
+        // An earlier fix has replaced this pool with the old seed pool, which must stay.
+        new.role = Role::Storage;
+        let old = original.bootstrap_pool()?;
+        edited.pools.insert(old.name.clone(), old.clone());
+    } else {
+        let mut declared = original.pools.get(pool)?.clone();
+        if original.bootstrap_pool() == Some(&declared) {
+            declared.role = Role::Storage;
+        }
+        edited.pools.insert(pool.clone(), declared);
     }
     Some(stack)
 }

@@ -161,6 +161,7 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
     let starts_members = pool.members.iter().any(|member| member.pod.is_none());
     if starts_members {
         effect.reversibility = ReleaseChange::new(input, cluster, pool).of_new_pods();
+        // An engine with a minimum size supports no downgrade, so its upgrade is irreversible too.
         if effect.reversibility == Reversibility::Reversible && is_first_scale_out(cluster, pool) {
             effect.reversibility = Reversibility::FirstScaleOut;
         }

@@ -182,6 +182,7 @@ fn refuse_undeclared_pools(
             && cluster.departing_seed.is_none()
             && pool.members.iter().any(|member| member.claim_with_member_id().is_some())
     });
+    // A PVC does not record whether its pool was the seed pool, so the advice is conditional.
     let role_advice = joined_seed_pool.map_or_else(String::new, |seed_pool| {
         format!(
             " If the pool was the seed pool, give it the role `storage`, and keep [{}].",
@@ -190,6 +191,10 @@ fn refuse_undeclared_pools(
     });
     for (pool, claims) in retained {
         let address = input.stack.pool_address(cluster.name, pool);
+        let fix = match joined_seed_pool {
+            Some(_) => StackChange::RestoreBesideSeedPool(address.clone()),
+            None => StackChange::RestorePool(address.clone()),
+        };
         found.block_with_fixes(
             &address,
             Rule::KeptClaims,
@@ -203,7 +208,7 @@ fn refuse_undeclared_pools(
                  need their data (no other copy is known).{role_advice} To rename the pool, apply \
                  it under its old name first, then add a [[moved]] block"
             ),
-            [StackChange::RestorePool(address.clone())],
+            [fix],
         );
     }
 }
