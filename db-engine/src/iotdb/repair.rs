@@ -11,6 +11,7 @@ use crate::iotdb::backup::sql;
 use crate::iotdb::databases::is_tree_model;
 use crate::statement::{Answer, Recipient, Statement};
 
+pub(super) const NUMBERS: &str = include_str!("numbers.sh");
 const SCRIPT: &str =
     concat!(include_str!("numbers.sh"), include_str!("tables.sh"), include_str!("repair.sh"));
 

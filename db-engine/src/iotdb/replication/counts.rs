@@ -8,12 +8,10 @@ use crate::engine::{CommandOutput, MalformedOutput, PodCommand, ResponseError};
 use crate::iotdb::backup::sql;
 use crate::iotdb::databases::is_tree_model;
 use crate::iotdb::queries::ALL_TTL;
-use crate::iotdb::repair::script_argv;
+use crate::iotdb::repair::{NUMBERS, script_argv};
 use crate::replication::comparison::{BucketCounts, ComparisonStatements, ReplicaCounts};
 use crate::rows::Rows;
 use crate::statement::{Answer, QuerySpec, Statement};
-
-const SCRIPT: &str = concat!(include_str!("../numbers.sh"), include_str!("counts.sh"));
 
 /// The first word of a statement that runs the script instead of SQL.
 pub const PROGRAM: &str = "count-values";
@@ -67,7 +65,8 @@ pub(super) fn expires_rows(database: &str, response: &Answer) -> bool {
 
 /// Returns the pod command if the statement invokes the script.
 pub(in crate::iotdb) fn command(statement: &Statement) -> Option<PodCommand> {
-    let argv = script_argv(statement, PROGRAM, SCRIPT)?;
+    let script = [NUMBERS, include_str!("counts.sh")].concat();
+    let argv = script_argv(statement, PROGRAM, &script)?;
     Some(PodCommand { container: "datanode", argv, parse_response })
 }
 
