@@ -97,9 +97,14 @@ fn store(
     };
     match case.check(subjects) {
         Err(error) => file.store_failure(&case, &error.to_string()),
-        // A trial that panics does not report the names of its faults.
+        // A trial that panics does not report the names of its faults. A rival also starts if the
+        // first run ends before the request of that fault.
         Ok(()) => {
-            format!("not stored: `{}` with {faults:?}: {:?}", subject.name, report.violations)
+            let journal = report.journal.join("\n");
+            format!(
+                "not stored: `{}` with {faults:?}: {:?}\n{journal}",
+                subject.name, report.violations
+            )
         }
     }
 }

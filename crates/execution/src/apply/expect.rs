@@ -143,13 +143,17 @@ pub fn scope(step: &Step, plan: &Plan) -> ReadScope {
     };
     let checks_peers =
         step.expects.iter().any(|expect| matches!(expect, Expect::OthersRunning { .. }))
-            && is_pod_restart(&step.action);
+            && is_restart(&step.action);
     let lists = databases.iter().filter(|_| checks_peers).map(pods).collect();
     ReadScope { gets, lists, nodes: needs_nodes, databases, ..ReadScope::default() }
 }
 
-fn is_pod_restart(action: &Action) -> bool {
-    matches!(action, Action::Delete { object, .. } if object.kind == Kind::Pod)
+fn is_restart(action: &Action) -> bool {
+    match action {
+        Action::Delete { object, .. } => object.kind == Kind::Pod,
+        Action::Restart { .. } => true,
+        _ => false,
+    }
 }
 
 /// Describes another member whose pod is terminating or not ready. The database detects that only
@@ -221,7 +225,7 @@ fn first_violation<'a>(
 
 fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<String> {
     if let Some(cluster) = expect.cluster() {
-        let peer = || stopping_peer(expect, observed).filter(|_| is_pod_restart(action));
+        let peer = || stopping_peer(expect, observed).filter(|_| is_restart(action));
         return database_violation(expect, action, cluster, observed).or_else(peer);
     }
     let live = observed.objects.get(expect.object());
@@ -351,7 +355,7 @@ fn database_violation(
                 .iter()
                 .filter(|(other, one)| *other != address && one.kind == member.kind);
             // A restart makes a member writable, so read-only members must not block each other.
-            let restores_writes = is_pod_restart(action) && member.is_read_only();
+            let restores_writes = is_restart(action) && member.is_read_only();
             let down = others
                 .find(|(_, other)| !(other.is_active() || restores_writes && other.is_read_only()));
             let down = down.map(|(address, member)| {

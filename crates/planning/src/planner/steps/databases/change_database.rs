@@ -134,13 +134,23 @@ pub fn step(
         ..pool.stateful_set.clone()
     };
     let subject = change.member.as_ref().map_or_else(|| pool.stateful_set.clone(), pod_key);
-    let expects = vec![Expect::Idle { object: subject.clone(), cluster: cluster.name.to_owned() }];
+    let mut expects =
+        vec![Expect::Idle { object: subject.clone(), cluster: cluster.name.to_owned() }];
     let action = match change.statement {
         Some(statement) => {
             Action::Execute { member: subject, database: cluster.database.clone(), statement }
         }
         None => {
             let pod = input.observed.objects.get(&subject)?;
+            let address = change.member.clone()?;
+            let id = cluster.topology?.members.get(&address)?.id;
+            // An interrupted apply may have just restarted another member.
+            expects.push(Expect::OthersRunning {
+                object: subject.clone(),
+                cluster: cluster.name.to_owned(),
+                address,
+                id,
+            });
             handover::restart_in_pod(cluster.engine, &subject, pod)?
         }
     };
