@@ -164,8 +164,9 @@ fn fix_for_refusals(scene: &TrialContext, trial: &Trial<'_>, plan: &Plan) -> Opt
         return Some(action);
     }
     if was_scaled_in(trial) {
-        let unused =
-            plan.refusals.iter().find_map(|refusal| UserAction::for_unused_claim(refusal, &world));
+        let monitor = scene.monitor.borrow();
+        let for_unused = |refusal| UserAction::for_unused_claim(refusal, &world, monitor.names());
+        let unused = plan.refusals.iter().find_map(for_unused);
         if let Some(action) = unused.or_else(|| UserAction::for_empty_member(plan, &world)) {
             return Some(action);
         }

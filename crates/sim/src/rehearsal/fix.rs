@@ -11,6 +11,7 @@ use serde_json::json;
 use tsinfra_model::k8s::object::{
     ANNOTATION_MEMBER, Kind, LABEL_FORCE_REMOVED, ObjectKey, annotation,
 };
+use tsinfra_model::names::NameIndex;
 use tsinfra_model::plan::fix::{Fix, KubectlCall, StackChange, Subcommand};
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
@@ -105,12 +106,21 @@ impl UserAction {
         }
     }
 
-    /// Returns the action for the PVC of a pod that was scaled away before it became a member.
-    pub(super) fn for_unused_claim(refusal: &Refusal, world: &SimCluster) -> Option<Self> {
+    /// Returns the action for the PVC of a pod that was scaled away before it became a member, or
+    /// for the PVC of a decommissioned member that an interrupted scale-in has left.
+    pub(super) fn for_unused_claim(
+        refusal: &Refusal,
+        world: &SimCluster,
+        names: &NameIndex,
+    ) -> Option<Self> {
         let [Fix::Kubectl(KubectlCall::Delete(claim))] = refusal.fixes.as_slice() else {
             return None;
         };
-        let is_unused = annotation(world.get(claim)?, ANNOTATION_MEMBER).is_none();
+        let has_joined = annotation(world.get(claim)?, ANNOTATION_MEMBER).is_some();
+        let pod = names.member_of_claim(claim)?;
+        let is_listed =
+            world.databases.values().any(|database| database.lists_host(pod, world.clock_ms));
+        let is_unused = !(has_joined && is_listed);
         (is_unused && refusal.rule == Rule::StaleClaim).then(|| Self::Delete(claim.clone()))
     }
 

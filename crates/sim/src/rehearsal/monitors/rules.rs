@@ -109,6 +109,10 @@ impl SafetyMonitor {
         rules
     }
 
+    pub(crate) fn names(&self) -> &NameIndex {
+        &self.names
+    }
+
     /// Records the pools of the stack that the user applies from now on.
     pub(crate) fn declare_pools(&mut self, cluster: &SimCluster, stack: &Stack) {
         self.declared = StoredNames::read(cluster, stack).stateful_sets(stack);
