@@ -15,7 +15,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::model::upgrade;
 use crate::planner::facts::databases::versions;
-use crate::planner::facts::membership::retired_pools;
+use crate::planner::facts::membership::{orphans, retired_pools};
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
@@ -49,12 +49,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     // A member whose StatefulSet was deleted or scaled down does not join: it restarts with the
     // others.
     let changes_members = |pool: &PoolModel<'_>| {
-        let live = input
-            .observed
-            .objects
-            .get(&pool.stateful_set)
-            .and_then(|live| live.as_set().replicas());
-        let current = live.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(0);
+        let current = current_members(input, pool);
         let is_new = |ordinal| {
             let claim = input.stack.names.claim(&pool.stateful_set, VolumeContent::Data, ordinal);
             input
@@ -69,8 +64,8 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     {
         let resized = cluster.pools.iter().filter(|pool| changes_members(pool));
         let reverts = resized.filter_map(|pool| {
-            let nodes = u32::try_from(pool.live_replicas()).ok().filter(|nodes| *nodes > 0)?;
-            Some(StackChange::SetNodes { pool: pool.address.clone(), nodes })
+            let nodes = current_members(input, pool);
+            (nodes > 0).then(|| StackChange::SetNodes { pool: pool.address.clone(), nodes })
         });
         found.block_with_fixes(
             address,
@@ -104,6 +99,16 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
         found.note(format!("Warning: {risks}. In {address}, {details}."));
     }
     found
+}
+
+/// Returns a pool's size in Kubernetes. Without a StatefulSet, its orphaned pods count.
+fn current_members(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> u32 {
+    match input.observed.objects.get(&pool.stateful_set) {
+        Some(live) => {
+            live.as_set().replicas().and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(0)
+        }
+        None => orphans::replicas_needed(&orphans::for_stateful_set(input, &pool.stateful_set)),
+    }
 }
 
 /// Checks a downgrade that the engine does not support. Consent allows it only as the rollback of
