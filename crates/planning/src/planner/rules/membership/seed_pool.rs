@@ -1,7 +1,7 @@
 //! Refuses plans whose new members would bootstrap or join a second cluster (safety rule 10).
 
 use db_engine::engine::host;
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_POOL, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
@@ -80,7 +80,10 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
     };
     let was = host(&first);
     let would_be = host(&wanted);
-    found.block(
+    // If the state is lost, only the pool's declaration has the address of an imported seed node.
+    let restore = undeclared_pool_of(input, cluster, was)
+        .map(|pool| StackChange::RestorePool(input.stack.pool_address(cluster.name, pool)));
+    found.block_with_fixes(
         &cluster.address,
         Rule::Founder,
         format!(
@@ -91,8 +94,20 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
             "keep the pool of {was} unchanged, and do not add a `control` pool to a cluster that \
              has a `mixed` pool. If you only renamed the pool, add a [[moved]] block"
         ),
+        restore,
     );
     found
+}
+
+/// Returns the pool of a member's StatefulSet, if the stack does not declare that pool.
+fn undeclared_pool_of<'a>(
+    input: &PlanInput<'a>,
+    cluster: &ClusterModel<'_>,
+    member: &str,
+) -> Option<&'a str> {
+    let pod = ObjectKey::namespaced(Kind::Pod, &input.stack.namespace, member);
+    let set = input.observed.objects.get(&names::set_of_pod(&pod)?)?;
+    set.label(LABEL_POOL).filter(|pool| !cluster.declared.pools.contains_key(*pool))
 }
 
 /// Refuses to start the replacement of a seed pool unless every member runs, and to continue it
