@@ -159,8 +159,10 @@ impl ApplyOutcome {
         });
         let id_mismatch =
             self.cluster_id_mismatch.as_ref().map(|why| format!("different database: {why}"));
-        let unsaved = |end: &StepOutcome| {
-            format!("the stack's state could not be saved: {}", end.describe().1)
+        let unsaved = |end: &StepOutcome| match end {
+            // The request may still take effect.
+            StepOutcome::Unknown(why) => format!("save the stack's state: result unknown: {why}"),
+            _ => format!("the stack's state could not be saved: {}", end.describe().1),
         };
         let lock = self.lock_error.as_ref().map(|error| match error {
             LockError::Taken(lock) => format!("the stack is locked by {}", lock.holder),

@@ -235,6 +235,8 @@ fn unconfirmed_inventory_write_is_not_repeated() {
     };
     let outcome = run(&FaultyWorld { save: &save, ..FaultyWorld::over(&world) }, &planned);
     assert!(matches!(outcome.inventory_error, Some(StepOutcome::Unknown(_))), "{outcome:#?}");
+    let reasons = outcome.reasons(&planned).join("\n");
+    assert!(reasons.contains("save the stack's state: result unknown: "), "{reasons}");
     assert_eq!(saves.get(), 2, "the intended state and the ID are each saved once");
     let lease = world.snapshot().get(&StackLock::key("tsdb", "plant")).cloned().unwrap();
     assert_eq!(lease["spec"]["holderIdentity"], "the test");
