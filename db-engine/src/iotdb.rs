@@ -15,6 +15,7 @@ pub mod releases;
 pub mod repair;
 pub mod replication;
 pub mod rest;
+mod scripts;
 pub mod settings;
 pub mod stability;
 pub mod sim;

@@ -17,6 +17,7 @@ use super::Iotdb;
 use super::databases::is_tree_model;
 use super::regions::has_tables;
 use super::repair::load_statement;
+use super::scripts::{EXPORT, IMPORT};
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, FileExport,
     Fingerprint, FingerprintMethod, Instruction, LoadPosition, QueryResult, TimeRange, Unanswered,
@@ -28,12 +29,6 @@ use crate::statement::Statement;
 use crate::topology::MemberState;
 
 const STAGING: &str = "/iotdb/data/tsinfra/backup";
-const EXPORT: &str = concat!(include_str!("files.sh"), include_str!("backup/export.sh"));
-const IMPORT: &str = concat!(
-    include_str!("numbers.sh"),
-    include_str!("tables.sh"),
-    include_str!("backup/import.sh")
-);
 
 impl Backups for Iotdb {
     fn staging_directory(&self) -> &'static str {

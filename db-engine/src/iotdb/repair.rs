@@ -9,11 +9,8 @@ use crate::database_change::{DatabaseChange, DatabaseCondition};
 use crate::engine::{CommandOutput, MalformedOutput, PodCommand, Topology, host};
 use crate::iotdb::backup::sql;
 use crate::iotdb::databases::is_tree_model;
+use crate::iotdb::scripts;
 use crate::statement::{Answer, Recipient, Statement};
-
-pub(super) const NUMBERS: &str = include_str!("numbers.sh");
-const SCRIPT: &str =
-    concat!(include_str!("numbers.sh"), include_str!("tables.sh"), include_str!("repair.sh"));
 
 /// The first word of a statement that runs the repair script, [`script`], instead of SQL.
 pub const PROGRAM: &str = "repair-files";
@@ -148,7 +145,7 @@ fn change(name: &str, title: String, member: Option<&str>, statement: Statement)
 /// Returns the shell script that performs a replica repair's file operations in a DataNode's
 /// container.
 pub fn script() -> String {
-    compact(SCRIPT)
+    compact(scripts::REPAIR)
 }
 
 /// Prepends the functions of `files.sh`. Removes comments and indentation, because a script is sent
@@ -164,7 +161,7 @@ fn compact(script: &str) -> String {
 
 /// Returns the pod command if the statement invokes the repair script.
 pub(super) fn command(statement: &Statement) -> Option<PodCommand> {
-    let argv = script_argv(statement, PROGRAM, SCRIPT)?;
+    let argv = script_argv(statement, PROGRAM, scripts::REPAIR)?;
     Some(PodCommand { container: "datanode", argv, parse_response })
 }
 

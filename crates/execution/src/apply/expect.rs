@@ -225,8 +225,11 @@ fn first_violation<'a>(
 
 fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<String> {
     if let Some(cluster) = expect.cluster() {
-        let peer = || stopping_peer(expect, observed).filter(|_| is_restart(action));
-        return database_violation(expect, action, cluster, observed).or_else(peer);
+        let violation = database_violation(expect, action, cluster, observed);
+        if violation.is_none() && is_restart(action) {
+            return stopping_peer(expect, observed);
+        }
+        return violation;
     }
     let live = observed.objects.get(expect.object());
     match (expect, live) {

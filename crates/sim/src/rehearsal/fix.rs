@@ -18,7 +18,7 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::Address;
 use tsinfra_model::plan::{Plan, Refusal};
 use tsinfra_model::stack::addresses::ResourceAddress;
-use tsinfra_model::stack::{LocalVolume, Stack, TierKind};
+use tsinfra_model::stack::{Cluster, LocalVolume, Stack, TierKind};
 use tsinfra_planning::survey::{self, StackSurvey};
 
 use super::trial_context::TrialContext;
@@ -79,14 +79,12 @@ impl UserAction {
             ([Fix::Edit(StackChange::SetNodes { .. }), ..], Rule::Upgrade | Rule::Downgrade) => {
                 with_node_counts(stack, fixes).map(Self::ApplyFirst)
             }
-            ([Fix::Edit(StackChange::RestorePool(pool))], _) => match previous {
-                Some(previous) => with_restored_pool(stack, previous, pool).map(Self::ApplyFirst),
-                None => Some(Self::NeedsPreviousStack),
-            },
-            ([Fix::Edit(StackChange::RestoreBesideSeedPool(pool))], _) => match previous {
-                Some(previous) => with_added_pool(stack, previous, pool).map(Self::ApplyFirst),
-                None => Some(Self::NeedsPreviousStack),
-            },
+            ([Fix::Edit(StackChange::RestorePool(pool))], _) => {
+                Self::edit_from_previous(stack, previous, pool, restore_pool)
+            }
+            ([Fix::Edit(StackChange::RestoreBesideSeedPool(pool))], _) => {
+                Self::edit_from_previous(stack, previous, pool, add_pool)
+            }
             ([Fix::Edit(StackChange::AddVolumes(tier))], _) => {
                 with_volumes(world, stack, tier.name()).map(Self::Edit)
             }
@@ -104,6 +102,21 @@ impl UserAction {
             }
             _ => None,
         }
+    }
+
+    /// Returns the action that first applies the stack with a pool of the previous stack.
+    fn edit_from_previous(
+        stack: &Stack,
+        previous: Option<&Stack>,
+        pool: &ResourceAddress,
+        edit: fn(&mut Cluster, &Cluster, &str) -> Option<()>,
+    ) -> Option<Self> {
+        let Some(previous) = previous else { return Some(Self::NeedsPreviousStack) };
+        let ResourceAddress::Pool(cluster, pool) = pool else { return None };
+
+        let mut stack = stack.clone();
+        edit(stack.clusters.get_mut(cluster)?, previous.clusters.get(cluster)?, pool)?;
+        Some(Self::ApplyFirst(stack))
     }
 
     /// Returns the action for the PVC of a pod that was scaled away before it became a member, or
@@ -182,28 +195,20 @@ fn with_node_counts(stack: &Stack, fixes: &[Fix]) -> Option<Stack> {
     Some(stack)
 }
 
-/// The stack with a pool of the previous stack. A former seed pool replaces the stack's seed pool.
-fn with_restored_pool(stack: &Stack, previous: &Stack, pool: &ResourceAddress) -> Option<Stack> {
-    let ResourceAddress::Pool(cluster, pool) = pool else { return None };
-    let original = previous.clusters.get(cluster)?;
+/// Declares a pool of the `original` cluster. A former seed pool replaces the current seed pool.
+fn restore_pool(edited: &mut Cluster, original: &Cluster, pool: &str) -> Option<()> {
     let declared = original.pools.get(pool)?;
-    let mut stack = stack.clone();
-    let edited = stack.clusters.get_mut(cluster)?;
     if original.bootstrap_pool() == Some(declared)
         && let Some(new) = edited.bootstrap_pool()
     {
         edited.pools.remove(&new.name.clone());
     }
-    edited.pools.insert(pool.clone(), declared.clone());
-    Some(stack)
+    edited.pools.insert(pool.to_owned(), declared.clone());
+    Some(())
 }
 
-/// The stack with the refused pool, in a role other than that of the seed pool.
-fn with_added_pool(stack: &Stack, previous: &Stack, pool: &ResourceAddress) -> Option<Stack> {
-    let ResourceAddress::Pool(cluster, pool) = pool else { return None };
-    let original = previous.clusters.get(cluster)?;
-    let mut stack = stack.clone();
-    let edited = stack.clusters.get_mut(cluster)?;
+/// Declares the refused pool, in a role other than that of the seed pool.
+fn add_pool(edited: &mut Cluster, original: &Cluster, pool: &str) -> Option<()> {
     if let Some(new) = edited.pools.get_mut(pool) {
         // An earlier fix has replaced this pool with the old seed pool, which must stay.
         new.role = Role::Storage;
@@ -214,9 +219,9 @@ fn with_added_pool(stack: &Stack, previous: &Stack, pool: &ResourceAddress) -> O
         if original.bootstrap_pool() == Some(&declared) {
             declared.role = Role::Storage;
         }
-        edited.pools.insert(pool.clone(), declared);
+        edited.pools.insert(pool.to_owned(), declared);
     }
-    Some(stack)
+    Some(())
 }
 
 /// The stack with one more volume on each node of a local tier.

@@ -8,7 +8,8 @@ use crate::engine::{CommandOutput, MalformedOutput, PodCommand, ResponseError};
 use crate::iotdb::backup::sql;
 use crate::iotdb::databases::is_tree_model;
 use crate::iotdb::queries::ALL_TTL;
-use crate::iotdb::repair::{NUMBERS, script_argv};
+use crate::iotdb::repair::script_argv;
+use crate::iotdb::scripts;
 use crate::replication::comparison::{BucketCounts, ComparisonStatements, ReplicaCounts};
 use crate::rows::Rows;
 use crate::statement::{Answer, QuerySpec, Statement};
@@ -65,8 +66,7 @@ pub(super) fn expires_rows(database: &str, response: &Answer) -> bool {
 
 /// Returns the pod command if the statement invokes the script.
 pub(in crate::iotdb) fn command(statement: &Statement) -> Option<PodCommand> {
-    let script = [NUMBERS, include_str!("counts.sh")].concat();
-    let argv = script_argv(statement, PROGRAM, &script)?;
+    let argv = script_argv(statement, PROGRAM, scripts::COUNTS)?;
     Some(PodCommand { container: "datanode", argv, parse_response })
 }
 

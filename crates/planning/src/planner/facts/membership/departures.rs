@@ -44,14 +44,13 @@ impl<'a> ShrinkingPool<'a> {
         desired: &'a DesiredPool,
     ) -> Option<Self> {
         let live = input.observed.objects.get(&desired.stateful_set);
-        let current_replicas = match live {
+        match live {
             Some(live) if live.is_terminating() => return None,
-            Some(live) => u32::try_from(live.as_set().replicas()?).ok()?,
-            None if retired_pools::is_retired(desired) => {
-                orphans::replicas_needed(&orphans::for_stateful_set(input, &desired.stateful_set))
-            }
-            None => return None,
-        };
+            None if !retired_pools::is_retired(desired) => return None,
+            Some(_) | None => {}
+        }
+
+        let current_replicas = orphans::pool_size(input, &desired.stateful_set);
         let shrinking = Self::with_replicas(input, cluster, desired, current_replicas);
         // All members of a retired pool must be decommissioned, regardless of its replica count.
         let must_shrink =

@@ -37,15 +37,9 @@ pub fn with_future_members<'a>(
 ) -> Topology {
     let mut topology = topology.clone();
     for pool in pools {
-        let current = match input.observed.objects.get(&pool.stateful_set) {
-            Some(live) => live.as_set().replicas().unwrap_or(0),
-            None => i64::from(orphans::replicas_needed(&orphans::for_stateful_set(
-                input,
-                &pool.stateful_set,
-            ))),
-        };
+        let current = orphans::pool_size(input, &pool.stateful_set);
         let is_created = |address: &&String| {
-            names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) >= current)
+            names::ordinal_of(address).is_some_and(|ordinal| ordinal >= current)
         };
         for address in pool.addresses.iter().filter(is_created) {
             let new = future_member(pool);

@@ -59,6 +59,14 @@ pub fn stateful_set_name(input: &PlanInput<'_>, pod: &LiveObject) -> Option<Stri
     ours.then(|| input.stack.names.set_name(cluster, pool))
 }
 
+/// Returns a pool's size in Kubernetes. Without a StatefulSet, its orphaned pods count.
+pub fn pool_size(input: &PlanInput<'_>, set: &ObjectKey) -> u32 {
+    let Some(live) = input.observed.objects.get(set) else {
+        return replicas_needed(&for_stateful_set(input, set));
+    };
+    u32::try_from(live.as_set().replicas().unwrap_or(0)).unwrap_or(0)
+}
+
 pub fn replicas_needed(pods: &[(&ObjectKey, &LiveObject)]) -> u32 {
     pods.iter().filter_map(|(key, _)| names::ordinal(key)).max().map_or(0, |highest| highest + 1)
 }

@@ -49,7 +49,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     // A member whose StatefulSet was deleted or scaled down does not join: it restarts with the
     // others.
     let changes_members = |pool: &PoolModel<'_>| {
-        let current = current_members(input, pool);
+        let current = orphans::pool_size(input, &pool.stateful_set);
         let is_new = |ordinal| {
             let claim = input.stack.names.claim(&pool.stateful_set, VolumeContent::Data, ordinal);
             input
@@ -64,7 +64,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     {
         let resized = cluster.pools.iter().filter(|pool| changes_members(pool));
         let reverts = resized.filter_map(|pool| {
-            let nodes = current_members(input, pool);
+            let nodes = orphans::pool_size(input, &pool.stateful_set);
             (nodes > 0).then(|| StackChange::SetNodes { pool: pool.address.clone(), nodes })
         });
         found.block_with_fixes(
@@ -99,16 +99,6 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
         found.note(format!("Warning: {risks}. In {address}, {details}."));
     }
     found
-}
-
-/// Returns a pool's size in Kubernetes. Without a StatefulSet, its orphaned pods count.
-fn current_members(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> u32 {
-    match input.observed.objects.get(&pool.stateful_set) {
-        Some(live) => {
-            live.as_set().replicas().and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(0)
-        }
-        None => orphans::replicas_needed(&orphans::for_stateful_set(input, &pool.stateful_set)),
-    }
 }
 
 /// Checks a downgrade that the engine does not support. Consent allows it only as the rollback of

@@ -81,11 +81,10 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
 fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
     let cluster = &pool.cluster.name;
     let orphaned = orphans::for_stateful_set(input, &pool.stateful_set);
-    let current = match pool.live {
-        Some(_) => pool.live_replicas(),
-        None if orphaned.is_empty() => return,
-        None => i64::from(orphans::replicas_needed(&orphaned)),
-    };
+    if pool.live.is_none() && orphaned.is_empty() {
+        return;
+    }
+    let current = i64::from(orphans::pool_size(input, &pool.stateful_set));
     if database::has_cluster_id_mismatch(input, cluster) {
         return;
     }
