@@ -215,6 +215,13 @@ pub enum UnmetCondition {
     Busy(String),
 }
 
+impl UnmetCondition {
+    /// True if the change itself has not happened.
+    pub fn is_pending(&self) -> bool {
+        matches!(self, Self::Pending(_))
+    }
+}
+
 fn pending(difference: String) -> Result<(), UnmetCondition> {
     Err(UnmetCondition::Pending(difference))
 }

@@ -97,6 +97,10 @@ impl Protocol for Tdengine {
         Request::Http(HttpRequest { path, content_type: "text/plain", body, parse_response })
     }
 
+    fn is_transient_error(&self, code: i64, _: &str) -> bool {
+        code == rest::TRANSACTION_ROLLED_BACK
+    }
+
     /// "Vnode is closed or removed" and "Sync leader is unreachable".
     fn is_leader_change(&self, code: i64) -> bool {
         matches!(code, 0x0503 | 0x090C)

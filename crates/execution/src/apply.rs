@@ -15,6 +15,8 @@ pub mod expect;
 mod heartbeats;
 pub mod lock_guard;
 pub mod identity;
+mod idle_database;
+mod late_response;
 pub mod jobs;
 pub mod rollback;
 mod retry;

@@ -35,7 +35,8 @@ pub trait World {
     async fn preview(&self, request: &DryRunRequest) -> Result<DryRunResult, ReadError>;
 
     /// Performs a plan step's action, and returns its output, if any. [`Action::Await`] does
-    /// nothing.
+    /// nothing. A long-running statement returns only with its response, or when its connection
+    /// breaks, so the caller must limit that wait.
     async fn perform(&self, action: &Action) -> Result<Option<StepOutput>, WriteError>;
 
     /// Returns the database's explanation, if any, of why the drain of the member with this ID is

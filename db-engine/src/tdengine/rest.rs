@@ -21,6 +21,10 @@ pub const LOGIN_DENIED: [i64; 2] = [849, 855];
 /// The code for "Sync leader is restoring": an mnode was elected but is not serving yet (recorded).
 pub const LEADER_IS_RESTORING: i64 = 2324;
 
+/// The code for "Unknown transaction error". `CREATE QNODE` was rolled back with this code when the
+/// mnode could not yet connect to a new pod, and a second attempt succeeded (recorded).
+pub const TRANSACTION_ROLLED_BACK: i64 = 991;
+
 /// The name of the only result column that taosAdapter returns for a statement that changes the
 /// database.
 const AFFECTED: &str = "affected_rows";

@@ -105,8 +105,8 @@ pub(super) async fn send_to_member(
     let result = send_on_session(session, logins, statement, sent, || {
         api.exceeds_deadline_after(Duration::ZERO)
     });
-    // The step's own timeout limits the wait for a needed response.
-    if statement.needs_response() {
+    // The step's own timeout limits this wait. A late response can be the only sign of a failure.
+    if statement.mode == Mode::LongRunning {
         return result.await;
     }
     timeout(MEMBER_TIMEOUT, result).await.map_err(|_| timeout_error(MEMBER_TIMEOUT))?

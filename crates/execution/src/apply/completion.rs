@@ -5,10 +5,12 @@ use std::time::Duration;
 use db_engine::replication::CatchUp;
 use tsinfra_model::observed::{Observed, ReadScope};
 use tsinfra_model::plan::step::{Action, Step, Until};
-use tsinfra_model::world::{ReadError, StepOutput};
+use tsinfra_model::world::{ReadError, StepOutput, WriteError};
 
 use super::dead_end::{DeadEnd, DeadEndTimer, LOGIN_PAUSE};
 use super::event::StepEventKind;
+use super::idle_database::IdleTimer;
+use super::late_response::LateFailure;
 use super::lock_guard::POLL_INTERVAL;
 use super::outcome::StepOutcome;
 use super::progress_counts::{self, ProgressCount};
@@ -30,6 +32,10 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// The number of consecutive failed reads that a waiting step tolerates.
 const FAILED_READS_MAX: u32 = 5;
 
+/// How long a step waits before it also reads the pods that it does not wait for directly. Most
+/// waits end sooner, and so need no such request.
+const OTHER_PODS_DELAY: Duration = Duration::from_secs(60);
+
 pub(super) enum WaitOutcome {
     Done(Option<StepOutput>),
     /// Kubernetes re-created a pod from the old template. The step's action must be repeated for
@@ -47,12 +53,14 @@ pub(super) async fn wait_for(
     context: &StepContext<'_>,
     step: &Step,
     started_at: &str,
-    attempt: ActionAttempt,
+    attempt: ActionAttempt<'_>,
 ) -> Result<WaitOutcome, StepOutcome> {
-    let is_skipped = attempt == ActionAttempt::Skipped;
-    let output = match attempt {
-        ActionAttempt::Done(output) => output,
-        _ => None,
+    let is_skipped = matches!(attempt, ActionAttempt::Skipped);
+    let (output, late_response) = match attempt {
+        ActionAttempt::Done(output) => (output, None),
+        ActionAttempt::Running(late) if step.until.waits() => (None, Some(late)),
+        ActionAttempt::Running(late) => (Box::pin(late.read(context, step)).await?, None),
+        _ => (None, None),
     };
     if !step.until.waits() {
         return Ok(WaitOutcome::Done(output));
@@ -61,10 +69,18 @@ pub(super) async fn wait_for(
         context.sleep(Duration::from_secs(seconds)).await?;
         return Ok(WaitOutcome::Done(output));
     }
-    let mut wait = StepWait::new(context, step, started_at, is_skipped);
+
+    let late_failure = LateFailure::default();
+    let mut wait = StepWait::new(context, step, started_at, is_skipped, &late_failure);
     let (timeout, scope) = (Duration::from_secs(step.timeout_seconds), wait.scope.clone());
     let poll = async |is_last| wait.poll(is_last).await;
-    Ok(match wait_loop::until(context, timeout, &scope, poll).await? {
+    let waiting = wait_loop::until(context, timeout, &scope, poll);
+    let outcome = match late_response {
+        Some(late) => Box::pin(late.read_during(&late_failure, waiting)).await?,
+        None => waiting.await?,
+    };
+
+    Ok(match outcome {
         WaitOutcome::Done(job_output) => WaitOutcome::Done(job_output.or(output)),
         repeat => repeat,
     })
@@ -79,6 +95,10 @@ struct StepWait<'a> {
     rollback: RollbackDetector,
     stall: StallDetector,
     dead_end: DeadEndTimer,
+    idle: IdleTimer,
+    late_failure: &'a LateFailure,
+    /// The start of the wait, on the world's clock.
+    since: Duration,
     /// Tracks replication lag once the step's completion condition holds but replicas are still
     /// catching up. Otherwise `None`.
     replicas: Option<CatchUp>,
@@ -97,6 +117,7 @@ impl<'a> StepWait<'a> {
         step: &'a Step,
         started_at: &'a str,
         is_skipped: bool,
+        late_failure: &'a LateFailure,
     ) -> Self {
         // The removal was started elsewhere, so a member that is not draining has either been
         // removed or rolled back.
@@ -113,6 +134,9 @@ impl<'a> StepWait<'a> {
             rollback: rollback.with_action(&step.action),
             stall: StallDetector::default(),
             dead_end: DeadEndTimer::default(),
+            idle: IdleTimer::default(),
+            late_failure,
+            since: context.world.elapsed(),
             replicas: None,
             failed_reads: 0,
             resync_at: context.world.elapsed() + RESYNC_INTERVAL,
@@ -124,6 +148,12 @@ impl<'a> StepWait<'a> {
 
     /// Checks the completion condition once, and reports the progress if the step must wait longer.
     async fn poll(&mut self, is_last: bool) -> Result<Polled<WaitOutcome>, StepOutcome> {
+        match self.late_failure.take() {
+            Some(WriteError::Busy(why)) => return Ok(Polled::Ready(WaitOutcome::RolledBack(why))),
+            Some(error) => return Err(error.into()),
+            None => {}
+        }
+
         let was_lagging = self.replicas.is_some();
         let (progress, counts) = self.progress(is_last).await?;
         let outcome = match progress {
@@ -184,7 +214,8 @@ impl<'a> StepWait<'a> {
         }
         let regions_left = rollback::regions_left(until, &observed);
         self.stall.observe(regions_left, self.context.world.elapsed());
-        let mut progress = self.rollback.progress(until, &observed);
+        let progress = self.rollback.progress(until, &observed);
+        let mut progress = self.idle.observe(self.step, progress, &observed, now)?;
         if matches!(progress, StepProgress::Pending { .. }) {
             self.end_if_hopeless(&observed).await?;
         }
@@ -214,7 +245,12 @@ impl<'a> StepWait<'a> {
 
     /// Fails the step if it has waited long enough for something that only a person can fix.
     async fn end_if_hopeless(&mut self, observed: &Observed) -> Result<(), StepOutcome> {
-        let found = DeadEnd::find(self.context.plan, self.step, observed);
+        let StepContext { world, plan, .. } = *self.context;
+        let mut found = DeadEnd::find(plan, self.step, observed);
+        if found.is_none() && world.elapsed() >= self.since + OTHER_PODS_DELAY {
+            found = DeadEnd::behind_database(world, plan, self.step, observed).await;
+        }
+
         if let Some(outcome) = self.dead_end.observe(found.as_ref(), self.context.world.elapsed()) {
             return Err(outcome);
         }

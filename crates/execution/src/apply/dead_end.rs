@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
-use db_engine::engine::host;
+use db_engine::drivers::driver;
+use db_engine::engine::{Topology, host};
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
 use tsinfra_model::diagnosis::pod::{UnboundClaim, unbound_claim, why_pod_not_ready};
 use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
+use tsinfra_model::observed::{DatabaseScope, DatabaseView, ListRequest, LiveObject, Observed, ReadScope};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::redact::log_tail;
 use tsinfra_model::plan::step::{Action, Step, Until};
 use tsinfra_model::wording::seconds;
+use tsinfra_model::world::World;
 
 use super::outcome::StepOutcome;
 
@@ -66,6 +68,46 @@ impl DeadEnd {
         let timeout_per_pod = Duration::from_secs(step.timeout_seconds / pods.len() as u64);
         let patience = found.patience + timeout_per_pod.saturating_sub(USUAL_POD_TIMEOUT);
         Some(Self { patience, ..found })
+    }
+
+    /// Returns the crash loop that keeps a database from reaching the state that a step awaits.
+    pub(super) async fn behind_database(
+        world: &dyn World,
+        plan: &Plan,
+        step: &Step,
+        observed: &Observed,
+    ) -> Option<Self> {
+        let cluster = observed.databases.keys().next()?;
+        let database = plan.database(cluster)?;
+        let topology = observed.topology(cluster);
+        let blocking = topology.map(|topology| blocking_members(&step.until, database, topology));
+        if blocking.as_ref().is_some_and(Vec::is_empty) {
+            return None;
+        }
+
+        let request = ListRequest {
+            kind: Kind::Pod,
+            namespace: Some(database.namespace.clone()),
+            labels: database.labels.clone(),
+        };
+        // The pods only explain the wait, so the step continues if they cannot be read.
+        let scope = ReadScope { lists: vec![request], ..ReadScope::default() };
+        let mut pods = world.observe(&scope).await.ok()?;
+
+        pods.objects.retain(|key, _| match (&blocking, &step.until) {
+            (Some(blocking), _) => blocking.contains(&key.name.as_str()),
+            // The process of a removed member may exit, and fail at every further start.
+            (None, Until::MemberRemoved { address, .. }) => key.name != host(address),
+            (None, _) => true,
+        });
+        Self::of_crash_loop(&pods, POD_PATIENCE)
+    }
+
+    /// Returns the first pod in `observed` whose container keeps exiting.
+    pub(super) fn of_crash_loop(observed: &Observed, patience: Duration) -> Option<Self> {
+        let mut pods = observed.of_kind(Kind::Pod);
+        let (key, pod) = pods.find(|(_, pod)| pod.pod_state().has_crashed())?;
+        Some(Self { patience, ..Self::of_pod(key, pod, observed)? })
     }
 
     fn of_pod(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<Self> {
@@ -141,6 +183,31 @@ impl DeadEnd {
     pub(super) fn is_rejected_login(&self) -> bool {
         self.object.is_none()
     }
+}
+
+/// Returns the pod names of the unreachable members without which a wait cannot end.
+fn blocking_members<'a>(
+    until: &Until,
+    database: &DatabaseScope,
+    topology: &'a Topology,
+) -> Vec<&'a str> {
+    let Until::Database { fact, .. } = until else { return Vec::new() };
+
+    // Without other work, only a member that is down keeps the database from being idle. A database
+    // that rebalances automatically reports the replicas of such a member as pending work.
+    let has_other_work = topology.temporary_busy_reason().is_some()
+        && !driver(database.engine).info().rebalances_automatically;
+    let awaits_idleness = fact.check(topology).is_err_and(|unmet| !unmet.is_pending());
+    let needs_all_members = awaits_idleness && !has_other_work;
+    let named = fact.members();
+
+    let mut blocking = Vec::new();
+    for address in topology.members.keys() {
+        if topology.is_unreachable(address) && (needs_all_members || named.contains(&address)) {
+            blocking.push(host(address));
+        }
+    }
+    blocking
 }
 
 fn is_awaited(until: &Until, pod: &ObjectKey) -> bool {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use db_engine::engine::host;
 use db_engine::replication::CatchUp;
+use db_engine::statement::Mode;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 use tsinfra_model::wording::seconds;
@@ -14,6 +15,7 @@ use tsinfra_model::world::{StepOutput, WriteError};
 use super::catch_up::comparison::{Comparisons, UncomparedGroups};
 use super::event::StepEventKind;
 use super::identity::ClusterIds;
+use super::late_response::LateResponse;
 use super::lock_guard::POLL_INTERVAL;
 use super::outcome::StepOutcome;
 use super::step_context::StepContext;
@@ -33,11 +35,11 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// Retries a step's action while a precondition fails, the database is busy or replicas lag. Each
 /// cause has a timeout.
-pub(super) async fn act_with_retries(
-    context: &StepContext<'_>,
+pub(super) async fn act_with_retries<'a>(
+    context: &StepContext<'a>,
     id: &StepId,
     step: &Step,
-) -> Result<ActionAttempt, StepOutcome> {
+) -> Result<ActionAttempt<'a>, StepOutcome> {
     let world = context.world;
     let (mut unmet_since, mut busy_since, mut backoff) = (None, None, POLL_INTERVAL);
     let (mut replicas, mut lagging_since, mut reported_at) = (CatchUp::default(), None, None);
@@ -98,9 +100,10 @@ pub(super) async fn act_with_retries(
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum ActionAttempt {
+pub(super) enum ActionAttempt<'a> {
     Done(Option<StepOutput>),
+    /// The statement was sent, and the database has not responded yet.
+    Running(LateResponse<'a>),
     /// Skipped: the operation is already in progress or complete.
     Skipped,
     /// Not performed: a precondition failed, but may hold shortly.
@@ -113,13 +116,13 @@ pub(super) enum ActionAttempt {
     Uncompared(UncomparedGroups),
 }
 
-async fn act(
-    context: &StepContext<'_>,
+async fn act<'a>(
+    context: &StepContext<'a>,
     id: &StepId,
     step: &Step,
     replicas: &mut CatchUp,
     comparisons: &Comparisons,
-) -> Result<ActionAttempt, StepOutcome> {
+) -> Result<ActionAttempt<'a>, StepOutcome> {
     let fence = context.lock.filter(|_| step.action.object().is_some());
     // Take the permit before observing, so that no other step writes between the check and the
     // action.
@@ -190,14 +193,23 @@ async fn act(
         }
         return Err(mismatch);
     }
-    let response = context.world.perform(&action);
     let performed = match action.as_ref() {
         Action::Execute { member, statement, .. } if statement.needs_response() => {
             let activity = format!("{} is running the statement", member.name);
             let timeout = Duration::from_secs(step.timeout_seconds);
+            let response = context.world.perform(&action);
             Box::pin(wait_loop::watch(context, &activity, timeout, response)).await?
         }
-        _ => response.await,
+        Action::Execute { statement, .. } if statement.mode == Mode::LongRunning => {
+            match LateResponse::send(context.world, action.into_owned()).await {
+                Ok(response) => response,
+                Err(late) => {
+                    context.has_written.set(true);
+                    return Ok(ActionAttempt::Running(late));
+                }
+            }
+        }
+        _ => context.world.perform(&action).await,
     };
     let not_done = matches!(
         performed,

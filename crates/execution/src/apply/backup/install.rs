@@ -16,16 +16,21 @@ use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::request::{DataRequest, DataResponse};
 use tsinfra_model::backup::task::PoolAddresses;
 use tsinfra_model::backup::worker::{WorkerCommand, is_damage};
-use tsinfra_model::observed::ReadScope;
+use tsinfra_model::observed::{Observed, ReadScope};
 
 use super::databases::{self, file_task};
 use super::task_run::{TaskRun, Worker, failed, out_of_order};
 use super::{jobs, repository};
+use crate::apply::dead_end::{DeadEnd, DeadEndTimer};
 use crate::apply::outcome::StepOutcome;
 use crate::apply::wait_loop::{self, Polled};
 
 /// The files need no replay of a log, but each replica opens its index of tables.
 const START_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// How long a member may crash on its restored files. The same files cause the same crash, so this
+/// only allows for the back-off that follows the restart of the container.
+const CRASH_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Each start of restic derives a key and loads the index. An interrupted download repeats all of its parts.
 const PARTS_PER_DOWNLOAD: usize = 3;
@@ -75,12 +80,29 @@ pub(super) async fn run(
     let starts =
         join_all(targets.iter().map(|target| file_task(run, target.worker, FileTask::Start)));
     run.watch("starting the members", async { Ok::<_, StepOutcome>(starts.await) }).await?;
-    let poll = async |_| match take_over(run).await {
-        Ok(()) => Ok(Polled::Ready(())),
-        Err(StepOutcome::Refused(why)) => {
-            Ok(Polled::Pending { why, interval: Duration::from_secs(1) })
+    wait_for_members(run).await
+}
+
+async fn wait_for_members(run: TaskRun<'_>) -> Result<(), StepOutcome> {
+    let world = run.context.world;
+    let gets = Vec::from_iter(run.members().map(|member| member.pod.clone()));
+    let scope = ReadScope { gets, ..ReadScope::default() };
+    let mut crashes = DeadEndTimer::default();
+
+    let poll = async |_| {
+        let pods = world.observe(&scope).await?;
+        let crash = DeadEnd::of_crash_loop(&pods, CRASH_PATIENCE);
+        if let Some(outcome) = crashes.observe(crash.as_ref(), world.elapsed()) {
+            return Err(outcome);
         }
-        Err(outcome) => Err(outcome),
+
+        match take_over(run, &pods).await {
+            Ok(()) => Ok(Polled::Ready(())),
+            Err(StepOutcome::Refused(why)) => {
+                Ok(Polled::Pending { why, interval: Duration::from_secs(1) })
+            }
+            Err(outcome) => Err(outcome),
+        }
     };
     wait_loop::until(run.context, START_TIMEOUT, &ReadScope::default(), poll).await
 }
@@ -127,9 +149,7 @@ async fn download<'a>(
 
 /// Sets the password and drops the streams, which have no state in the copy. Succeeds once every
 /// replica serves.
-async fn take_over(run: TaskRun<'_>) -> Result<(), StepOutcome> {
-    let gets = Vec::from_iter(run.members().map(|member| member.pod.clone()));
-    let observed = run.context.world.observe(&ReadScope { gets, ..ReadScope::default() }).await?;
+async fn take_over(run: TaskRun<'_>, observed: &Observed) -> Result<(), StepOutcome> {
     for member in run.members() {
         if !observed.objects.get(&member.pod).is_some_and(|pod| pod.pod_state().serves()) {
             return Err(failed(format!("{} is not ready", member.pod.name)));
