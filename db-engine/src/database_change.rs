@@ -114,6 +114,9 @@ pub enum DatabaseCondition {
     HasQnode {
         address: String,
     },
+    NoQnode {
+        address: String,
+    },
     HasSnode {
         address: String,
     },
@@ -234,6 +237,7 @@ impl DatabaseCondition {
             | Self::NotVoter { address }
             | Self::NotLeader { address }
             | Self::HasQnode { address }
+            | Self::NoQnode { address }
             | Self::HasSnode { address }
             | Self::NoSnode { address }
             | Self::EmptyComputeNode { address }
@@ -263,6 +267,7 @@ impl DatabaseCondition {
             Self::MemberRunning { .. } => "the database lists the member as running".to_owned(),
             Self::Voter { .. } => "the database lists the member's mnode as ready".to_owned(),
             Self::HasQnode { .. } => "the database lists the member's qnode".to_owned(),
+            Self::NoQnode { .. } => "the database no longer lists the member's qnode".to_owned(),
             Self::HasSnode { .. } => "the database lists the member's snode".to_owned(),
             Self::NoSnode { .. } => "the database no longer lists the member's snode".to_owned(),
             Self::ReadOnly { .. } => "the database lists the member as ReadOnly".to_owned(),
@@ -344,6 +349,11 @@ impl DatabaseCondition {
             Self::HasQnode { address } => {
                 if !topology.compute_members.contains(address) {
                     return pending(format!("{} has no qnode yet", host(address)));
+                }
+            }
+            Self::NoQnode { address } => {
+                if topology.compute_members.contains(address) {
+                    return pending(format!("the qnode of {} is not dropped yet", host(address)));
                 }
             }
             Self::HasSnode { address } => {

@@ -212,8 +212,8 @@ impl MembershipChanges for Iotdb {
         cluster: &ClusterSpec,
         topology: &Topology,
         address: &str,
-    ) -> Option<DatabaseChange> {
-        compute::before_removal(cluster, topology, address)
+    ) -> Vec<DatabaseChange> {
+        Vec::from_iter(compute::before_removal(cluster, topology, address))
     }
 
     fn remove_lost_member(

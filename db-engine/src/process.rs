@@ -292,4 +292,6 @@ pub enum FollowerFault {
     Slow,
     /// The query for their progress fails (KaiwuDB).
     Unreadable,
+    /// In each group that the member leads, all followers are stuck (TDengine).
+    Blocking,
 }

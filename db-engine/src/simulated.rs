@@ -79,6 +79,8 @@ impl Simulated {
     pub fn hold_back_followers(&mut self, address: &str, fault: FollowerFault) {
         match self {
             Self::Tdengine(sim) if fault == FollowerFault::Stuck => sim.diverge_followers(address),
+            Self::Tdengine(sim) if fault == FollowerFault::Blocking => sim.block_leaders(address),
+            Self::Kaiwudb(_) if fault == FollowerFault::Blocking => {}
             Self::Kaiwudb(sim) => sim.hold_back_followers(address, fault),
             Self::Tdengine(_) | Self::Iotdb(_) => {}
         }
@@ -87,8 +89,10 @@ impl Simulated {
     /// Records that the process at `address` was killed or its node lost power. Call
     /// [`Self::member_down`] afterwards.
     pub fn member_killed(&mut self, address: &str, _now_ms: u64) {
-        if let Self::Iotdb(sim) = self {
-            sim.member_killed(address);
+        match self {
+            Self::Iotdb(sim) => sim.member_killed(address),
+            Self::Tdengine(sim) => sim.member_killed(address),
+            Self::Kaiwudb(_) => {}
         }
     }
 

@@ -52,7 +52,16 @@ impl Statement {
     /// True if the sender must wait for the response, however long it takes. The topology does not
     /// show whether long-running work on one member has failed.
     pub fn needs_response(&self) -> bool {
-        self.mode == Mode::LongRunning && self.recipient == Recipient::Subject
+        match self.mode {
+            Mode::LongRunning => self.recipient == Recipient::Subject,
+            Mode::Repeated { .. } => true,
+            Mode::Read | Mode::Change => false,
+        }
+    }
+
+    /// The number of times that the statement is sent, unless the database rejects it.
+    pub fn times(&self) -> u32 {
+        if let Mode::Repeated { times } = self.mode { times } else { 1 }
     }
 
     /// Checks that the database accepted a change.
@@ -96,6 +105,8 @@ pub enum Mode {
     /// [`Statement::needs_response`] is true.
     #[serde(rename = "lasting")]
     LongRunning,
+    /// A harmless change that is sent several times in a row.
+    Repeated { times: u32 },
 }
 
 /// The SQL dialect, if an engine has two (IoTDB's `sql_dialect`). Each dialect sees only the

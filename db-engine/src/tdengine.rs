@@ -2,6 +2,7 @@
 
 mod info;
 mod backup;
+mod checkpoint;
 mod downgrade;
 mod durability;
 pub mod globals;
@@ -218,6 +219,19 @@ impl MembershipChanges for Tdengine {
         address: &str,
     ) -> Result<Statement, Unsupported> {
         decommission::drain_statement(cluster, topology, address)
+    }
+
+    fn before_removal(
+        &self,
+        cluster: &ClusterSpec,
+        topology: &Topology,
+        address: &str,
+    ) -> Vec<DatabaseChange> {
+        checkpoint::before_removal(cluster, topology, address)
+    }
+
+    fn after_forced_removal(&self, topology: &Topology, address: &str) -> Option<DatabaseChange> {
+        Some(checkpoint::after_forced_removal(topology, address))
     }
 
     fn remove_lost_member(

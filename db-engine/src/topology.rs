@@ -116,6 +116,9 @@ pub struct Topology {
     /// The entries of `out_of_sync` that last until an offline member recovers (TDengine).
     #[serde(skip)]
     pub offline_replicas: BTreeSet<String>,
+    /// The entries of `out_of_sync` for running replicas that have their data (TDengine).
+    #[serde(skip)]
+    pub catching_up: BTreeSet<String>,
     /// Messages about replica moves that do not block other changes (IoTDB: migration statements;
     /// KaiwuDB: automatic moves).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -400,6 +403,9 @@ pub struct FollowerProgress {
     /// True if the database reports that the follower is still loading its data. Its index may
     /// stand still meanwhile (TDengine).
     pub is_restoring: bool,
+    /// The address of the leader's member, if that leader does not serve yet. It first needs a
+    /// follower to take its log (TDengine).
+    pub waiting_leader: Option<String>,
 }
 
 /// The result of one query to each member for the progress of its replicas.

@@ -112,6 +112,9 @@ pub struct EngineInfo {
     /// The command that restarts the database process inside its pod, so that the pod's DNS name
     /// survives a leader election. `None` if elections do not depend on the old leader's DNS name.
     pub restart_command: Option<Vec<String>>,
+    /// True if a leader hangs when it is elected while any member's DNS name does not resolve. The
+    /// pools of an existing cluster then start together.
+    pub leader_needs_all_names: bool,
     /// True if the leader keeps using a member's old address after a power failure, until the TCP
     /// connection times out. Electing a new leader clears the stale address.
     pub leader_caches_addresses: bool,

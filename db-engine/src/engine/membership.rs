@@ -51,14 +51,20 @@ pub trait MembershipChanges {
         DiagnosisStep::Done(None)
     }
 
-    /// The change, if any, that must be applied to a member before
+    /// The changes, in order, that must be applied to a member before
     /// [`MembershipChanges::remove_member`] can remove it.
     fn before_removal(
         &self,
         _cluster: &ClusterSpec,
         _topology: &Topology,
         _address: &str,
-    ) -> Option<DatabaseChange> {
+    ) -> Vec<DatabaseChange> {
+        Vec::new()
+    }
+
+    /// The change, if any, that must follow [`MembershipChanges::remove_lost_member`]. It is safe
+    /// to repeat.
+    fn after_forced_removal(&self, _topology: &Topology, _address: &str) -> Option<DatabaseChange> {
         None
     }
 

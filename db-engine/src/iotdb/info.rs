@@ -103,6 +103,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     joins_through_seed_pool: false,
     can_remove_voters: true,
     restart_command: None,
+    leader_needs_all_names: false,
     leader_caches_addresses: true,
     rebalances_automatically: false,
     system_replicas: None,

@@ -50,14 +50,14 @@ pub fn request(statement: &Statement) -> (&'static str, Value) {
             (QUERY, json!({ "sql": sql, "row_limit": TABLE_ROWS_MAX }))
         }
         (SqlDialect::Standard, Mode::Read) => (QUERY, json!({ "sql": sql })),
-        (SqlDialect::Standard, Mode::Change | Mode::LongRunning) => {
+        (SqlDialect::Standard, Mode::Change | Mode::LongRunning | Mode::Repeated { .. }) => {
             (NON_QUERY, json!({ "sql": sql }))
         }
         (SqlDialect::TableModel, Mode::Read) => (
             TABLE_QUERY,
             json!({ "database": ANY_DATABASE, "sql": sql, "row_limit": TABLE_ROWS_MAX }),
         ),
-        (SqlDialect::TableModel, Mode::Change | Mode::LongRunning) => {
+        (SqlDialect::TableModel, Mode::Change | Mode::LongRunning | Mode::Repeated { .. }) => {
             (TABLE_NON_QUERY, json!({ "database": ANY_DATABASE, "sql": sql }))
         }
     }

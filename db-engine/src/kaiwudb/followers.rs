@@ -81,6 +81,7 @@ pub(super) fn read(responses: &[Answer], topology: &Topology) -> FollowerReading
                 index: range.applied.get(node).copied().unwrap_or(0),
                 leader_index: range.newest,
                 is_restoring: false,
+                waiting_leader: None,
             });
         }
     }

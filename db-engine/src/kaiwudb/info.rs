@@ -94,6 +94,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         joins_through_seed_pool: true,
         can_remove_voters: false,
         restart_command: None,
+        leader_needs_all_names: false,
         leader_caches_addresses: false,
         rebalances_automatically: true,
         system_replicas: Some(super::decommission::MIN_SYSTEM_REPLICAS),

@@ -126,6 +126,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     joins_through_seed_pool: false,
     can_remove_voters: false,
     restart_command: Some(lifecycle::restart_command()),
+    leader_needs_all_names: true,
     leader_caches_addresses: false,
     rebalances_automatically: false,
     system_replicas: None,

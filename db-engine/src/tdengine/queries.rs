@@ -63,8 +63,13 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
         vgroups::parse_replica_map(&vgroups, &members, &BTreeMap::new()).ok()
     };
     let cluster_id = id.to_string();
-    let VnodeProblems { mut out_of_sync, offline: mut offline_replicas, vnodes, mut leaderless } =
-        out_of_sync(&Rows::new(VNODES, responses.get(7))?, &members)?;
+    let VnodeProblems {
+        mut out_of_sync,
+        offline: mut offline_replicas,
+        catching_up,
+        vnodes,
+        mut leaderless,
+    } = out_of_sync(&Rows::new(VNODES, responses.get(7))?, &members)?;
     let followers =
         vgroups::followers(&vgroups, &members, |group, dnode| vnodes.contains(&(group, dnode)));
     leaderless.extend(vgroups::leaderless(&vgroups)?);
@@ -101,8 +106,8 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
         has_endless_transaction,
         out_of_sync,
         offline_replicas,
+        catching_up,
         leaderless,
-
         blocked_removals: offline_dropping,
         sole_replicas,
         replicas: replica_map.and_then(ReplicaMap::into_shared),
@@ -225,10 +230,14 @@ fn busy(rows: &Rows<'_>) -> Result<Vec<String>, ResponseError> {
     Ok(busy.into_iter().map(|(_, change)| change).collect())
 }
 
+const NOT_RUNNING: &str = "is not running";
+
 struct VnodeProblems {
     out_of_sync: Vec<String>,
     /// The entries of `out_of_sync` for the vnodes of offline dnodes.
     offline: BTreeSet<String>,
+    /// The entries of `out_of_sync` for the vnodes that run.
+    catching_up: BTreeSet<String>,
     /// The vgroup and dnode ID of each vnode in `out_of_sync`.
     vnodes: BTreeSet<(i64, i64)>,
     leaderless: BTreeSet<i64>,
@@ -254,6 +263,7 @@ fn out_of_sync(
     let unreachable = members.values().filter(|member| !member.is_reachable());
     let unreachable = BTreeSet::from_iter(unreachable.map(|member| member.id));
     let mut offline = BTreeSet::new();
+    let mut catching_up = BTreeSet::new();
     let (mut out_of_sync, mut vnodes) = (Vec::new(), BTreeSet::new());
     for (at, vgroup) in vgroups.iter().enumerate() {
         let (name, since) = by_dnode.get(&dnodes[at]).copied().unwrap_or(("a removed dnode", ""));
@@ -266,11 +276,13 @@ fn out_of_sync(
             "leader" | "follower" | "leader*" | "leader**" | "learner" | "candidate" => {
                 "is catching up"
             }
-            _ => "is not running",
+            _ => NOT_RUNNING,
         };
         let message = format!("vgroup {vgroup} on {name} {problem}");
         if unreachable.contains(&dnodes[at]) {
             offline.insert(message.clone());
+        } else if problem != NOT_RUNNING {
+            catching_up.insert(message.clone());
         }
         out_of_sync.push(message);
         vnodes.insert((*vgroup, dnodes[at]));
@@ -279,7 +291,13 @@ fn out_of_sync(
         .into_iter()
         .filter(|(_, is_leader_present)| !is_leader_present)
         .map(|(vgroup, _)| vgroup);
-    Ok(VnodeProblems { out_of_sync, offline, vnodes, leaderless: leaderless.collect() })
+    Ok(VnodeProblems {
+        out_of_sync,
+        offline,
+        catching_up,
+        vnodes,
+        leaderless: leaderless.collect(),
+    })
 }
 
 /// Maps a dnode status to a [`MemberState`]. `dropping*` means that the dnode is being dropped and

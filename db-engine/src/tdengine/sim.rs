@@ -4,11 +4,11 @@
 //! The sandbox uses it directly, and the live tests use it behind a mock REST endpoint. Unless
 //! noted, the behaviour was recorded from TSDB-OSS 3.3.7.5; the caller's version string is only
 //! reported. Rows are not simulated. A change is acknowledged once its checks pass and then runs in
-//! simulated time, whereas the real server responds at the end. Every process exit is treated as
-//! graceful.
+//! simulated time, whereas the real server responds at the end.
 
 mod census;
 mod changes;
+mod checkpoints;
 mod cluster;
 mod dnodes;
 mod hosts;
@@ -156,6 +156,19 @@ impl TdengineSim {
         mismatched.into_iter().for_each(|dnode| dnode.has_id_mismatch = false);
     }
 
+    /// Records that the process at `address` was killed. Call [`Self::member_down`] afterwards.
+    pub fn member_killed(&mut self, address: &str) {
+        if let Some(identity) = self.hosts.get(address).and_then(Host::identity) {
+            self.clusters[identity.cluster].checkpoints.record_crash(identity.dnode);
+        }
+    }
+
+    /// Makes the vgroups that `address` leads unavailable: no follower takes the leader's log, so
+    /// the leader never finishes restoring. A restart of the leader ends the fault (recorded).
+    pub fn block_leaders(&mut self, address: &str) {
+        self.clusters.iter_mut().for_each(|cluster| cluster.block_leaders(address));
+    }
+
     /// Makes the followers at `address` stuck, as after a restore of independent volume snapshots.
     pub fn diverge_followers(&mut self, address: &str) {
         self.clusters.iter_mut().for_each(|cluster| cluster.diverge_followers(address));
@@ -297,7 +310,9 @@ impl TdengineSim {
             cluster.queued_statements.push(text.to_owned());
             return None;
         }
-        Some(match self.change(index, change, now_ms) {
+        let result =
+            (0..statement.times()).try_for_each(|_| self.change(index, change.clone(), now_ms));
+        Some(match result {
             Ok(()) => Answer::Accepted,
             Err(refusal) => refusal.into(),
         })
@@ -338,23 +353,31 @@ impl TdengineSim {
         self.entrypoint_polls.extend(waiting.into_iter().map(|address| (at, address)));
     }
 
-    /// Marks a newly elected mnode leader as stuck if it cannot resolve the name of another mnode.
+    /// Marks a newly elected mnode leader as stuck if it cannot resolve the name of another dnode.
     fn hang_if_peer_unresolved(&mut self, index: usize, previous_leader: Option<i64>, now_ms: u64) {
         let Some(leader) =
             self.clusters[index].leader.filter(|leader| previous_leader != Some(*leader))
         else {
             return;
         };
-        let resolves_ms = self.mnodes_resolve_ms(index, leader);
-        self.clusters[index].is_stuck = resolves_ms > now_ms;
+        self.clusters[index].is_stuck = self.dnodes_resolve_ms(index, leader) > now_ms;
+    }
+
+    /// Returns the time from which the DNS names of all dnodes but `dnode` resolve.
+    fn dnodes_resolve_ms(&self, index: usize, dnode: i64) -> u64 {
+        let others = self.clusters[index].dnodes.iter().filter(|(id, _)| **id != dnode);
+        self.resolve_ms(others.map(|(_, other)| other.endpoint.as_str()))
     }
 
     /// Returns the time from which the DNS names of all mnodes resolve, ignoring the mnode on
     /// `dnode`.
     fn mnodes_resolve_ms(&self, index: usize, dnode: i64) -> u64 {
-        let others = self.clusters[index].other_mnode_endpoints(dnode);
+        self.resolve_ms(self.clusters[index].other_mnode_endpoints(dnode))
+    }
+
+    fn resolve_ms<'a>(&self, endpoints: impl Iterator<Item = &'a str>) -> u64 {
         let resolve_times =
-            others.filter_map(|endpoint| self.hosts.get(strip_port(endpoint))?.resolves_ms);
+            endpoints.filter_map(|endpoint| self.hosts.get(strip_port(endpoint))?.resolves_ms);
         resolve_times.max().unwrap_or(0)
     }
 
@@ -388,7 +411,9 @@ impl TdengineSim {
         let wakes = matches!(change, TdengineChange::Password(..) | TdengineChange::DropDnode(..));
         let never_ends = matches!(change, TdengineChange::Setting(..))
             && globals::has_endless_transaction(&self.bootstrap.version);
+        let entries = self.clusters[index].log_entries(&change);
         self.clusters[index].change(change, now_ms)?;
+        self.clusters[index].append_to_log(entries);
         if never_ends {
             self.clusters[index].begin_endless_transaction(now_ms);
         }
@@ -420,6 +445,11 @@ impl TdengineSim {
         }
         let (is_stopped, identity) = (host.taosd_ms.is_none(), host.identity());
         let entrypoint = host.entrypoint;
+        if let Some(DnodeIdentity { cluster, dnode, .. }) = identity
+            && self.clusters[cluster].checkpoints.prevent_start(dnode)
+        {
+            return;
+        }
         if entrypoint.is_vendor() && !self.can_log_in(address) {
             self.waiting.insert(address.to_owned());
             return;

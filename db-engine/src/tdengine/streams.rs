@@ -1,9 +1,8 @@
 //! The snode that streams need, and the preparation for the stream engine of 3.3.7.0.
 //!
 //! From 3.3.7.0, every stream needs an snode. Earlier releases need one for a stream on a database
-//! with several replicas (`mndCheckForSnode` in `mndStreamUtil.c` at 80e229ce). `DROP DNODE` also
-//! drops the dnode's snode (recorded). `DROP SNODE` deletes the snode's directory before it
-//! responds (`dmProcessDropNodeReq` in `dmEnv.c` at 80e229ce).
+//! with several replicas (`mndCheckForSnode` in `mndStreamUtil.c` at 80e229ce). `DROP SNODE`
+//! deletes the snode's directory before it responds (`dmProcessDropNodeReq` in `dmEnv.c` at 80e229ce).
 
 use std::collections::BTreeSet;
 
@@ -79,15 +78,55 @@ pub(super) fn pending_change(
     let is_missing = topology.streams.as_ref()?.snodes.is_empty();
     let can_create =
         topology.running(seed).is_ok() && (has_other_changes || topology.all_running());
-    let name = host(seed);
-    (is_missing && can_create).then(|| DatabaseChange {
+    let reason = "the cluster has no snode, and `CREATE STREAM` needs one";
+    (is_missing && can_create).then(|| create_snode(seed, reason.to_owned()))
+}
+
+/// Returns the changes that drop the snode of the member at `address`, if it has one.
+pub(super) fn vacate_snode(
+    seed: &str,
+    topology: &Topology,
+    address: &str,
+    reason: String,
+) -> Vec<DatabaseChange> {
+    let Some(StreamObjects { snodes, .. }) = &topology.streams else { return Vec::new() };
+    if !snodes.contains(address) {
+        return Vec::new();
+    }
+
+    // The new engine's streams need an snode at all times. The old engine allows only one
+    // (`mndProcessCreateSnodeReq` in `mndSnode.c` at 80e229ce), so the next plan creates it.
+    let mut changes = Vec::new();
+    if is_at_least(&topology.version, NEW_ENGINE) && snodes.len() == 1 {
+        let reason = format!("{} has the only snode, and is being removed", host(address));
+        changes.push(create_snode(seed, reason));
+    }
+    changes.push(drop_snode(address, reason));
+    changes
+}
+
+fn create_snode(address: &str, reason: String) -> DatabaseChange {
+    let name = host(address);
+    DatabaseChange {
         name: format!("snode/{name}"),
         title: format!("create an snode on dnode {name}: `CREATE SNODE ON DNODE`"),
-        reason: "the cluster has no snode, and `CREATE STREAM` needs one".to_owned(),
-        member: Some(seed.to_owned()),
-        statement: Some(on_own_dnode("CREATE SNODE ON DNODE ", seed)),
-        condition: DatabaseCondition::HasSnode { address: seed.to_owned() },
-    })
+        reason,
+        member: Some(address.to_owned()),
+        statement: Some(on_own_dnode("CREATE SNODE ON DNODE ", address)),
+        condition: DatabaseCondition::HasSnode { address: address.to_owned() },
+    }
+}
+
+fn drop_snode(address: &str, reason: String) -> DatabaseChange {
+    let name = host(address);
+    DatabaseChange {
+        name: format!("snode/{name}/drop"),
+        title: format!("drop the snode on dnode {name}: `DROP SNODE ON DNODE`"),
+        reason,
+        member: Some(address.to_owned()),
+        statement: Some(on_own_dnode("DROP SNODE ON DNODE ", address)),
+        condition: DatabaseCondition::NoSnode { address: address.to_owned() },
+    }
 }
 
 /// Builds a statement that the dnode itself receives, because a cluster may have no other.
@@ -102,15 +141,9 @@ fn replaces_engine(from: &str, to: &str) -> bool {
 /// Returns the changes that drop the old engine's snodes before an upgrade to the new engine.
 pub(super) fn upgrade_preparation(to: &str, topology: &Topology) -> Vec<DatabaseChange> {
     let streams = topology.streams.iter().filter(|_| replaces_engine(&topology.version, to));
-    let drop_snode = |address: &String| DatabaseChange {
-        name: format!("snode/{}/drop", host(address)),
-        title: format!("drop the snode on dnode {}: `DROP SNODE ON DNODE`", host(address)),
-        reason: format!("TDengine {to} fails to start with an snode of {}", topology.version),
-        member: Some(address.clone()),
-        statement: Some(on_own_dnode("DROP SNODE ON DNODE ", address)),
-        condition: DatabaseCondition::NoSnode { address: address.clone() },
-    };
-    streams.flat_map(|streams| &streams.snodes).map(drop_snode).collect()
+    let reason = format!("TDengine {to} fails to start with an snode of {}", topology.version);
+    let snodes = streams.flat_map(|streams| &streams.snodes);
+    snodes.map(|address| drop_snode(address, reason.clone())).collect()
 }
 
 /// Checks that an upgrade to the new stream engine finds no streams or TSMAs of the old engine.

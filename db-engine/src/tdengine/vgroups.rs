@@ -181,8 +181,12 @@ pub(super) fn followers(
     let addresses: BTreeMap<i64, &String> =
         members.iter().map(|(address, member)| (member.id, address)).collect();
     let mut leaders = vec![None; groups.len()];
-    for vnode in vnodes.iter().filter(|vnode| vnode.role == "leader") {
+    let mut waiting_leaders = vec![None; groups.len()];
+    for vnode in vnodes.iter().filter(|vnode| is_leader(vnode.role)) {
         leaders[vnode.row] = Some(indexes[vnode.slot][vnode.row]?);
+        if vnode.role.ends_with('*') {
+            waiting_leaders[vnode.row] = addresses.get(&vnode.dnode).copied();
+        }
     }
     let mut followers = Vec::new();
     for vnode in vnodes.iter().filter(|vnode| vnode.role == "follower") {
@@ -195,6 +199,7 @@ pub(super) fn followers(
                 index,
                 leader_index,
                 is_restoring: is_restoring(group, vnode.dnode),
+                waiting_leader: waiting_leaders[vnode.row].cloned(),
             });
         }
     }

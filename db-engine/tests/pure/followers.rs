@@ -15,6 +15,7 @@ fn condition(
     let (mut watch, mut condition) = (FollowerWatch::default(), FollowerCondition::Current);
     for second in 0..=seconds {
         let reading = FollowerProgress {
+            waiting_leader: None,
             group: 2,
             address: "a".to_owned(),
             index: follower(second),
@@ -60,6 +61,7 @@ fn slow_follower_is_not_stuck() {
 
 fn reading(group: i64, address: &str, index: i64, leader_index: i64) -> FollowerProgress {
     FollowerProgress {
+        waiting_leader: None,
         group,
         address: address.to_owned(),
         index,

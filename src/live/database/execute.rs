@@ -106,10 +106,12 @@ pub(super) async fn send_to_member(
         api.exceeds_deadline_after(Duration::ZERO)
     });
     // The step's own timeout limits this wait. A late response can be the only sign of a failure.
-    if statement.mode == Mode::LongRunning {
-        return result.await;
+    match statement.mode {
+        Mode::LongRunning | Mode::Repeated { .. } => result.await,
+        Mode::Read | Mode::Change => {
+            timeout(MEMBER_TIMEOUT, result).await.map_err(|_| timeout_error(MEMBER_TIMEOUT))?
+        }
     }
-    timeout(MEMBER_TIMEOUT, result).await.map_err(|_| timeout_error(MEMBER_TIMEOUT))?
 }
 
 /// Opens a session with a member that responds within `limit`. Also checks for quorum if the
@@ -158,7 +160,13 @@ pub(super) async fn send_on_session(
         return Err(QueryError::all_members("timed out before the statement could be sent"));
     }
     sent.set(true);
-    let answer = session.send_redacted(&completed, &statement.redacted()).await;
+    let mut answer = session.send_redacted(&completed, &statement.redacted()).await;
+    for _ in 1..statement.times() {
+        if !matches!(answer, Ok(Answer::Accepted)) {
+            break;
+        }
+        answer = session.send_redacted(&completed, &statement.redacted()).await;
+    }
     if sets_password {
         // IoTDB's login cache may accept the old password for hours, so the next login must try the
         // new password first.

@@ -8,7 +8,9 @@ use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionS
 use tsinfra_model::diagnosis::pod::{UnboundClaim, unbound_claim, why_pod_not_ready};
 use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::observed::{DatabaseScope, DatabaseView, ListRequest, LiveObject, Observed, ReadScope};
+use tsinfra_model::observed::{
+    DatabaseScope, DatabaseView, ListRequest, LiveObject, Observed, ReadScope,
+};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::redact::log_tail;
 use tsinfra_model::plan::step::{Action, Step, Until};

@@ -156,7 +156,15 @@ impl<'a> ReplicaDiagnosis<'a> {
             found.extend(all(ReplicaCondition::Unknown, error));
         }
         found.extend(each(&lagging.catching_up, ReplicaCondition::CatchingUp));
-        if found.is_empty() { all(ReplicaCondition::Current, None) } else { found }
+        if !found.is_empty() {
+            return found;
+        }
+
+        // The followers of a group without a leader were compared with nothing.
+        match self.topology.leaderless.first() {
+            Some(group) => all(ReplicaCondition::Unknown, Some(group)),
+            None => all(ReplicaCondition::Current, None),
+        }
     }
 
     fn members(&self) -> impl Iterator<Item = DiagnosedReplicas<'_>> {
@@ -191,6 +199,32 @@ impl<'a> ReplicaDiagnosis<'a> {
             LinkState::Unknown(_) => ReplicaCondition::Unknown,
         }
     }
+}
+
+/// A group that serves neither reads nor writes, because all of its followers are stuck before its
+/// leader has begun to serve.
+#[derive(Clone, Copy, Debug)]
+pub struct BlockedGroup<'a> {
+    pub group: i64,
+    /// The address of the leader's member, which has the newest rows.
+    pub leader: &'a String,
+}
+
+pub fn blocked_group<'a>(
+    observed: &'a Observed,
+    database: &DatabaseScope,
+) -> Option<BlockedGroup<'a>> {
+    let all = observed.topology(&database.cluster)?.followers.as_deref()?;
+    let stuck = stuck_followers(observed, database);
+    let in_group = |followers: &[FollowerProgress], group: i64| {
+        followers.iter().filter(|follower| follower.group == group).count()
+    };
+
+    stuck.iter().find_map(|FollowerProgress { group, waiting_leader, .. }| {
+        let leader = waiting_leader.as_ref()?;
+        let is_blocked = in_group(stuck, *group) >= in_group(all, *group);
+        is_blocked.then_some(BlockedGroup { group: *group, leader })
+    })
 }
 
 pub fn stuck_followers<'a>(

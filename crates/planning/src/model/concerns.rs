@@ -6,7 +6,7 @@ use db_engine::engine::host;
 use db_engine::replication::followers::FollowerCondition;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
 use tsinfra_model::diagnosis::member::{CrashCause, MemberCondition, RecentCrash};
-use tsinfra_model::diagnosis::replica::stuck_followers;
+use tsinfra_model::diagnosis::replica::{blocked_group, stuck_followers};
 use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
@@ -73,6 +73,10 @@ pub fn of_pool(pool: &PoolModel<'_>, observed: &Observed) -> Vec<Concern> {
 }
 
 pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Concern> {
+    if let Some(concern) = of_blocked_group(cluster, observed) {
+        return Some(concern);
+    }
+
     let Some((first, others)) = stuck_followers(observed, &cluster.database).split_first() else {
         return unknown_progress(cluster);
     };
@@ -109,6 +113,30 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
         problem: format!("{replica}{more}. Writes stop if another member fails or restarts"),
         fix,
         command,
+        is_lasting: true,
+    })
+}
+
+/// A restart of the leader made such a group available again (observed on TDengine 3.3.6.6).
+pub fn of_blocked_group(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Concern> {
+    let blocked = blocked_group(observed, &cluster.database)?;
+    let name = host(blocked.leader);
+    let pod = ObjectKey::namespaced(Kind::Pod, &cluster.database.namespace, name);
+
+    Some(Concern {
+        problem: format!(
+            "{} {} is unavailable: its leader on {name} is waiting for a follower, and no follower \
+             makes progress",
+            cluster.engine.info().terms.group,
+            blocked.group
+        ),
+        fix: format!(
+            "Keep the PVC of {name}, which has the newest rows. If a follower's log has `snapshot \
+             writer opened` and no later `closed`, wait for that transfer. Otherwise restart the \
+             leader with:"
+        ),
+        command: Fix::delete(&pod),
+        object: pod,
         is_lasting: true,
     })
 }

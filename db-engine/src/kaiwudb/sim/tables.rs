@@ -80,7 +80,7 @@ pub(super) fn replicas_on_node(sim: &KaiwudbSim, id: &str, now_ms: u64) -> Answe
     let applied = match node.lag {
         None | Some(FollowerFault::Unreadable) => 100_000 + now_ms / 1000,
         Some(FollowerFault::Slow) => now_ms / 1000,
-        Some(FollowerFault::Stuck) => 925,
+        Some(FollowerFault::Stuck | FollowerFault::Blocking) => 925,
     };
     let holders = sim.nodes.iter().filter(|(_, node)| node.replicas > 0);
     let row = vec![

@@ -92,6 +92,9 @@ impl TdengineSim {
         let snodes = observed.streams.iter().flat_map(|streams| &streams.snodes);
         let snodes = snodes.filter_map(|address| observed.members.get(address));
         cluster.snodes.extend(snodes.map(|member| (member.id, 0)));
+        let qnodes = observed.compute_members.iter();
+        let qnodes = qnodes.filter_map(|address| observed.members.get(address));
+        cluster.qnodes.extend(qnodes.map(|member| (member.id, 0)));
         if cluster.leader.is_none() {
             cluster.events.insert((now_ms + ELECT_MS, ClusterEvent::Mnodes));
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::checkpoints::Checkpoints;
 use super::dnodes::Dnode;
 use super::mnodes::{ELECT_MS, JOIN_MS, Mnode, MnodeStage};
 use super::transactions::Transaction;
@@ -28,7 +29,7 @@ pub(super) struct TdengineCluster {
     pub(super) leader: Option<i64>,
     #[serde(rename = "led_ms")]
     pub(super) elected_ms: u64,
-    /// Whether the leader was elected while another mnode's name did not resolve. Such a leader
+    /// Whether the leader was elected while another dnode's name did not resolve. Such a leader
     /// hangs, and the cluster does not respond until its process exits. Observed on 3.3.6.6 to
     /// 3.3.7.5, in 3 of 11 restarts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -65,6 +66,11 @@ pub(super) struct TdengineCluster {
     /// in `syncMain.c` at 80e229ce), which then calls an election.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) without_heartbeats: BTreeSet<i64>,
+    #[serde(default)]
+    pub(super) checkpoints: Checkpoints,
+    /// The vgroups whose leader cannot finish restoring, because no follower takes its log.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) blocked_vgroups: BTreeSet<i64>,
     /// The scheduled events, ordered by time.
     #[serde(rename = "due")]
     pub(super) events: BTreeSet<(u64, ClusterEvent)>,
@@ -133,6 +139,8 @@ impl TdengineCluster {
             password: None,
             settings: BTreeMap::new(),
             without_heartbeats: BTreeSet::new(),
+            checkpoints: Checkpoints::default(),
+            blocked_vgroups: BTreeSet::new(),
             events: BTreeSet::new(),
         }
     }
@@ -186,6 +194,8 @@ impl TdengineCluster {
     pub(super) fn stop_dnode(&mut self, id: i64, now_ms: u64) {
         let Some(dnode) = self.dnodes.get_mut(&id) else { return };
         dnode.stop(self.elected_ms, now_ms);
+        self.checkpoints.record_stop(id);
+        self.unblock_vgroups_led_by(id);
         self.without_heartbeats.remove(&id);
         if self.leader == Some(id) {
             self.previous_leader = self.leader.take();

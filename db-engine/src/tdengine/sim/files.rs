@@ -19,6 +19,11 @@ impl MnodeFiles {
         self.0.id
     }
 
+    /// False if an mnode cannot start from the files.
+    pub fn can_open(&self) -> bool {
+        self.0.checkpoints.are_readable()
+    }
+
     pub fn database_of(&self, vgroup: i64) -> Option<&str> {
         self.0.vgroups.get(&vgroup).map(|vgroup| vgroup.database.as_str())
     }

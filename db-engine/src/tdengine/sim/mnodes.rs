@@ -77,7 +77,7 @@ impl TdengineCluster {
         self.running_voters().count() * 2 > voters
     }
 
-    fn running_voters(&self) -> impl Iterator<Item = i64> {
+    pub(super) fn running_voters(&self) -> impl Iterator<Item = i64> {
         let votes = |(id, mnode): &(&i64, &Mnode)| {
             mnode.stage != MnodeStage::Creating && self.is_up(**id, mnode.generation)
         };

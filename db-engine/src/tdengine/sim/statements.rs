@@ -98,6 +98,9 @@ fn change(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
         "DROP" => parse_drop(tokens),
         "ALTER" if tokens.accept("USER") => {
             let user = tokens.name()?;
+            if tokens.accept("SYSINFO") {
+                return tokens.expect(&["1"]).map(|()| TdengineChange::Ignored);
+            }
             tokens.expect(&["PASS"])?;
             let quoted = tokens.take()?;
             let password = quoted.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));

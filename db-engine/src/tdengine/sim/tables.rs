@@ -251,7 +251,8 @@ fn vgroups(_: &TdengineBootstrap, cluster: &TdengineCluster, now_ms: u64) -> Vec
                 continue;
             };
             let role = cluster.role(vgroup, vnode, now_ms);
-            let progress = if vnode.is_stuck { "925/925" } else { "1129/1129" };
+            let is_blocked = cluster.blocked_vgroups.contains(id) && role == "follower";
+            let progress = if vnode.is_stuck || is_blocked { "925/925" } else { "1129/1129" };
             row.extend([json!(vnode.dnode), json!(role), json!(progress)]);
         }
         row.extend([0, 0, 0, 0].map(|zero| json!(zero)));

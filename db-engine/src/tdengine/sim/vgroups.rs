@@ -111,6 +111,25 @@ impl TdengineCluster {
         }
     }
 
+    pub(super) fn block_leaders(&mut self, address: &str) {
+        for (id, vgroup) in Arc::make_mut(&mut self.vgroups) {
+            let leader = vgroup.leader.and_then(|leader| self.dnodes.get(&leader));
+            if vgroup.vnodes.len() > 1 && leader.is_some_and(|dnode| dnode.is_on(address)) {
+                vgroup.restored = false;
+                self.blocked_vgroups.insert(*id);
+            }
+        }
+    }
+
+    pub(super) fn unblock_vgroups_led_by(&mut self, dnode: i64) {
+        let is_led =
+            |id: &i64| self.vgroups.get(id).is_some_and(|vgroup| vgroup.leader == Some(dnode));
+        let unblocked = Vec::from_iter(self.blocked_vgroups.extract_if(.., is_led));
+        for id in unblocked {
+            Arc::make_mut(&mut self.vgroups).entry(id).and_modify(|vgroup| vgroup.restored = true);
+        }
+    }
+
     /// Returns whether a vnode's dnode is running on the data directory that holds the vnode.
     pub(super) fn is_live(&self, vnode: &SimulatedVnode) -> bool {
         self.is_up(vnode.dnode, vnode.generation)

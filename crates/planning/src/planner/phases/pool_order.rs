@@ -10,6 +10,7 @@ use crate::planner::draft::after_reconcile;
 use crate::planner::facts::membership::members;
 use crate::planner::facts::membership::stage::{ClusterStage, returns_members};
 use crate::planner::facts::objects::differences::any_restarts_members;
+use crate::planner::facts::storage::retained_data::has_reserved_volume;
 use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
 
@@ -58,6 +59,7 @@ fn work_of(input: &PlanInput<'_>, changes: &Changes, pool: &PoolModel<'_>) -> Po
     match changes.get(set) {
         _ if members::shrinks(input, pool) => PoolWork::Shrink,
         _ if returns_members(pool) => PoolWork::Restore,
+        _ if is_needed_for_election(input, pool) => PoolWork::Restore,
         _ if members::is_restart_requested(input, pool) => PoolWork::Update,
         None if members::is_rolled_out(input, pool) => PoolWork::Nothing,
         None => PoolWork::Resume,
@@ -69,6 +71,16 @@ fn work_of(input: &PlanInput<'_>, changes: &Changes, pool: &PoolModel<'_>) -> Po
             _ => PoolWork::Update,
         },
     }
+}
+
+/// True if the plan creates a pool on data that a cluster has kept, and the leader of that cluster
+/// needs the names of the pool's pods.
+fn is_needed_for_election(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    let mut volumes = pool.members.iter().flat_map(|member| &member.storage);
+    pool.engine().info().leader_needs_all_names
+        && pool.live.is_none()
+        && pool.topology.is_none()
+        && volumes.any(|volume| volume.claim.is_some() || has_reserved_volume(input, &volume.key))
 }
 
 impl PoolTurn<'_> {

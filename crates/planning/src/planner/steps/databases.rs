@@ -1,6 +1,7 @@
 //! Steps that send statements to a database or repair it.
 
 pub mod unblock_database;
+pub mod around_removal;
 pub mod change_database;
 pub mod change_users;
 pub mod prepare_upgrade;

@@ -43,6 +43,9 @@ pub(super) fn run(
         FileTask::DigestMetadata | FileTask::CutMetadata => {
             let Some(files) = sim.copy_mnode() else { return Ok(vec![FileTask::BUSY.to_owned()]) };
             if matches!(task, FileTask::CutMetadata) {
+                if !files.can_open() {
+                    return Err(SimDataError::database("the mnode cannot start from its files"));
+                }
                 let carrier = SimSeries { start: 0, end: 0, value: 0, bytes: 0 };
                 directory
                     .files

@@ -72,6 +72,7 @@ pub fn of_statement(
         | DatabaseCondition::NotLeader { .. }
         | DatabaseCondition::NotVoter { .. }
         | DatabaseCondition::HasQnode { .. }
+        | DatabaseCondition::NoQnode { .. }
         | DatabaseCondition::HasSnode { .. }
         | DatabaseCondition::NoSnode { .. }
         | DatabaseCondition::ReadOnly { .. }

@@ -223,7 +223,7 @@ impl<'a> ShrinkingPool<'a> {
         match (forced.map(Box::new), input.is_declared_lost(pod)) {
             (Ok(forced), true) if forced.has_consent => Ok(Removal {
                 statement: forced.statement.clone(),
-                before: None,
+                before: Vec::new(),
                 forced: Some(*forced),
             }),
             (Ok(forced), true) => Err(DepartureError::DataLoss(pod.clone(), forced)),

@@ -22,6 +22,14 @@ pub struct DepartingMember {
     pub listed: Option<ListedMember>,
 }
 
+impl DepartingMember {
+    /// True if the plan removes the member without a drain.
+    pub fn is_forced(&self) -> bool {
+        let removal = self.listed.as_ref().and_then(|listed| listed.removal.as_ref());
+        removal.is_some_and(|removal| removal.forced.is_some())
+    }
+}
+
 pub struct ListedMember {
     pub(crate) id: i64,
     pub(crate) regions: u64,
@@ -34,8 +42,8 @@ pub struct ListedMember {
 
 pub struct Removal {
     pub(crate) statement: Statement,
-    /// A database change to send to the departing member before the statement that removes it.
-    pub(crate) before: Option<DatabaseChange>,
+    /// The changes that prepare the member for the statement that removes it.
+    pub(crate) before: Vec<DatabaseChange>,
     /// Set if the member is force-removed without a drain.
     pub forced: Option<ForcedRemoval>,
 }

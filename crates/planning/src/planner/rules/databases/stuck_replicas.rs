@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use db_engine::engine::host;
 use db_engine::replication::followers::FollowerCondition;
 use db_engine::topology::FollowerProgress;
-use tsinfra_model::diagnosis::replica::stuck_followers;
+use tsinfra_model::diagnosis::replica::{blocked_group, stuck_followers};
 use tsinfra_model::plan::fix::{Fix, StackChange, Subcommand};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 
 use super::replication::steps_of;
 use crate::model::cluster::ClusterModel;
-use crate::model::concerns;
+use crate::model::concerns::{self, Concern};
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
@@ -25,6 +25,7 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
         if matches!(input.operation, Operation::Repair { .. })
             && cluster.engine.info().can_move_groups
         {
+            // `check_rebuild` judges the replicas that a repair moves.
             continue;
         }
         let concern = concerns::of_replicas(cluster, input.observed);
@@ -43,7 +44,9 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
             concern.command = Fix::delete(&concern.object);
         }
         let help = concern.help(&input.basis.connection, &input.stack.namespace);
-        if let Some(follower) = needed {
+        if needed.is_some() && blocked_group(input.observed, &cluster.database).is_some() {
+            found.refuse(&cluster.address, Rule::Quorum, refusal_for(input, concern));
+        } else if let Some(follower) = needed {
             let replica =
                 follower.describe(cluster.engine.info().terms.group, FollowerCondition::Stuck);
             let reason = format!(
@@ -64,6 +67,12 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     found
 }
 
+fn refusal_for(input: &PlanInput<'_>, concern: Concern) -> RefusalDraft {
+    let help = concern.help(&input.basis.connection, &input.stack.namespace);
+    RefusalDraft::new(concern.problem, format!("make the group available first. {help}"))
+        .with_fixes([concern.command])
+}
+
 /// The member that holds a copy of a group while the group's stuck replica is rebuilt.
 pub struct SpareMember<'a> {
     pub pool: &'a PoolModel<'a>,
@@ -73,15 +82,17 @@ pub struct SpareMember<'a> {
 }
 
 pub fn check_rebuild<'a>(
+    input: &PlanInput<'_>,
     cluster: &'a ClusterModel<'a>,
     follower: &FollowerProgress,
     stuck: &[FollowerProgress],
 ) -> Checked<SpareMember<'a>> {
-    Findings::default().conclude(
-        &cluster.address,
-        Rule::Placement,
-        spare_member(cluster, follower, stuck),
-    )
+    // A move copies from a leader that serves.
+    let spare = match concerns::of_blocked_group(cluster, input.observed) {
+        Some(concern) => Err(refusal_for(input, concern)),
+        None => spare_member(cluster, follower, stuck),
+    };
+    Findings::default().conclude(&cluster.address, Rule::Placement, spare)
 }
 
 fn spare_member<'a>(

@@ -1,6 +1,7 @@
 //! Reports the concerns about running members, and refuses restarts that would rely on a member
 //! whose replicas are stale.
 
+use db_engine::cluster::Role;
 use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::plan::rule::Rule;
 
@@ -49,6 +50,13 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     if others.is_empty() && !recovering.is_empty() {
         return Findings::default();
     }
+
+    // A compute member without replicas cannot have the only current one.
+    let is_empty = |member: &MemberModel<'_>| member.entry.is_some_and(|entry| entry.regions == 0);
+    if pool.role == Role::Compute && pool.members.iter().all(is_empty) {
+        return Findings::default();
+    }
+
     for peer in cluster.quorum_peers(pool).filter_map(|peer| input.model.pool(&peer.stateful_set)) {
         for member in peer.members.iter().filter(is_read_only) {
             if !recovering.iter().any(|restarted| restarted.key == member.key)

@@ -26,7 +26,7 @@ pub(super) fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &Clust
     let version = versions::release(input, cluster.declared);
     let mut after = BTreeSet::new();
     for follower in stuck {
-        let checked = stuck_replicas::check_rebuild(cluster, follower, stuck);
+        let checked = stuck_replicas::check_rebuild(input, cluster, follower, stuck);
         let Some(SpareMember { pool, address: spare, holders }) =
             plan.findings.merge_checked(checked)
         else {

@@ -200,7 +200,7 @@ fn restart_suspects(
     plan.add_idle_wait(cluster.name, "led", step);
 }
 
-/// The pods that may run a stuck database leader, oldest first. The newest pod is excluded: either
+/// The pods that may run a stuck database leader, oldest first. Of several, the newest is excluded: either
 /// its unresolved DNS name caused the hang, or the pod has restarted since the hang began.
 fn suspects<'a>(
     input: &PlanInput<'a>,
@@ -219,7 +219,8 @@ fn suspects<'a>(
     pods.retain(|(_, pod)| pod.pod_state().passes_probe());
     let since =
         |(_, pod): &(&ObjectKey, &'a LiveObject)| pod.as_pod().started_at().unwrap_or_default();
-    if pods.len() < 2 {
+    let is_only_voter = voters == 1;
+    if pods.len() < 2 && !is_only_voter {
         return Vec::new();
     }
     pods.sort_by_key(since);

@@ -1,5 +1,5 @@
 //! Starts a stopped cluster with the members and pod templates that it had. Control pools start
-//! first.
+//! first, unless their leader needs the DNS names of all members.
 //!
 //! The pools lose their mark before the wait for the database. If a member then fails to start,
 //! `status`, `apply` and `replace` treat it like any other failed member.
@@ -29,10 +29,14 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
         return;
     }
     let mut after = BTreeSet::new();
-    for is_control in [true, false] {
-        let stage = pools.iter().filter(|pool| pool.is_control == is_control && is_marked);
-        let started: Vec<StepId> =
-            stage.filter_map(|pool| start_pool(input, plan, pool, &after)).collect();
+    let stopped = if is_marked { &pools[..] } else { &[] };
+    let (first, second): (Vec<_>, Vec<_>) =
+        stopped.iter().partition(|pool| starts_first(cluster, pool));
+    for stage in [first, second] {
+        let started: Vec<StepId> = stage
+            .into_iter()
+            .filter_map(|pool| start_pool(input, plan, cluster, pool, &after))
+            .collect();
         after.extend(started);
     }
     let marks = pools.iter().filter_map(|pool| resize::mark(plan, pool, None, &after));
@@ -76,16 +80,21 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
     plan.conclusions.push(text);
 }
 
+fn starts_first(cluster: &ClusterModel<'_>, pool: &LivePool<'_>) -> bool {
+    pool.is_control && !cluster.engine.info().leader_needs_all_names
+}
+
 /// Scales a stopped pool back up. Returns the step that later pools must follow, if any.
 fn start_pool(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
     pool: &LivePool<'_>,
     after: &BTreeSet<StepId>,
 ) -> Option<StepId> {
     let serving = pool.members.iter().filter(|member| member.has_ready_pod()).count();
-    let is_awaited =
-        pool.is_control && !pool.members.iter().any(|member| is_on_down_node(input, member));
+    let is_awaited = starts_first(cluster, pool)
+        && !pool.members.iter().any(|member| is_on_down_node(input, member));
     let ready = Until::RolledOut { object: pool.key.clone(), replicas: pool.size() };
     let timeout_seconds = start_seconds(input, pool);
     if pool.replicas == 0 {

@@ -137,7 +137,11 @@ pub fn wait_for_missing_members(
                     more => format!(" (and {more} more)"),
                 };
                 let cluster_address = &cluster.address;
-                let fix = if cluster.engine.info().rebalances_automatically {
+                // A replica that is catching up has data, which may be the newest.
+                let may_be_empty = topology.out_of_sync.contains(first)
+                    && !topology.catching_up.contains(first)
+                    && topology.unknown.is_empty();
+                let fix = if cluster.engine.info().rebalances_automatically || !may_be_empty {
                     ""
                 } else {
                     " If this persists, the member has lost its data (for example, because its \

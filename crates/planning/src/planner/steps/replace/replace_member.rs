@@ -36,6 +36,7 @@ use crate::planner::facts::objects::recreation;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{failed_members, replacements};
+use crate::planner::steps::databases::around_removal;
 use crate::planner::steps::replace::force_removal::{force_removal, mark_claims};
 use crate::planner::steps::replace::lost_volumes::{delete_claims_and_pod, must_delete};
 use crate::planner::steps::teardown::remove::removal_label_step;
@@ -104,6 +105,12 @@ impl<'a> MemberReplacement<'a> {
         let mut before = prerequisite_steps(input, plan, failed, &self.new_volumes);
         before.extend(mark_claims(plan, work, "true", &BTreeSet::new()));
         let mut after = force_removal(input, plan, failed, work, before);
+        let DeadMember { cluster, pod, address, .. } = failed;
+        if let Some(finished) =
+            around_removal::finish_forced(plan, cluster, pod, address, after.clone())
+        {
+            after = [finished].into();
+        }
         after = wait_for_shutdown_requests(input, plan, failed, work, after);
         if self.seeds_from_peer {
             after = seed_from_peer(input, plan, failed, after);

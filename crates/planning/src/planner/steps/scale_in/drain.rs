@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use db_engine::database_change::DatabaseChange;
 use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::observed::{DatabaseScope, LiveObject};
+use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::effect::{Effect, MovedData};
 use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
 use tsinfra_model::wording;
@@ -21,6 +20,7 @@ use crate::planner::facts::membership::{durations, removal};
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{forced_removals, removals};
+use crate::planner::steps::databases::around_removal;
 use crate::planner::steps::databases::change_database::{adds_replicas, with_new_replica_count};
 use crate::planner::steps::scale_in::empty_members;
 use crate::planner::steps::teardown::{purge_data, remove};
@@ -82,11 +82,7 @@ pub fn remove_one_at_a_time(
 }
 
 pub fn forces_removal(input: &PlanInput<'_>, shrinking: &ShrinkingPool<'_>) -> bool {
-    let is_forced = |member: &DepartingMember| {
-        let removal = member.listed.as_ref().and_then(|listed| listed.removal.as_ref());
-        removal.is_some_and(|removal| removal.forced.is_some())
-    };
-    shrinking.departing_members(input).is_ok_and(|all| all.iter().any(is_forced))
+    shrinking.departing_members(input).is_ok_and(|all| all.iter().any(DepartingMember::is_forced))
 }
 
 /// Adds a wait for members that are still restarting, if any. Failed members are excluded.
@@ -158,9 +154,29 @@ pub struct DrainConditions {
     pub ready: Vec<Expect>,
 }
 
-/// Adds the step that drains and decommissions a member, if the database lists it and the step is
-/// not planned yet.
+/// Adds the steps that remove a member from its database, unless they are planned already. Returns
+/// the last one, if any.
 pub fn drain(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    shrinking: &ShrinkingPool<'_>,
+    member: &DepartingMember,
+    conditions: DrainConditions,
+    after: &BTreeSet<StepId>,
+) -> Option<StepId> {
+    let removed = decommission(input, plan, shrinking, member, conditions, after);
+    // An interrupted run may have force-removed a lost member that is no longer listed.
+    if !member.is_lost && !member.is_forced() {
+        return removed;
+    }
+
+    let after = after.iter().chain(&removed).cloned().collect();
+    around_removal::finish_forced(plan, shrinking.cluster, &member.pod, &member.address, after)
+        .or(removed)
+}
+
+/// Adds the step that drains and decommissions a member, if the database lists it.
+fn decommission(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
@@ -212,13 +228,9 @@ pub fn drain(
             format!("wait for {title} {name} to finish decommissioning"),
         ),
     };
-    let before = removal.as_ref().and_then(|removal| removal.before.clone());
-    let after = match before {
-        Some(change) => {
-            [add_preparation_step(plan, cluster_name, pod, database, change, after)].into()
-        }
-        None => after.clone(),
-    };
+    let preparation = removal.as_ref().map_or(&[][..], |removal| &removal.before);
+    let after =
+        around_removal::prepare(plan, shrinking.cluster, pod, preparation, &expects, after.clone());
     let step_id = drain_id(pod);
     let because = if is_storing {
         format!("a {title} must be drained before it is removed")
@@ -275,36 +287,6 @@ fn may_gain_replicas(plan: &PlanDraft, shrinking: &ShrinkingPool<'_>) -> bool {
     let cluster = shrinking.cluster;
     has_undirected_drain(plan, cluster.name)
         || cluster.topology.is_some_and(|topology| adds_replicas(plan, cluster.name, topology))
-}
-
-/// Adds the step that prepares a member for its removal, unless it is already planned.
-fn add_preparation_step(
-    plan: &mut PlanDraft,
-    cluster: &str,
-    pod: &ObjectKey,
-    database: &DatabaseScope,
-    change: DatabaseChange,
-    after: &BTreeSet<StepId>,
-) -> StepId {
-    let id: StepId = StepName::Execute(cluster, &change.name).into();
-    let (member, database) = (pod.clone(), database.clone());
-    let action = match change.statement {
-        Some(statement) => Action::Execute { member, database, statement },
-        None => Action::Await,
-    };
-    let until = Until::Database { cluster: cluster.to_owned(), fact: change.condition };
-    let step = Step::immediate(
-        action,
-        Effect::HARMLESS,
-        change.title,
-        change.reason,
-        after.clone(),
-        JOIN_TIMEOUT_SECONDS,
-    );
-    if !plan.steps.contains(&id) {
-        plan.add_step(id.clone(), Step { until, ..step });
-    }
-    id
 }
 
 /// Force-deletes a removed member's pod if its node is down and cannot confirm the stop. Returns
