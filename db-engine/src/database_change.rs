@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::Durability;
 use crate::statement::Statement;
-use crate::topology::{Login, MemberState, MemberUnavailable, Topology, TopologyPart, host};
+use crate::topology::{
+    Login, MemberState, MemberUnavailable, Predecessor, Topology, TopologyPart, host,
+};
 
 /// The name of the database change that splits region groups. In a scale-out, new members start
 /// only after the split.
@@ -134,6 +136,12 @@ pub enum DatabaseCondition {
     EmptyComputeNode {
         address: String,
     },
+    /// Every built-in zone excludes compute-only members, whether or not any exist (KaiwuDB).
+    ComputeExcluded,
+    /// No replica is left on the node that ran at this address before its volume was lost (KaiwuDB).
+    NoPredecessor {
+        address: String,
+    },
     /// No zone constraint excludes compute-only members from storing data (KaiwuDB).
     #[serde(rename = "stores_anywhere")]
     NoPlacementConstraint,
@@ -238,6 +246,7 @@ impl DatabaseCondition {
             | Self::NotLeader { address }
             | Self::HasQnode { address }
             | Self::NoQnode { address }
+            | Self::NoPredecessor { address }
             | Self::HasSnode { address }
             | Self::NoSnode { address }
             | Self::EmptyComputeNode { address }
@@ -247,6 +256,7 @@ impl DatabaseCondition {
             }
             Self::Idle
             | Self::PasswordSet
+            | Self::ComputeExcluded
             | Self::NoPlacementConstraint
             | Self::GroupSplit { .. }
             | Self::DatabaseReady { .. }
@@ -275,7 +285,9 @@ impl DatabaseCondition {
             Self::NoPlacementConstraint => {
                 "no zone configuration excludes compute nodes".to_owned()
             }
-            Self::Balanced { .. } => "the replicas are balanced".to_owned(),
+            Self::ComputeExcluded => "all built-in zones exclude compute nodes".to_owned(),
+            Self::NoPredecessor { .. } => "the old node's replicas are rebuilt".to_owned(),
+            Self::Balanced { .. } => "the replica counts are balanced".to_owned(),
             Self::NotLeader { .. } => {
                 "another mnode is the leader and this mnode is ready".to_owned()
             }
@@ -384,6 +396,18 @@ impl DatabaseCondition {
                         "{} is not an empty compute node yet (replicas: {held})",
                         host(address)
                     ));
+                }
+            }
+            Self::ComputeExcluded => {
+                return match topology.open_zones.first() {
+                    Some(zone) => pending(format!("{zone} does not exclude compute nodes yet")),
+                    // The replicas of a new cluster are still moving.
+                    None => Ok(()),
+                };
+            }
+            Self::NoPredecessor { address } => {
+                if let Some(Predecessor { id, replicas }) = topology.predecessors.get(address) {
+                    return pending(format!("node {id} still has {replicas} replicas"));
                 }
             }
             Self::NoPlacementConstraint if topology.open_zones.is_empty() => {

@@ -276,6 +276,10 @@ impl MembershipChanges for Kaiwudb {
         }
     }
 
+    fn remove_predecessor(&self, topology: &Topology, address: &str) -> Option<DatabaseChange> {
+        decommission::remove_predecessor(topology, address)
+    }
+
     fn remove_lost_member(
         &self,
         cluster: &ClusterSpec,

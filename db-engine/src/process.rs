@@ -91,11 +91,19 @@ pub struct DatabaseProcess {
     pub image: String,
     /// The environment, with references expanded.
     pub env: BTreeMap<String, String>,
+    /// The container's command and arguments, with references unexpanded.
+    pub arguments: Vec<String>,
 }
 
 impl DatabaseProcess {
     pub(crate) fn value(&self, name: &str) -> &str {
         self.env.get(name).map_or("", String::as_str)
+    }
+
+    /// The value of the first argument that starts with `prefix`, with references expanded.
+    pub(crate) fn argument(&self, prefix: &str) -> Option<String> {
+        let value = self.arguments.iter().find_map(|argument| argument.strip_prefix(prefix))?;
+        Some(expand(value, &|name| self.env.get(name).cloned()))
     }
 
     pub(crate) fn number(&self, name: &str, default: u32) -> u32 {

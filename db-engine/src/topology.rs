@@ -30,6 +30,13 @@ pub struct Topology {
     /// on its old data).
     #[serde(rename = "returned", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub decommissioned: BTreeMap<String, i64>,
+    /// The dead nodes that still hold replicas, by the address at which an empty node has joined
+    /// in their place (KaiwuDB).
+    #[serde(skip)]
+    pub predecessors: BTreeMap<String, Predecessor>,
+    /// The size of each live member's replicas by the database's own estimate, by address (KaiwuDB).
+    #[serde(skip)]
+    pub estimated_bytes: BTreeMap<String, u64>,
     /// The metadata voters by address (IoTDB: ConfigNodes; TDengine: mnodes). Empty if all members
     /// vote and no leader has to restart last (KaiwuDB).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -158,6 +165,13 @@ pub enum TopologyPart {
     /// `followers`.
     Followers,
     Streams,
+}
+
+/// The member that ran at an address before its volume was lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Predecessor {
+    pub id: i64,
+    pub replicas: u64,
 }
 
 /// What exists of a cluster's stream engine.

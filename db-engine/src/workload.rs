@@ -124,7 +124,17 @@ pub enum EnvValue {
     /// The password from the cluster's credentials Secret. The variable is omitted if the stack
     /// names no Secret.
     Password,
+    /// The cluster's ID in the stack's state. The variable is unset until the state has the ID.
+    ClusterId,
+    /// The comma-separated addresses of some members of each pool, from the stack's state.
+    PeerAddresses,
 }
+
+/// The variable for [`EnvValue::ClusterId`].
+pub const CLUSTER_ID_VARIABLE: &str = "TSINFRA_CLUSTER_ID";
+
+/// The variable for [`EnvValue::PeerAddresses`].
+pub const PEERS_VARIABLE: &str = "TSINFRA_PEERS";
 
 /// Escapes a value so that Kubernetes does not expand `$(NAME)` in it.
 pub(crate) fn escape_env(value: &str) -> String {

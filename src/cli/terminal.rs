@@ -189,6 +189,14 @@ impl<'a> Terminal<'a> {
 
     fn print_outcome(self, plan: &Plan, outcome: &ApplyOutcome, complete: bool) {
         let screen = &self.env.screen;
+        for shares in outcome.data_shares() {
+            if self.options.json {
+                screen.json_line(&render::json::data_shares(shares));
+            } else {
+                let text = render::outcome::data_shares(shares);
+                screen.print(&format!("\n{}\n", render::text::wrap(&text, "", "")));
+            }
+        }
         for result in outcome.backup_results() {
             if self.options.json {
                 screen.json_line(&render::json::backup_result(result))

@@ -28,7 +28,7 @@ use crate::stack::{DatabaseRestore, Retention};
 
 /// The state format that this program writes. It reads any state with the same major version.
 /// Unknown fields from a later minor version are ignored, and dropped on the next write.
-pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 17 };
+pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 18 };
 
 /// The ConfigMap key from which members read [`Inventory::node_zones`].
 pub const NODE_ZONES_KEY: &str = "node-zones";
@@ -163,6 +163,9 @@ pub struct ClusterState {
     /// The database engine of the last apply, or `None` if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine: Option<EngineKind>,
+    /// The addresses, with ports, through which new members can join, if the pods read such a list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub peers: Vec<String>,
     /// The initial values of the settings that cannot change after the first start, by pool.
     #[serde(rename = "fixed", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub immutable_settings: BTreeMap<String, BTreeMap<String, String>>,
@@ -322,6 +325,11 @@ impl Inventory {
         format!("cluster-id.{cluster}")
     }
 
+    /// Returns the ConfigMap data key from which pods read [`ClusterState::peers`].
+    pub fn peers_key(cluster: &str) -> String {
+        format!("peers.{cluster}")
+    }
+
     /// Serializes the state as a ConfigMap manifest. Real and simulated clusters store the same
     /// manifest.
     pub fn to_config_map(&self) -> Value {
@@ -356,10 +364,13 @@ impl Inventory {
             },
             "data": { STATE_KEY: plain },
         });
-        for (name, cluster) in
-            self.clusters.iter().filter(|(_, cluster)| !cluster.cluster_id.is_empty())
-        {
-            map["data"][Self::cluster_id_key(name)] = json!(cluster.cluster_id);
+        for (name, cluster) in &self.clusters {
+            if !cluster.cluster_id.is_empty() {
+                map["data"][Self::cluster_id_key(name)] = json!(cluster.cluster_id);
+            }
+            if !cluster.peers.is_empty() {
+                map["data"][Self::peers_key(name)] = json!(cluster.peers.join(","));
+            }
         }
         let inherited =
             self.items.iter().filter(|(_, item)| item.is_inherited && !item.is_deleting);

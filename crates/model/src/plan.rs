@@ -60,7 +60,7 @@ use crate::stack::addresses::{RenameMap, ResourceAddress};
 /// ignored, so such fields must be for display only. [`Step`], [`PlanBasis`] and the types in them
 /// are the exception: an unknown field, action, precondition or wait rejects the whole file, so
 /// that no step runs partly understood and no check is skipped.
-pub const PLAN_FORMAT: Format = Format { major: 1, minor: 21 };
+pub const PLAN_FORMAT: Format = Format { major: 1, minor: 22 };
 
 /// A complete description of an apply, computed in advance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -111,8 +111,8 @@ pub async fn pause(world: &dyn World, duration: Duration) {
     }
 }
 
-/// The data that a completed plan step returns. Only the result of a backup step is printed, and
-/// nothing is stored.
+/// The data that a completed plan step returns. Only the results of backups and rebalances are
+/// printed, and nothing is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepOutput {
     /// The database accepted the statement.
@@ -124,6 +124,8 @@ pub enum StepOutput {
     /// The text is untrusted.
     JobMessage(String),
     Backup(Box<BackupResult>),
+    /// The bytes on each member after a rebalance, by the database's estimate and by pod name.
+    DataShares(BTreeMap<String, u64>),
 }
 
 /// A request for a server-side dry run.

@@ -68,6 +68,11 @@ pub trait MembershipChanges {
         None
     }
 
+    /// The change that removes the [predecessor](Topology::predecessors) of the member at `address`.
+    fn remove_predecessor(&self, _topology: &Topology, _address: &str) -> Option<DatabaseChange> {
+        None
+    }
+
     /// The statement that force-removes a member whose data is permanently lost. The other members
     /// rebuild its replicas, and an empty member can take its place. Data with no other replica
     /// ([`Topology::sole_replicas`]) is lost, so the caller must have consent.

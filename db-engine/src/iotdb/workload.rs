@@ -23,6 +23,7 @@
 //!   chart (apache/iotdb-extras `helm` at de991c4) mounts `/iotdb/ext` in the same way.
 
 mod access;
+pub mod foreign_cluster;
 mod import;
 pub mod interrupted_join;
 mod start;
@@ -39,8 +40,8 @@ use crate::iotdb::memory::{self, JvmMemory};
 use crate::iotdb::settings::{ALL_INTERFACES, POD_DNS_NAME, RESERVED, RPC_ADDRESS};
 use crate::iotdb::{Iotdb, compute, releases, replication, rest, separate_volumes, unclean_stop};
 use crate::workload::{
-    EnvValue, InitContainer, PersistentDir, Port, Probe, ProbeCheck, VendorImage, Workload,
-    escape_env,
+    CLUSTER_ID_VARIABLE, EnvValue, InitContainer, PersistentDir, Port, Probe, ProbeCheck,
+    VendorImage, Workload, escape_env,
 };
 
 /// The client port of a DataNode (`dn_rpc_port`).
@@ -277,7 +278,9 @@ fn env(
     }
     let pod_name = ("POD_NAME".to_owned(), EnvValue::PodName);
     let rest = all.into_iter().map(|(name, value)| (name, EnvValue::Text(value)));
-    std::iter::once(pod_name).chain(rest).collect()
+    let cluster_id =
+        (pool.role != Role::Control).then(|| (CLUSTER_ID_VARIABLE.to_owned(), EnvValue::ClusterId));
+    std::iter::once(pod_name).chain(rest).chain(cluster_id).collect()
 }
 
 /// Returns the direct memory that a DataNode's regions reserve. The sizes come from the settings.

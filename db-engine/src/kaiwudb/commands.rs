@@ -165,6 +165,7 @@ pub(super) fn read(responses: &[Answer]) -> Result<KaiwudbStatus<'_>, ResponseEr
         members,
         // The detail query determines which draining nodes are empty.
         decommissioned: [].into(),
+        predecessors: [].into(),
         version,
         out_of_sync,
         localities: [].into(),
@@ -253,6 +254,7 @@ impl RangeMetrics {
             underreplicated: underreplicated.unwrap_or(0),
             is_outdated: is_new || spread.is_none(),
             stored: sum("live_bytes").ok().flatten().unwrap_or(0),
+            stored_by_node: [].into(),
         };
         Ok(Self { health, spread: spread.unwrap_or_default() })
     }

@@ -55,6 +55,16 @@ pub fn exclude_compute_nodes(
         .filter(|_| cluster.data_replication < DEFAULT_SYSTEM_REPLICAS);
     let constraints = zones.iter().map(|zone| format!("ALTER {zone} {clause}"));
     let text = fewer.chain(constraints).collect::<Vec<String>>().join("; ");
+    // KaiwuDB accepts a constraint that matches no node yet (recorded). A compute node that starts
+    // afterwards receives no replica.
+    let has_joined =
+        |address: &String| topology.members.get(address).is_some_and(|member| member.id >= 0);
+    let condition = if cluster.compute_members.iter().any(has_joined) {
+        DatabaseCondition::EmptyComputeNode { address: first.clone() }
+    } else {
+        DatabaseCondition::ComputeExcluded
+    };
+
     let names: Vec<&str> = cluster.compute_members.iter().map(|address| host(address)).collect();
     Some(DatabaseChange {
         name: "compute".to_owned(),
@@ -65,7 +75,7 @@ pub fn exclude_compute_nodes(
         reason: "members of a compute pool must not store data".to_owned(),
         member: None,
         statement: Some(Statement::change(text)),
-        condition: DatabaseCondition::EmptyComputeNode { address: first.clone() },
+        condition,
     })
 }
 

@@ -6,7 +6,8 @@
 //! KWDB/docs at 04845d91 has the same requirements.
 
 use crate::cluster::ClusterSpec;
-use crate::engine::{DiagnosisStep, MemberState, Topology, TopologyMember, Unsupported, host};
+use crate::database_change::{DatabaseChange, DatabaseCondition};
+use crate::engine::{DiagnosisStep, MemberState, Topology, Unsupported, host};
 use crate::kaiwudb::dialect::StatusQueries;
 use crate::kaiwudb::queries::count;
 use crate::removal::{
@@ -14,6 +15,7 @@ use crate::removal::{
     with_add_member_fix,
 };
 use crate::statement::{Answer, Statement};
+use crate::topology::Predecessor;
 
 /// The minimum replica count of system ranges, whatever other zones set. A decommission must leave
 /// at least this many nodes.
@@ -44,7 +46,7 @@ pub fn drain_statement(
         return Err(Unsupported::new(reason, "recover the member, then plan again"));
     }
     check_enough_remain(cluster, topology, address)?;
-    Ok(decommission(member))
+    Ok(decommission(member.id))
 }
 
 /// The statement that force-removes a permanently lost node. The other nodes re-replicate its
@@ -69,7 +71,27 @@ pub fn force_remove_statement(
          has no majority, restore a backup into a new cluster",
     )?;
     check_enough_remain(cluster, topology, address).map_err(with_add_member_fix)?;
-    Ok(decommission(member))
+    Ok(decommission(member.id))
+}
+
+/// The change that decommissions the node that ran at `address` before its volume was lost.
+pub(super) fn remove_predecessor(topology: &Topology, address: &str) -> Option<DatabaseChange> {
+    let Predecessor { id, replicas } = *topology.predecessors.get(address)?;
+    let statement = decommission(id);
+    Some(DatabaseChange {
+        name: format!("predecessor/{}", host(address)),
+        title: format!(
+            "force-remove node {id}, which previously ran in {} ({replicas} replicas): `{}`",
+            host(address),
+            statement.text
+        ),
+        reason: "its replicas would otherwise be missing until `server.time_until_store_dead` \
+                 has passed"
+            .to_owned(),
+        member: Some(address.to_owned()),
+        statement: Some(statement),
+        condition: DatabaseCondition::NoPredecessor { address: address.to_owned() },
+    })
 }
 
 /// Diagnoses a stalled decommission: finds a range that is still on the node, then queries the
@@ -95,8 +117,8 @@ pub fn diagnose_stall(tables: &StatusQueries, id: i64, answers: &[Answer]) -> Di
     }
 }
 
-fn decommission(member: &TopologyMember) -> Statement {
-    Statement::change(format!("node decommission {}", member.id))
+fn decommission(id: i64) -> Statement {
+    Statement::change(format!("node decommission {id}"))
 }
 
 fn check_enough_remain(

@@ -43,11 +43,13 @@ macro_rules! tables {
                     ~ ".gossip_nodes AS n ON s.node_id = n.node_id \
                     WHERE n.is_live AND s.updated_at < (SELECT max(started_at) FROM "
                     ~ ".gossip_nodes WHERE is_live) + INTERVAL '10 seconds') AS outdated, \
-                    sum((metrics->>'totalbytes')::DECIMAL)::INT8 AS stored FROM "
+                    sum((metrics->>'totalbytes')::DECIMAL)::INT8 AS stored, \
+                    string_agg(node_id::STRING || '=' || \
+                    (metrics->>'totalbytes')::DECIMAL::INT8::STRING, ',') AS by_node FROM "
                     ~ ".kv_store_status WHERE node_id IN (SELECT node_id FROM "
                     ~ ".gossip_nodes WHERE is_live)"
                 ),
-                columns: &["unavailable", "underreplicated", "outdated", "stored"],
+                columns: &["unavailable", "underreplicated", "outdated", "stored", "by_node"],
             },
             marks: None,
             zones: QuerySpec {

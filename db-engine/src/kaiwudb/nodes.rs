@@ -8,7 +8,7 @@ use super::queries::{NODE, count, flag};
 use crate::cluster::version_numbers;
 use crate::engine::{MemberState, ResponseError, TopologyMember, host};
 use crate::rows::Rows;
-use crate::topology::strip_port;
+use crate::topology::{Predecessor, strip_port};
 
 pub(super) struct ListedNode<'a> {
     pub(super) id: i64,
@@ -107,15 +107,32 @@ pub(super) fn members(
         let earlier = members.insert(address.clone(), node.member());
         if let Some(earlier) = earlier.filter(|earlier| earlier.regions > 0) {
             problems.push(format!(
-                "node {}, which previously ran in {}, still has {} replicas. Wait for the \
-                 database to rebuild them, which starts after `server.time_until_store_dead`",
+                "node {}, which previously ran in {}, still has {} replicas. The database \
+                 rebuilds them after `server.time_until_store_dead`. If that node's volume is \
+                 permanently lost, run `tsinfra replace STACK {name}` to start now",
                 earlier.id,
                 host(&address),
-                earlier.regions
+                earlier.regions,
+                name = host(&address)
             ));
         }
     }
     (members, version_label(oldest.unwrap_or_default()))
+}
+
+/// The dead nodes with replicas at whose address a different node runs.
+pub(super) fn predecessors(
+    nodes: &[ListedNode<'_>],
+    members: &BTreeMap<String, TopologyMember>,
+) -> BTreeMap<String, Predecessor> {
+    let mut found = BTreeMap::new();
+    for node in nodes.iter().filter(|node| !node.is_live && node.replicas > 0) {
+        let address = strip_port(node.endpoint);
+        if members.get(address).is_some_and(|member| member.id != node.id) {
+            found.insert(address.to_owned(), Predecessor { id: node.id, replicas: node.replicas });
+        }
+    }
+    found
 }
 
 /// Decommissioned nodes that are running. They receive no replicas until they are recommissioned.

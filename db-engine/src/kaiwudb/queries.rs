@@ -19,6 +19,7 @@ use crate::kaiwudb::zones::Zone;
 use crate::kaiwudb::{commands, compute, databases, nodes, replicas, split};
 use crate::rows::Rows;
 use crate::statement::{Answer, QuerySpec, Statement};
+use crate::topology::Predecessor;
 
 /// KaiwuDB's term for a member. KaiwuDB has only one kind of member.
 pub const NODE: &str = "node";
@@ -44,6 +45,7 @@ pub(super) struct KaiwudbStatus<'a> {
     pub(super) members: BTreeMap<String, TopologyMember>,
     /// Decommissioned nodes that are running.
     pub(super) decommissioned: BTreeMap<String, i64>,
+    pub(super) predecessors: BTreeMap<String, Predecessor>,
     pub(super) version: String,
     pub(super) out_of_sync: Vec<String>,
     pub(super) localities: BTreeMap<String, String>,
@@ -62,6 +64,8 @@ pub(super) struct RangeHealth {
     pub(super) is_outdated: bool,
     /// The bytes of all replicas on live nodes, or 0 if the nodes do not report them.
     pub(super) stored: u64,
+    /// The same bytes for each live node, by ID. Empty if the nodes do not report them.
+    pub(super) stored_by_node: BTreeMap<i64, u64>,
 }
 
 /// Parses the responses to [`topology_statements`], which must be in the same order.
@@ -124,7 +128,12 @@ pub fn read(dialect: &KaiwudbDialect, answers: &[Answer]) -> Result<Topology, Re
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let names = status.settings.column("variable", text)?.into_iter();
     let settings = names.zip(status.settings.column("value", text)?).collect();
+    let estimated_bytes = members.iter().filter_map(|(address, member)| {
+        Some((address.clone(), *health.stored_by_node.get(&member.id)?))
+    });
     Ok(Topology {
+        estimated_bytes: estimated_bytes.collect(),
+        predecessors: status.predecessors,
         cluster_id: status.cluster_id,
         version: status.version,
         members,
@@ -166,6 +175,7 @@ fn read_direct<'a>(
     Ok(KaiwudbStatus {
         cluster_id: rows(tables.cluster)?.first_string("cluster_id")?,
         localities: nodes::localities(&listed, &members)?,
+        predecessors: nodes::predecessors(&all, &members),
         members,
         decommissioned: nodes::decommissioned_but_live(&all),
         version,
@@ -177,6 +187,7 @@ fn read_direct<'a>(
             // The sum is NULL if a release lacks the metric. Only `split` needs it, so this is not
             // an error.
             stored: first("stored").unwrap_or(0),
+            stored_by_node: bytes_by_node(&health.first_string("by_node").unwrap_or_default()),
         },
         replica_histogram: replica_histogram
             .column("replicas", count)?
@@ -187,6 +198,18 @@ fn read_direct<'a>(
         settings: rows(tables.settings)?,
         databases: rows(tables.databases)?,
     })
+}
+
+/// Parses a list such as `1=4096,2=512`, which has one entry for each store.
+fn bytes_by_node(list: &str) -> BTreeMap<i64, u64> {
+    let mut sums: BTreeMap<i64, u64> = BTreeMap::new();
+    for (node, bytes) in list.split(',').filter_map(|entry| entry.split_once('=')) {
+        if let (Ok(node), Ok(bytes)) = (node.parse(), bytes.parse::<u64>()) {
+            let sum = sums.entry(node).or_default();
+            *sum = sum.saturating_add(bytes);
+        }
+    }
+    sums
 }
 
 /// Parses a number that may be encoded as a string.

@@ -53,6 +53,10 @@ pub struct KaiwudbSim {
     nodes: BTreeMap<i64, SimulatedNode>,
     /// The store ID of each process that has an empty store and has not joined yet, by address.
     waiting: BTreeMap<String, String>,
+    /// The hosts in the `--join` of each waiting process, by address. A process without an entry
+    /// can reach any node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    join_hosts: BTreeMap<String, BTreeSet<String>>,
     /// The addresses of processes with the compute locality.
     #[serde(rename = "computing", default)]
     compute_nodes: BTreeSet<String>,
@@ -134,6 +138,7 @@ impl KaiwudbSim {
             next_id: 1,
             nodes: BTreeMap::new(),
             waiting: BTreeMap::new(),
+            join_hosts: BTreeMap::new(),
             compute_nodes: BTreeSet::new(),
             zones: BTreeMap::new(),
             ranges: INITIAL_RANGES,
@@ -167,12 +172,14 @@ impl KaiwudbSim {
                 self.waiting.insert(address.to_owned(), store.to_owned());
             }
         }
+        self.join_hosts.retain(|address, _| self.waiting.contains_key(address));
         self.admit_waiting(now_ms);
     }
 
     fn stop_process(&mut self, address: &str, now_ms: u64) {
         self.move_replicas(now_ms);
         self.waiting.remove(address);
+        self.join_hosts.remove(address);
         for node in self.nodes.values_mut().filter(|node| node.address == address && node.is_up) {
             (node.is_up, node.changed_ms) = (false, now_ms);
             node.lag = None;
@@ -185,7 +192,11 @@ impl KaiwudbSim {
         if !self.is_bootstrapped || !self.has_quorum() && !self.nodes.is_empty() {
             return;
         }
-        for (address, store) in std::mem::take(&mut self.waiting) {
+        while let Some(address) =
+            self.waiting.keys().find(|address| self.can_join(address)).cloned()
+        {
+            self.join_hosts.remove(&address);
+            let store = self.waiting.remove(&address).unwrap_or_default();
             let replicas = if self.nodes.is_empty() { self.ranges } else { 0 };
             let node = SimulatedNode {
                 address,
@@ -199,6 +210,13 @@ impl KaiwudbSim {
             self.nodes.insert(self.next_id, node);
             self.next_id += 1;
         }
+    }
+
+    /// True if a waiting process is the first node, or if its `--join` names a running node.
+    fn can_join(&self, address: &str) -> bool {
+        let Some(hosts) = self.join_hosts.get(address) else { return true };
+        let mut running = self.nodes.values().filter(|node| node.is_up);
+        self.nodes.is_empty() || running.any(|node| hosts.contains(host(&node.address)))
     }
 
     /// Whether all ranges have a quorum. Any two nodes share a range, unless they share a zone.
@@ -255,6 +273,8 @@ impl KaiwudbSim {
     fn adopt(&mut self, observed: &Topology, now_ms: u64) {
         self.cluster_id.clone_from(&observed.cluster_id);
         self.is_bootstrapped = true;
+        // The observed members have joined, even if their seed nodes are down now.
+        self.join_hosts.retain(|address, _| !observed.members.contains_key(address));
         self.admit_waiting(now_ms);
         for (_, mut node) in std::mem::take(&mut self.nodes) {
             let member = observed.members.get(&node.address);

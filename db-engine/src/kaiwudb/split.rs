@@ -3,9 +3,12 @@
 //!
 //! A range that exceeds its zone's `range_max_bytes` is split in the middle: by key in relational
 //! tables, and by hash point in time-series tables (`split_queue.go` of KWDB/KWDB at a5c90efc).
-//! Observed on 3.2.1: after lowering the value, all ranges split within seconds, and they merge
-//! again only when it is restored. `SPLIT AT` needs keys that a plan cannot know, and is rejected
-//! for time series.
+//! Observed on 3.2.1: after lowering the value, all ranges split within seconds. Relational ranges
+//! merge when the value is restored, but time-series ranges never do. `SPLIT AT` needs keys that a
+//! plan cannot know, and is rejected for time series.
+//!
+//! The sizes are KaiwuDB's estimates, not sizes on disk. A time-series row counts with its declared
+//! width: 13 MiB of files with a `VARCHAR(4000)` column counted as 556 MiB (recorded).
 
 use crate::cluster::ClusterSpec;
 use crate::database_change::{DatabaseChange, DatabaseCondition, SPLIT};
@@ -74,7 +77,7 @@ pub(super) fn pending_change(cluster: &ClusterSpec, topology: &Topology) -> Opti
         title: format!("split ranges larger than {}: `{text}`", format_mib(wanted)),
         reason: format!(
             "the pool's `scale_out` is `split`, and ranges of up to {} are too large to balance \
-             the data at {} per node",
+             the data at {} per node (the database's estimates, not sizes on disk)",
             format_mib(largest),
             format_mib(share)
         ),

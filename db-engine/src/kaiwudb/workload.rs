@@ -14,7 +14,9 @@ use crate::kaiwudb::compute::LOCALITY;
 use crate::kaiwudb::dialect::{KaiwudbDialect, ServerBinary};
 use crate::kaiwudb::queries::NODE;
 use crate::process::ProcessKind;
-use crate::workload::{EnvValue, PersistentDir, Port, Probe, ProbeCheck, VendorImage, Workload};
+use crate::workload::{
+    EnvValue, PEERS_VARIABLE, PersistentDir, Port, Probe, ProbeCheck, VendorImage, Workload,
+};
 
 /// The port for SQL and for traffic between nodes.
 pub const PORT: u16 = 26257;
@@ -34,8 +36,7 @@ const MEMORY_SHARE: &str = "25%";
 /// The mount path of the log volume. Without that volume, the logs are in the store.
 pub(super) const LOG_DIR: &str = "/var/log/database";
 
-/// The number of `--join` addresses. With three, a node can still join while two of those nodes are
-/// down.
+/// The number of `--join` addresses that work without the stack's state.
 const SEED_COUNT: u32 = 3;
 
 pub fn workload(
@@ -116,6 +117,7 @@ fn environment(
     let mut variables = vec![
         ("POD_NAME".to_owned(), EnvValue::PodName),
         (host.to_owned(), EnvValue::Text(format!("$(POD_NAME).{}", pool.domain))),
+        (PEERS_VARIABLE.to_owned(), EnvValue::PeerAddresses),
     ];
     if pool.role == Role::Compute {
         variables.push((program.locality_variable.to_owned(), EnvValue::Text(LOCALITY.to_owned())));
@@ -135,7 +137,10 @@ fn command(
     cluster: &ClusterSpec,
     pool: &PoolSpec,
 ) -> Vec<String> {
-    let join = seeds(&cluster.seed_host).map(|host| format!("{host}:{PORT}"));
+    // The peers let a node join while the whole seed pool is down. Without the variable, the
+    // reference stays as a name that does not resolve, and the node skips it.
+    let peers = format!("$({PEERS_VARIABLE})");
+    let join = seeds(&cluster.seed_host).map(|host| format!("{host}:{PORT}")).chain([peers]);
     let begin = [
         security_argument(program, cluster),
         format!("--listen-addr=0.0.0.0:{PORT}"),
@@ -163,7 +168,7 @@ fn command(
     start.chain(begin).chain(brpc).chain(logs).chain(end).chain(locality).collect()
 }
 
-/// The `--join` addresses: the first three pods of the seed pool, derived from pod 0's address.
+/// The fixed `--join` addresses: the first three pods of the seed pool, derived from pod 0's address.
 /// Listing a pod that does not exist is harmless.
 fn seeds(first: &str) -> impl Iterator<Item = String> {
     let (name, domain) = first.split_once('.').unwrap_or((first, ""));

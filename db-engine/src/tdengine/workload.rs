@@ -38,7 +38,7 @@ pub const FIRST_ENDPOINT: &str = "TAOS_FIRST_EP";
 
 /// The environment variable for the ID of an existing cluster. If it is set, the start script never
 /// bootstraps.
-pub const CLUSTER_ID: &str = "TSINFRA_CLUSTER_ID";
+pub const CLUSTER_ID: &str = crate::workload::CLUSTER_ID_VARIABLE;
 
 const MONITOR_HOST: &str = "monitorFqdn";
 
@@ -133,7 +133,9 @@ fn env(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, EnvValue)> {
         settings.into_iter().map(|(name, value)| (env_name(name), EnvValue::Text(value))).collect();
     env.insert("TZ".to_owned(), EnvValue::Text(zone));
     env.insert(env_name("rootPassword"), EnvValue::Password);
-    std::iter::once(("POD_NAME".to_owned(), EnvValue::PodName)).chain(env).collect()
+    let cluster_id = (CLUSTER_ID.to_owned(), EnvValue::ClusterId);
+    let pod_name = ("POD_NAME".to_owned(), EnvValue::PodName);
+    std::iter::once(pod_name).chain(env).chain([cluster_id]).collect()
 }
 
 /// True if tsinfra versions differ on whether the pod template has this environment variable.
@@ -141,7 +143,7 @@ fn env(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, EnvValue)> {
 /// sets with an SQL statement.
 pub(super) fn is_revised_variable(name: &str) -> bool {
     let setting = name.strip_prefix("TAOS_").unwrap_or_default().replace('_', "");
-    [CLUSTER_ID, "TAOS_DISABLE_KEEPER", "TAOS_DISABLE_EXPLORER"].contains(&name)
+    ["TAOS_DISABLE_KEEPER", "TAOS_DISABLE_EXPLORER"].contains(&name)
         || is_later_default(&setting)
         || globals::effect(&setting).is_some_and(globals::AlterEffect::is_alterable)
 }

@@ -20,7 +20,7 @@ use super::stall::{self, StallDetector};
 use super::step_context::StepContext;
 use super::step_progress::{StepProgress, pending};
 use super::wait_loop::{self, Polled};
-use super::{catch_up, jobs, pods, wait};
+use super::{catch_up, pods, wait};
 
 /// How often a waiting step repeats an unchanged status, so that it never appears to hang.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
@@ -81,7 +81,7 @@ pub(super) async fn wait_for(
     };
 
     Ok(match outcome {
-        WaitOutcome::Done(job_output) => WaitOutcome::Done(job_output.or(output)),
+        WaitOutcome::Done(result) => WaitOutcome::Done(result.or(output)),
         repeat => repeat,
     })
 }
@@ -105,8 +105,8 @@ struct StepWait<'a> {
     failed_reads: u32,
     /// The time of the next read that bypasses the cache.
     resync_at: Duration,
-    /// The result of the Job that the step waits for.
-    job_output: Option<StepOutput>,
+    /// The result of the Job or the rebalance that the step waits for.
+    output: Option<StepOutput>,
     reported: Option<StepEventKind>,
     reported_at: Duration,
 }
@@ -140,7 +140,7 @@ impl<'a> StepWait<'a> {
             replicas: None,
             failed_reads: 0,
             resync_at: context.world.elapsed() + RESYNC_INTERVAL,
-            job_output: None,
+            output: None,
             reported: None,
             reported_at: context.world.elapsed(),
         }
@@ -157,7 +157,7 @@ impl<'a> StepWait<'a> {
         let was_lagging = self.replicas.is_some();
         let (progress, counts) = self.progress(is_last).await?;
         let outcome = match progress {
-            StepProgress::Done => WaitOutcome::Done(self.job_output.take()),
+            StepProgress::Done => WaitOutcome::Done(self.output.take()),
             StepProgress::Repeat { uid, why } => WaitOutcome::Repeat { uid, why },
             StepProgress::RolledBack(why) => WaitOutcome::RolledBack(why),
             StepProgress::Failed(why) => return Err(StepOutcome::Refused(why)),
@@ -219,9 +219,7 @@ impl<'a> StepWait<'a> {
         if matches!(progress, StepProgress::Pending { .. }) {
             self.end_if_hopeless(&observed).await?;
         }
-        if let Until::JobCompleted { object } = until {
-            self.job_output = jobs::output(object, &observed);
-        }
+        self.output = wait::output(until, &observed);
         let mut replicas = self.replicas.take().unwrap_or_default();
         if progress == StepProgress::Done
             && let Some(why) = catch_up::check_lag(

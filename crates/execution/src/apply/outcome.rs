@@ -114,6 +114,16 @@ impl ApplyOutcome {
         })
     }
 
+    /// Returns the bytes on each member after each rebalance of a cluster that has data.
+    pub fn data_shares(&self) -> impl Iterator<Item = &BTreeMap<String, u64>> {
+        self.outputs.values().filter_map(|output| match output {
+            StepOutput::DataShares(shares) if shares.values().any(|bytes| *bytes > 0) => {
+                Some(shares)
+            }
+            _ => None,
+        })
+    }
+
     /// Returns the newest known backup from before an upgrade, which this apply may have taken.
     pub fn backup_before(&self, plan: &Plan, upgrade: &UpgradeProgress) -> Option<UpgradeBackup> {
         let taken = plan.backup_actions().filter_map(|(id, action)| {

@@ -5,6 +5,7 @@ mod expansion;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::terms_for_member;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::diagnosis::pod::{PodProblemKind, why_pod_not_ready};
@@ -16,6 +17,7 @@ use tsinfra_model::observed::{DatabaseView, LiveObject, Observed, ReadScope};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::Until;
 use tsinfra_model::wording::replica_count;
+use tsinfra_model::world::StepOutput;
 
 pub use super::step_progress::StepProgress;
 use super::step_progress::pending;
@@ -141,6 +143,22 @@ pub fn evaluate(until: &Until, observed: &Observed) -> StepProgress {
                 }),
             }
         }
+    }
+}
+
+/// Returns what the result of an apply reports about a completed wait, if anything.
+pub(super) fn output(until: &Until, observed: &Observed) -> Option<StepOutput> {
+    match until {
+        Until::JobCompleted { object } => jobs::output(object, observed),
+        // Most ranges can be nearly empty, so equal replica counts do not mean equal bytes.
+        Until::Database { cluster, fact: DatabaseCondition::Balanced { .. } } => {
+            let topology = observed.topology(cluster)?;
+            let mut shares = topology.estimated_bytes.clone();
+            shares.retain(|address, _| !topology.compute_members.contains(address));
+            let shares = shares.iter().map(|(address, bytes)| (host(address).to_owned(), *bytes));
+            Some(StepOutput::DataShares(shares.collect()))
+        }
+        _ => None,
     }
 }
 

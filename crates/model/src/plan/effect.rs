@@ -76,6 +76,8 @@ pub enum Reversibility {
     ForcedRemoval,
     Expansion,
     GroupSplit,
+    /// A split of ranges that stay on their members.
+    RangeSplit,
     /// A scale-out from fewer members than any scale-in can leave.
     FirstScaleOut,
     /// A shorter retention, which takes effect with the next scheduled backup.
@@ -155,6 +157,7 @@ impl Effect {
             | Reversibility::GroupSplit => true,
             // A full disk must not wait for a backup.
             Reversibility::Expansion
+            | Reversibility::RangeSplit
             | Reversibility::FirstScaleOut
             | Reversibility::BackupExpiry
             | Reversibility::Reversible => false,
@@ -193,6 +196,7 @@ impl Reversibility {
             }
             Self::Expansion => "a volume cannot shrink",
             Self::GroupSplit => "vgroups cannot be merged",
+            Self::RangeSplit => "the ranges of time-series tables never merge again",
             Self::FirstScaleOut => "the cluster cannot return to its current size",
             Self::BackupExpiry => "the next scheduled backup then deletes backups",
         })

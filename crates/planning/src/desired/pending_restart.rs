@@ -10,7 +10,9 @@ pub mod online;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::drivers::driver;
-use db_engine::workload::{NODE_VARIABLE, NODE_ZONES_VARIABLE};
+use db_engine::workload::{
+    CLUSTER_ID_VARIABLE, NODE_VARIABLE, NODE_ZONES_VARIABLE, PEERS_VARIABLE,
+};
 use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{
@@ -26,7 +28,7 @@ use super::model::{Desired, PoolInput};
 
 /// The current revision of tsinfra's pod templates. Raise it with any change that alters the
 /// template of an unchanged stack.
-const REVISION: &str = "9";
+const REVISION: &str = "10";
 
 /// The container fields that only tsinfra and `pod.patch` determine. A changed patch also changes
 /// an annotation.
@@ -122,7 +124,8 @@ fn is_revised(cluster: &Cluster, wanted: &Value, live: &Value, path: &str) -> bo
     let inside = lists.iter().find_map(|list| path.strip_prefix(list)?.split_once("]."));
     let Some((_, field)) = inside else { return false };
     if let Some((name, _)) = field.strip_prefix("env[name=").and_then(|rest| rest.split_once(']')) {
-        if [NODE_VARIABLE, NODE_ZONES_VARIABLE].contains(&name) {
+        if [NODE_VARIABLE, NODE_ZONES_VARIABLE, CLUSTER_ID_VARIABLE, PEERS_VARIABLE].contains(&name)
+        {
             return true;
         }
         let engine = driver(cluster.engine);

@@ -69,7 +69,7 @@ pub fn template(
         spec["shareProcessNamespace"] = json!(true);
     }
     // `json!` copies its arguments, so large values are moved in afterwards.
-    spec["containers"] = vec![container(cluster, pool, &names, workload)].into();
+    spec["containers"] = vec![container(stack, cluster, pool, &names, workload)].into();
     spec["volumes"] = volumes(stack, cluster, workload).into();
     let check = data_check(stack, cluster, pool, &names, workload);
     let first: Vec<Value> =
@@ -162,7 +162,13 @@ fn resources(pool: &Pool) -> Value {
     })
 }
 
-fn container(cluster: &Cluster, pool: &Pool, names: &ResourceNames, workload: &Workload) -> Value {
+fn container(
+    stack: &Stack,
+    cluster: &Cluster,
+    pool: &Pool,
+    names: &ResourceNames,
+    workload: &Workload,
+) -> Value {
     let ports: Vec<Value> = workload
         .ports
         .iter()
@@ -191,7 +197,7 @@ fn container(cluster: &Cluster, pool: &Pool, names: &ResourceNames, workload: &W
         "securityContext": container_security(workload),
         "volumeMounts": claim_mounts.chain(scratch_mounts).chain(certificates).collect::<Vec<Value>>(),
     });
-    container["env"] = env(cluster, pool, workload).into();
+    container["env"] = env(stack, cluster, pool, workload).into();
     if !workload.command.is_empty() {
         container["command"] = json!(workload.command);
     }
@@ -250,13 +256,12 @@ for found in {path}/{marker}; do [ -e "$found" ] && exit 0; done
 echo "$POD_NAME was imported with data, but {path} has no {marker}. Restore the data in the volume, or run: tsinfra replace STACK $POD_NAME"
 exit 1"#
     );
-    let members = json!({ "name": Inventory::key(&stack.namespace, &stack.name).name, "key": INHERITED_MEMBERS_KEY, "optional": true });
     let container = json!({
         "name": "check-data",
         "command": ["/bin/sh", "-c", script],
         "env": [
             { "name": "POD_NAME", "valueFrom": { "fieldRef": { "apiVersion": "v1", "fieldPath": "metadata.name" } } },
-            { "name": "INHERITED_MEMBERS", "valueFrom": { "configMapKeyRef": members } },
+            state_variable(stack, "INHERITED_MEMBERS", INHERITED_MEMBERS_KEY),
         ],
         "resources": resources(pool),
         "securityContext": container_security(workload),
@@ -266,13 +271,27 @@ exit 1"#
     Some(with_image(container, cluster, workload))
 }
 
-fn env(cluster: &Cluster, pool: &Pool, workload: &Workload) -> Vec<Value> {
+/// Returns a variable that the kubelet reads from the state's ConfigMap at each container start. A
+/// new value therefore changes no pod template, and restarts nothing.
+pub(super) fn state_variable(stack: &Stack, name: &str, key: &str) -> Value {
+    let state = Inventory::key(&stack.namespace, &stack.name).name;
+    let source = json!({ "name": state, "key": key, "optional": true });
+    json!({ "name": name, "valueFrom": { "configMapKeyRef": source } })
+}
+
+fn env(stack: &Stack, cluster: &Cluster, pool: &Pool, workload: &Workload) -> Vec<Value> {
     let value = |(name, value): &(String, EnvValue)| match value {
         EnvValue::Text(text) => Some(json!({ "name": name, "value": text })),
         EnvValue::PodName => Some(json!({
             "name": name,
             "valueFrom": { "fieldRef": { "apiVersion": "v1", "fieldPath": "metadata.name" } },
         })),
+        EnvValue::ClusterId => {
+            Some(state_variable(stack, name, &Inventory::cluster_id_key(&cluster.name)))
+        }
+        EnvValue::PeerAddresses => {
+            Some(state_variable(stack, name, &Inventory::peers_key(&cluster.name)))
+        }
         EnvValue::Password => {
             let secret = cluster.credentials.as_ref()?;
             let key = json!({ "name": secret, "key": "password" });

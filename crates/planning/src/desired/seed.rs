@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use db_engine::drivers::driver;
 use db_engine::engine::{Topology, host};
 use db_engine::process::environment;
+use db_engine::workload::EnvValue;
 use serde_json::{Value, json};
-use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::k8s::views::{StatefulSetView, main_env_mut};
@@ -17,20 +17,26 @@ use tsinfra_model::stack::{Cluster, Pool, Stack};
 
 use super::members;
 
-/// Adds an environment variable with the cluster ID, if the engine needs it to distinguish a seed
-/// node that lost its data from a new cluster. The kubelet reads the value from the state's
-/// ConfigMap at each container start, so the pod template does not change when the ID becomes
-/// known.
-pub fn add_cluster_id(template: &mut Value, stack: &Stack, cluster: &Cluster) {
-    let Some(variable) = driver(cluster.engine).info().cluster_id_variable else { return };
-    let source = json!({
-        "name": Inventory::key(&stack.namespace, &stack.name).name,
-        "key": Inventory::cluster_id_key(&cluster.name),
-        "optional": true,
-    });
-    if let Some(all) = main_env_mut(template) {
-        all.push(json!({ "name": variable, "valueFrom": { "configMapKeyRef": source } }));
+/// The number of members of each pool through which a new member can join. With three, a pool still
+/// admits members while two of them are down.
+const PEERS_PER_POOL: u32 = 3;
+
+/// Returns the value of [`EnvValue::PeerAddresses`], or nothing if the cluster's pods do not use it.
+pub fn peer_addresses(stack: &Stack, cluster: &Cluster) -> Vec<String> {
+    let mut peers = Vec::new();
+    for pool in cluster.pools.values() {
+        let workload = members::workload(stack, cluster, pool);
+        if !workload.env.iter().any(|(_, value)| *value == EnvValue::PeerAddresses) {
+            break;
+        }
+        let Some(port) = workload.topology_port else { continue };
+
+        let set = stack.names.set_name(&cluster.name, &pool.name);
+        for ordinal in 0..pool.nodes.min(PEERS_PER_POOL) {
+            peers.push(format!("{}:{port}", members::address(stack, &set, ordinal)));
+        }
     }
+    peers
 }
 
 /// Returns the seed address, without the port, from `variable` in a StatefulSet's pod template.

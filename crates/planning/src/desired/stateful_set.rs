@@ -39,7 +39,6 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
     let spread = spread::when_unsatisfiable(input, hosts);
     let mut template = pod::template(stack, cluster, pool, &workload, spread);
     spread::constraints::honor_taints(&mut template["spec"]["topologySpreadConstraints"][0], input);
-    seed::add_cluster_id(&mut template, stack, cluster);
     // Kubernetes also stores the account in a second field, and restores `serviceAccountName` from
     // it if that is merely omitted.
     const ACCOUNT: &str = ".spec.template.spec.serviceAccountName";

@@ -10,6 +10,7 @@ pub mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::cluster::Role;
 use tsinfra_model::inventory::history::CommandKind;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::operation::Operation;
@@ -36,7 +37,7 @@ use crate::planner::rules::databases::{replication, versions};
 use crate::planner::rules::membership::rollout;
 use crate::planner::steps::backup::safeguard::SafetyBackup;
 use crate::planner::steps::backup::{client_access, restore, safeguard};
-use crate::planner::steps::databases::change_database::{login_id, split_id};
+use crate::planner::steps::databases::change_database::{exclusion_id, login_id, split_id};
 use crate::planner::steps::databases::{
     change_database, change_users, clear_stall, initial_password, prepare_upgrade, set_online,
 };
@@ -44,8 +45,8 @@ use crate::planner::steps::pool::PoolOperation;
 use crate::planner::steps::provision::{admit_members, bootstrap_cluster, join};
 use crate::planner::steps::rebalance::redistribute::EvacuationForecast;
 use crate::planner::steps::rebalance::{await_rebalance, redistribute, temporary_settings};
-use crate::planner::steps::replace::replace_member;
 use crate::planner::steps::replace::replace_member::MemberReplacement;
+use crate::planner::steps::replace::{predecessor, replace_member};
 use crate::planner::steps::restart::rolling_restart::RollingRestart;
 use crate::planner::steps::scale_in::{
     drain, empty_members, leftover_claims, lift_constraints, retire_pool,
@@ -79,6 +80,7 @@ fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     // The member being replaced may be waiting for a wiped volume.
     let mut jobs = recycle_volume::steps(input, plan);
     replace_member::unmark_recovered_claims(input, plan);
+    predecessor::steps(input, plan);
     if let Some(replacement) = &replacement {
         replace(input, plan, replacement);
     }
@@ -253,7 +255,7 @@ fn change_cluster(
         replacement.map(|replacement| replacement.reserved_ids(plan)).unwrap_or_default();
     reserved.extend(impossible_waits(input, cluster, &retiring));
     if cluster.pools.iter().any(|pool| is_touched(input, plan, pool)) {
-        change_pools(input, plan, cluster, &reserved, can_empty);
+        change_pools(input, plan, cluster, &reserved, replacement, can_empty);
     } else {
         finish_interrupted(input, plan, cluster, &reserved);
     }
@@ -397,6 +399,7 @@ fn change_pools(
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
     reserved: &BTreeSet<StepId>,
+    replacement: Option<&MemberReplacement<'_>>,
     can_empty: bool,
 ) {
     let stage = ClusterStage::of(input, cluster);
@@ -412,13 +415,20 @@ fn change_pools(
         if !lacks_members(pool) {
             after.insert(split_id(cluster.name));
         }
+        // A new compute member would receive replicas at once. One with data may be needed first.
+        if pool.role == Role::Compute && !pool_order::has_kept_data(input, pool) {
+            after.insert(exclusion_id(cluster.name));
+        }
         if members::shrinks(input, pool) {
             after.extend(waits::last_statements(plan, cluster.name));
         }
         // No pod may start with the previous certificates.
         let secrets = pool.dependencies.iter().filter(|key| key.kind == Kind::Secret);
         after.extend(secrets.flat_map(after_reconcile));
-        let awaited = turns.iter().filter(|other| turn.waits_for(other, cluster, stage));
+        let awaited = turns.iter().filter(|other| {
+            turn.waits_for(other, cluster, stage)
+                && !replacement.is_some_and(|replacement| replacement.needs(pool, other.pool))
+        });
         after.extend(awaited.flat_map(|other| join_steps(other.pool)));
         if stage != ClusterStage::FullRestart {
             after.extend(pool_order::prerequisites(pool));

@@ -19,6 +19,7 @@ use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{BackupSpec, Stack};
 
+use crate::desired::seed;
 use crate::desired::spread::locality;
 use crate::model::cluster::ClusterModel;
 use crate::model::{replication, upgrade};
@@ -99,6 +100,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
         entry.is_taking_over = false;
         if plan.purpose == PlanPurpose::Apply {
             fixed_settings::store_in_inventory(input, cluster.name, entry);
+            entry.peers = seed::peer_addresses(input.stack, cluster.declared);
             entry.upgrade = upgrade_record(input, plan, cluster);
             entry.backups = backup_records(input, cluster.name);
             if let Some(view) = input.observed.users.get(cluster.name) {

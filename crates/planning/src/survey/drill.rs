@@ -4,6 +4,7 @@ use db_engine::cluster::VolumeContent;
 use db_engine::drivers::driver;
 use tsinfra_model::backup::scratch::{self, NoDrillPath};
 use tsinfra_model::diagnosis::claim::ClaimDiagnosis;
+use tsinfra_model::diagnosis::node::NodeCondition;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, NO_PROVISIONER, ObjectKey};
 use tsinfra_model::stack::{BackupAt, BackupSpec, Cluster, LocalVolume, Stack, TierKind};
 
@@ -26,10 +27,22 @@ impl DrillStacks {
     ) -> Result<Option<Self>, NoDrillPath> {
         let Some(declared) = stack.clusters.get(&backup.cluster) else { return Ok(None) };
         let declared = with_real_sizes(declared, survey);
-        let stack = &with_static_tiers_as_local(stack, survey, backup);
+        let stack = &without_down_nodes(with_static_tiers_as_local(stack, survey, backup), survey);
         let copy = |cluster: &Cluster| scratch::stack(stack, backup, cluster, at.clone());
         Ok(Some(Self { current: copy(&as_running(&declared, survey))?, changed: copy(&declared)? }))
     }
+}
+
+/// Removes the local volumes on Kubernetes nodes that are not Ready. No Job could prepare the
+/// copy's directories there.
+fn without_down_nodes(mut stack: Stack, survey: &StackSurvey) -> Stack {
+    for tier in stack.storage.values_mut() {
+        if let TierKind::Local(volumes) = &mut tier.kind {
+            volumes
+                .retain(|volume| !NodeCondition::named(&survey.observed, &volume.node).is_down());
+        }
+    }
+    stack
 }
 
 /// Returns a cluster under the names that it was created with.

@@ -1,6 +1,8 @@
 //! The versioned JSON output for plans and events. It uses the field names of Terraform's plan JSON
 //! and machine-readable UI where the meaning is the same.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 use tsinfra_execution::apply::ApplyOutcome;
 use tsinfra_execution::apply::event::{StepEvent, StepEventKind};
@@ -21,7 +23,7 @@ use super::{backups, events, outcome};
 
 /// The version of the JSON output. A minor version only adds fields, and a major version may change
 /// them.
-pub const FORMAT_VERSION: &str = "1.18";
+pub const FORMAT_VERSION: &str = "1.19";
 
 /// Converts a plan to JSON. Values that look like secrets are redacted.
 pub fn plan(plan: &Plan) -> Value {
@@ -258,6 +260,11 @@ pub fn report(message: &str, more: Value) -> Value {
 }
 
 /// Returns the stream message with the result of `stop`, `start` or `vacate`.
+pub fn data_shares(shares: &BTreeMap<String, u64>) -> Value {
+    let message = super::outcome::data_shares(shares);
+    line("info", "data_shares", &message, json!({ "estimated_bytes": shares }))
+}
+
 pub fn conclusions(plan: &Plan) -> Value {
     line("info", "conclusion", &plan.conclusions.join(" "), json!({ "not_running": plan.missing }))
 }

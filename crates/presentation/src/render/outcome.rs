@@ -70,6 +70,21 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
     text
 }
 
+/// Describes each member's share of the data after a rebalance.
+pub fn data_shares(shares: &BTreeMap<String, u64>) -> String {
+    let total: u128 = shares.values().map(|bytes| u128::from(*bytes)).sum();
+    let mut parts = Vec::new();
+    for (member, bytes) in shares {
+        let percent = (u128::from(*bytes) * 100 + total / 2) / total.max(1);
+        parts.push(format!("{} {percent}%", escape_untrusted(member)));
+    }
+    format!(
+        "Share of the data, by the database's estimate: {}. The database continues to rebalance \
+         in the background.",
+        parts.join(", ")
+    )
+}
+
 pub fn not_allowed(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
     format!(
         "\n{} --allow does not cover {}, and nothing was changed.\n{}To review and approve the \

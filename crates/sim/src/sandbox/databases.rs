@@ -133,7 +133,9 @@ fn pod_process(pod: &Value) -> Option<DatabaseProcess> {
         Some(repository) => format!("{repository}:{}", driver(kind.engine()).info().newest_release),
         None => image,
     };
-    Some(DatabaseProcess { kind, address, data: String::new(), image, env })
+    let arguments = list(container, "/command").iter().chain(list(container, "/args"));
+    let arguments = arguments.filter_map(Value::as_str).map(str::to_owned).collect();
+    Some(DatabaseProcess { kind, address, data: String::new(), image, env, arguments })
 }
 
 /// True if a pod runs a database member that serves clients. These members join the cluster through

@@ -14,7 +14,7 @@
 //!
 //! So tsinfra writes the keys itself and removes the variables from the entrypoint's environment.
 
-use super::interrupted_join;
+use super::{foreign_cluster, interrupted_join};
 use crate::cluster::Role;
 use crate::iotdb::releases::IotdbRelease;
 use crate::iotdb::{compute, unclean_stop};
@@ -54,20 +54,18 @@ pub(super) fn command(
     // place.
     let settings = release.has_single_config_file.then_some(WRITE_SETTINGS);
     let status = (role == Role::Compute).then_some(compute::SET_STATUS);
-    let rejoin = (role == Role::Control).then(|| interrupted_join::script("/iotdb"));
+    let identity_check = match role {
+        Role::Control => interrupted_join::script("/iotdb"),
+        Role::Mixed | Role::Compute | Role::Storage => foreign_cluster::script("/iotdb"),
+    };
     let run = if records_stops {
         unclean_stop::script()
     } else {
         format!("exec {ENTRYPOINT} {argument}")
     };
     let key_store = serves_tls.then_some(super::tls::BUILD_KEY_STORE);
-    let parts = [key_store, settings, status, rejoin.as_deref(), Some(&run)];
+    let parts = [key_store, settings, status, Some(&identity_check), Some(&run)];
     let parts: Vec<&str> = parts.into_iter().flatten().collect();
     let script = parts.join("\n");
-    let program = if parts.len() == 1 && !records_stops {
-        vec![ENTRYPOINT, argument]
-    } else {
-        vec!["/bin/bash", "-c", &script]
-    };
-    ["/usr/bin/dumb-init", "--"].into_iter().chain(program).map(str::to_owned).collect()
+    ["/usr/bin/dumb-init", "--", "/bin/bash", "-c", &script].map(str::to_owned).into()
 }

@@ -11,6 +11,7 @@ use crate::kaiwudb::compute::LOCALITY;
 use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
 use crate::statement::{Answer, Statement};
+use crate::topology::{host, strip_port};
 use crate::workload::{NODE_VARIABLE, NODE_ZONES_VARIABLE, ZONE_VARIABLE};
 
 impl Simulation for KaiwudbSim {
@@ -43,6 +44,10 @@ impl Simulation for KaiwudbSim {
             "" => self.zones.remove(&process.address),
             zone => self.zones.insert(process.address.clone(), zone.to_owned()),
         };
+        if let Some(join) = process.argument("--join=") {
+            let hosts = join.split(',').map(|endpoint| host(strip_port(endpoint)).to_owned());
+            self.join_hosts.insert(process.address.clone(), hosts.collect());
+        }
         self.start_process(&process.address, &process.data, now_ms);
     }
 

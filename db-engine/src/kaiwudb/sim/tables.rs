@@ -29,11 +29,10 @@ pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultT
             // The metrics are stale until every node has recorded them again.
             let outdated = sim.outdated(now_ms);
             let under_replicated = if outdated > 0 { 0 } else { sim.under_replicated() };
-            vec![
-                [0, under_replicated, outdated, sim.stored()]
-                    .map(|number| json!(number.to_string()))
-                    .into(),
-            ]
+            let numbers = [0, under_replicated, outdated, sim.stored()];
+            let mut row = Vec::from(numbers.map(|number| json!(number.to_string())));
+            row.push(json!(stored_by_node(sim)));
+            vec![row]
         }
         _ if show == tables.zones => zones(sim),
         _ if show == tables.databases => sim.listed_databases(),
@@ -159,4 +158,11 @@ impl KaiwudbSim {
             self.max_range_size()
         ))]
     }
+}
+
+fn stored_by_node(sim: &KaiwudbSim) -> String {
+    let average = sim.data_ranges.saturating_mul(sim.bytes_each) / sim.ranges.max(1);
+    let live = sim.nodes.iter().filter(|(_, node)| node.is_up);
+    let entries = live.map(|(id, node)| format!("{id}={}", node.replicas.saturating_mul(average)));
+    Vec::from_iter(entries).join(",")
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use db_engine::drivers::driver;
 use db_engine::workload::{NODE_VARIABLE, NODE_ZONES_VARIABLE, ZONE_VARIABLE};
 use serde_json::{Value, json};
-use tsinfra_model::inventory::{Inventory, NODE_ZONES_KEY};
+use tsinfra_model::inventory::NODE_ZONES_KEY;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE};
 use tsinfra_model::k8s::version::KubernetesFeature;
 use tsinfra_model::k8s::views::{PodView, containers_mut};
@@ -18,6 +18,7 @@ use tsinfra_model::stack::{Cluster, Pool, Spread, Stack};
 
 use super::constraints::{push, selected_zone};
 use crate::desired::model::PoolInput;
+use crate::desired::pod::state_variable;
 
 /// Linux starts no process with a variable of more than 128 KiB.
 const NODE_ZONES_BYTES_MAX: usize = 100_000;
@@ -42,12 +43,10 @@ pub(in crate::desired) fn pass_zone(template: &mut Value, input: PoolInput<'_>) 
              [ \"${{entry%=*}}\" != \"${NODE_VARIABLE}\" ] || \
              : \"${{{ZONE_VARIABLE}:=${{entry#*=}}}}\"; done; {script}"
         );
-        let state = Inventory::key(&input.stack.namespace, &input.stack.name).name;
-        let list = json!({ "name": state, "key": NODE_ZONES_KEY, "optional": true });
         vec![
             pod_field(ZONE_VARIABLE, &format!("metadata.labels['{LABEL_ZONE}']")),
             pod_field(NODE_VARIABLE, "spec.nodeName"),
-            json!({ "name": NODE_ZONES_VARIABLE, "valueFrom": { "configMapKeyRef": list } }),
+            state_variable(input.stack, NODE_ZONES_VARIABLE, NODE_ZONES_KEY),
         ]
     };
     let Some(main) = PodView(template).main_container() else { return };

@@ -76,11 +76,15 @@ fn work_of(input: &PlanInput<'_>, changes: &Changes, pool: &PoolModel<'_>) -> Po
 /// True if the plan creates a pool on data that a cluster has kept, and the leader of that cluster
 /// needs the names of the pool's pods.
 fn is_needed_for_election(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
-    let mut volumes = pool.members.iter().flat_map(|member| &member.storage);
     pool.engine().info().leader_needs_all_names
         && pool.live.is_none()
         && pool.topology.is_none()
-        && volumes.any(|volume| volume.claim.is_some() || has_reserved_volume(input, &volume.key))
+        && has_kept_data(input, pool)
+}
+
+pub(super) fn has_kept_data(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    let mut volumes = pool.members.iter().flat_map(|member| &member.storage);
+    volumes.any(|volume| volume.claim.is_some() || has_reserved_volume(input, &volume.key))
 }
 
 impl PoolTurn<'_> {

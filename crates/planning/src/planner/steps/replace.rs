@@ -2,4 +2,5 @@
 
 pub mod force_removal;
 pub mod lost_volumes;
+pub mod predecessor;
 pub mod replace_member;

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use db_engine::cluster::{Durability, EngineKind};
+use db_engine::cluster::{Durability, EngineKind, Role};
 use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
 use db_engine::engine::Topology;
@@ -55,6 +55,21 @@ pub fn of_statement(
         DatabaseCondition::GroupSplit { .. } => {
             Effect { reversibility: Reversibility::GroupSplit, ..unknown_move }
         }
+        DatabaseCondition::SplitSize { .. }
+            if topology.databases.values().any(|database| !database.is_relational) =>
+        {
+            Effect { reversibility: Reversibility::RangeSplit, ..unknown_move }
+        }
+        DatabaseCondition::NoPredecessor { address } => {
+            let replicas = topology.predecessors.get(address).map_or(0, |old| old.replicas);
+            of_forced_removal(engine, replicas, false)
+        }
+        // Only a cluster with more members than that can give its system data more replicas.
+        DatabaseCondition::NoPlacementConstraint
+            if cluster.engine.info().system_replicas >= Some(storage_members(cluster)) =>
+        {
+            Effect::HARMLESS
+        }
         DatabaseCondition::ReplicasOn { .. }
         | DatabaseCondition::EmptyComputeNode { .. }
         | DatabaseCondition::NoPlacementConstraint
@@ -71,6 +86,7 @@ pub fn of_statement(
         | DatabaseCondition::Voter { .. }
         | DatabaseCondition::NotLeader { .. }
         | DatabaseCondition::NotVoter { .. }
+        | DatabaseCondition::ComputeExcluded
         | DatabaseCondition::HasQnode { .. }
         | DatabaseCondition::NoQnode { .. }
         | DatabaseCondition::HasSnode { .. }
@@ -86,6 +102,10 @@ pub fn of_statement(
     } else {
         effect
     }
+}
+
+fn storage_members(cluster: &ClusterModel<'_>) -> u32 {
+    cluster.storage_pools().map(|pool| pool.replicas()).sum()
 }
 
 /// Returns the effect of restarting the running member at `address`, with the release that it has.
@@ -171,7 +191,8 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
         || database::stored_id(input, cluster.name).is_some()
         || cluster.members().any(|member| member.claim_with_member_id().is_some());
     // The database moves replicas to a member that was down, and away from one that starts late.
-    if cluster.engine.info().rebalances_automatically && has_data && starts_members {
+    let receives_replicas = has_data && starts_members && !starts_excluded(cluster, pool);
+    if cluster.engine.info().rebalances_automatically && receives_replicas {
         effect.moves = MovedData::UnknownAmount;
     }
     let engine = cluster.declared.engine;
@@ -182,6 +203,21 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
         effect.weakens = Some(Protection::Durability);
     }
     effect
+}
+
+/// True for a compute pool that the database's zones exclude by the time that its members start.
+fn starts_excluded(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) -> bool {
+    let Some(topology) = cluster.topology else { return false };
+    let compute_pools = cluster.pools.iter().filter(|pool| pool.role == Role::Compute);
+    let mut entries =
+        compute_pools.flat_map(|pool| &pool.members).filter_map(|member| member.entry);
+
+    let is_excluded = if topology.open_zones.is_empty() {
+        entries.all(|entry| entry.regions == 0)
+    } else {
+        entries.next().is_none()
+    };
+    pool.role == Role::Compute && is_excluded
 }
 
 /// True if a pool adds storage members to a cluster that is smaller than any scale-in can leave it.

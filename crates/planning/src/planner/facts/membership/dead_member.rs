@@ -1,6 +1,7 @@
 //! The remaining work to replace a member that the user has declared lost.
 
 use db_engine::cluster::Role;
+use db_engine::database_change::DatabaseChange;
 use db_engine::drivers::driver;
 use db_engine::engine::{Topology, Unsupported};
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_FORCE_REMOVED, ObjectKey};
@@ -13,7 +14,7 @@ use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
 use crate::planner::facts::membership::members::{regains_members, with_future_members};
-use crate::planner::facts::membership::seed;
+use crate::planner::facts::membership::{orphans, seed};
 use crate::planner::facts::objects::nodes::{
     PodNodeState, has_node_local_volumes, is_lost_with_node, is_volume_on_down_node, node_state,
 };
@@ -118,9 +119,32 @@ impl<'a> DeadMember<'a> {
         {
             return Err(ReplacementError::OldTemplate);
         }
-        let expected = with_future_members(input, [self.pool.desired], topology);
+        let pools = std::iter::once(self.pool).chain(self.receiving_pools(input));
+        let expected = with_future_members(input, pools.map(|pool| pool.desired), topology);
         forced_removal(input, self.cluster.declared, &expected, &self.address)
             .map_err(ReplacementError::Engine)
+    }
+
+    /// Returns the other pools whose new members must take the failed member's replicas, because
+    /// the cluster would be too small without them.
+    pub fn receiving_pools(&self, input: &PlanInput<'_>) -> Vec<&'a PoolModel<'a>> {
+        let Some(topology) = self.cluster.topology else { return Vec::new() };
+        let expected = with_future_members(input, [self.pool.desired], topology);
+        let removal = forced_removal(input, self.cluster.declared, &expected, &self.address);
+        if !removal.is_err_and(|refusal| refusal.needs_member) {
+            return Vec::new();
+        }
+
+        let growing = self.cluster.storage_pools().filter(|pool| {
+            pool.stateful_set != self.pool.stateful_set
+                && pool.replicas() > orphans::pool_size(input, &pool.stateful_set)
+        });
+        growing.collect()
+    }
+
+    /// Returns the change that removes the failed member, if an empty one already runs in its place.
+    pub fn predecessor_removal(&self) -> Option<DatabaseChange> {
+        self.cluster.engine.remove_predecessor(self.cluster.topology?, &self.address)
     }
 
     /// Returns the reason why the member cannot be force-removed yet, if the database responded.

@@ -43,6 +43,7 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
     let mut is_first = true;
     for lost in &DeadMember::all(input) {
         let refused = match lost.replacement_status(input) {
+            Ok(ReplacementStatus::Running) if lost.predecessor_removal().is_some() => None,
             Ok(ReplacementStatus::Running) => {
                 found.note(format!("{} is running, so it is not replaced.", lost.pod.name));
                 None

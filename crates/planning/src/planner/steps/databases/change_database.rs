@@ -32,8 +32,11 @@ const CHANGE_SECONDS: u64 = 4 * 3600;
 
 const PASSWORD: &str = "password";
 
-/// Adds the voters of a cluster that is about to be restored, and returns the last steps. A declared
-/// TTL would hide restored rows, so the other statements wait for the next plan.
+const EXCLUSION: &str = "compute/exclude";
+
+/// Adds the voters of a cluster that is about to be restored, and excludes its compute members from
+/// storing the rows. Returns the last steps. A declared TTL would hide restored rows, so the other
+/// statements wait for the next plan.
 pub fn before_restore(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -46,13 +49,57 @@ pub fn before_restore(
     let Some((topology, pool)) = topology.zip(cluster.seed_pool()) else { return after };
     let checked = database::pending_changes(cluster, &spec, &seeds, &topology);
     let Some(changes) = plan.findings.merge_checked(checked) else { return after };
-    let (voters, others): (Vec<_>, Vec<_>) = changes
-        .into_iter()
-        .partition(|change| matches!(change.condition, DatabaseCondition::Voter { .. }));
+
+    let changes = add_exclusion(input, plan, cluster, pool, changes);
+    let (needed, others): (Vec<_>, Vec<_>) = changes.into_iter().partition(|change| {
+        matches!(
+            change.condition,
+            DatabaseCondition::Voter { .. } | DatabaseCondition::EmptyComputeNode { .. }
+        )
+    });
     if !others.is_empty() {
         plan.findings.follow_up(cluster.sets());
     }
-    in_sequence(input, plan, cluster, pool, voters, after)
+
+    let after = after.into_iter().chain([exclusion_id(cluster.name)]).collect();
+    in_sequence(input, plan, cluster, pool, needed, after)
+}
+
+/// Adds the step that excludes compute members from storing data, if none has started yet. Returns
+/// the other changes.
+fn add_exclusion(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    seed_pool: &PoolModel<'_>,
+    mut changes: Vec<DatabaseChange>,
+) -> Vec<DatabaseChange> {
+    let is_exclusion =
+        |change: &DatabaseChange| change.condition == DatabaseCondition::ComputeExcluded;
+    let Some(at) = changes.iter().position(is_exclusion) else { return changes };
+
+    let mut after = BTreeSet::from([login_id(cluster.name)]);
+    if cluster.topology.is_none() {
+        after.extend(waits::join_steps(seed_pool));
+    }
+    // The statement also lowers the replica count of the system ranges.
+    let after = waits::wait_idle(plan, cluster, EXCLUSION, IDLE_TIMEOUT_SECONDS, after);
+
+    if let Some(step) = step(input, cluster, seed_pool, changes.remove(at), after) {
+        plan.add_statement(cluster.name, EXCLUSION, beside_moves(cluster, seed_pool, step));
+    }
+    changes
+}
+
+/// A dependency on the step that excludes new compute members from storing data, if planned.
+pub fn exclusion_id(cluster: &str) -> StepId {
+    StepId::from(StepName::Execute(cluster, EXCLUSION)).if_planned()
+}
+
+/// Lets a statement that disturbs no replica move run while the database moves replicas.
+fn beside_moves(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>, step: Step) -> Step {
+    let object = pool.stateful_set.clone();
+    Step { expects: vec![Expect::OnlyMoves { object, cluster: cluster.name.to_owned() }], ..step }
 }
 
 fn seeds(cluster: &ClusterModel<'_>) -> Vec<String> {
@@ -61,8 +108,8 @@ fn seeds(cluster: &ClusterModel<'_>) -> Vec<String> {
 }
 
 /// Adds a step for each pending database change, and refuses unsupported changes. Adds no steps if
-/// the database does not respond. Every step runs after the steps in `after`, except the one that
-/// sets the split size.
+/// the database does not respond. Every step runs after the steps in `after`, except those that
+/// must precede new members: the split size, and the exclusion of compute members.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -84,16 +131,13 @@ pub fn steps(
     let (changes, deferred) =
         database::defer_unsafe_changes(input, &plan.changes, cluster, &topology, changes);
     plan.findings.merge(deferred);
+
+    let changes = add_exclusion(input, plan, cluster, pool, changes);
     let (splits, changes): (Vec<_>, Vec<_>) =
         changes.into_iter().partition(|change| change.name == SPLIT);
     for change in splits {
-        // Changing the size does not disturb running replica moves.
-        let expects = vec![Expect::OnlyMoves {
-            object: pool.stateful_set.clone(),
-            cluster: cluster.name.to_owned(),
-        }];
         if let Some(step) = step(input, cluster, pool, change, [login_id(cluster.name)].into()) {
-            plan.add_statement(cluster.name, SPLIT, Step { expects, ..step });
+            plan.add_statement(cluster.name, SPLIT, beside_moves(cluster, pool, step));
         }
     }
     in_sequence(input, plan, cluster, pool, changes, after);
@@ -158,6 +202,7 @@ pub fn step(
         change.condition,
         DatabaseCondition::Idle
             | DatabaseCondition::PasswordSet
+            | DatabaseCondition::ComputeExcluded
             | DatabaseCondition::HasSnode { .. }
             | DatabaseCondition::NoSnode { .. }
             | DatabaseCondition::SettingApplied { .. }

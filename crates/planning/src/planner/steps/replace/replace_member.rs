@@ -20,6 +20,7 @@ use tsinfra_model::{names, wording};
 
 use crate::desired::seed;
 use crate::model::member::MemberModel;
+use crate::model::pool::PoolModel;
 use crate::planner::draft::{
     PlanDraft, after_reconcile, create_id, delete_id, join_id, ready_id, update_id,
 };
@@ -50,6 +51,8 @@ pub struct MemberReplacement<'a> {
     work: ReplacementWork<'a>,
     /// The PersistentVolumes that this plan creates and that the failed member's PVCs would bind.
     pub new_volumes: BTreeSet<ObjectKey>,
+    /// See [`DeadMember::receiving_pools`].
+    receiving_pools: Vec<&'a PoolModel<'a>>,
     seeds_from_peer: bool,
     pod_to_delete: Option<&'a LiveObject>,
 }
@@ -63,7 +66,15 @@ impl<'a> MemberReplacement<'a> {
         let is_seed =
             seeds_from_peer || needs_cluster_id(input, failed.pool.cluster, &failed.address);
         let pod_to_delete = work.pod.filter(|pod| must_delete(input, pod, is_seed));
-        Some(Self { failed, work, new_volumes, seeds_from_peer, pod_to_delete })
+        let receiving_pools =
+            if work.removal.is_some() { failed.receiving_pools(input) } else { Vec::new() };
+        Some(Self { failed, work, new_volumes, receiving_pools, seeds_from_peer, pod_to_delete })
+    }
+
+    /// True if `other` is the failed member's pool, and can recover only after `pool` has grown.
+    pub fn needs(&self, pool: &PoolModel<'_>, other: &PoolModel<'_>) -> bool {
+        other.stateful_set == self.failed.pool.stateful_set
+            && self.receiving_pools.iter().any(|growing| growing.stateful_set == pool.stateful_set)
     }
 
     /// The step IDs that regular pool planning must skip during a member replacement. The
@@ -103,6 +114,10 @@ impl<'a> MemberReplacement<'a> {
     fn removal_steps(&self, input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<StepId> {
         let Self { failed, work, .. } = self;
         let mut before = prerequisite_steps(input, plan, failed, &self.new_volumes);
+        for pool in &self.receiving_pools {
+            let grown = after_reconcile(&pool.stateful_set).into_iter().collect();
+            before.insert(wait_for_new_members(plan, pool, grown));
+        }
         before.extend(mark_claims(plan, work, "true", &BTreeSet::new()));
         let mut after = force_removal(input, plan, failed, work, before);
         let DeadMember { cluster, pod, address, .. } = failed;
@@ -230,18 +245,31 @@ fn prerequisite_steps(
     let new = failed.pool.addresses_from(live_replicas);
     if !new.is_empty() {
         plan.findings.merge(replacements::check_capacity(input, failed, wanted, new.len()));
-        let name = StepName::Join(failed.name, &failed.pool.name, MemberFilter::New);
-        let members = wording::count(new.len(), &format!("new {}", failed.pool.title));
-        let title =
-            format!("wait for the database to report {members} of `{}` as running", set.name);
-        let because = "the failed member's replicas need a member to move to";
-        let joined =
-            Until::Joined { cluster: failed.name.to_owned(), addresses: new, leaderless: None };
-        let timeout = durations::ready_seconds(failed.pool) + JOIN_TIMEOUT_SECONDS;
-        before =
-            [plan.add_step(name, Step::waiting(title, because, before, joined, timeout))].into();
+        before = [wait_for_new_members(plan, failed.pool, before)].into();
     }
     before
+}
+
+fn wait_for_new_members(
+    plan: &mut PlanDraft,
+    pool: &PoolModel<'_>,
+    after: BTreeSet<StepId>,
+) -> StepId {
+    let cluster = &pool.cluster.name;
+    let id: StepId = StepName::Join(cluster, &pool.name, MemberFilter::New).into();
+    // A pool with a failed member of its own already waits for only its new members.
+    if plan.steps.contains(&id) {
+        return id;
+    }
+
+    let addresses = pool.addresses_from(pool.live_replicas());
+    let members = wording::count(addresses.len(), &format!("new {}", pool.title));
+    let set = &pool.stateful_set.name;
+    let title = format!("wait for the database to report {members} of `{set}` as running");
+    let because = "the failed member's replicas need a member to move to";
+    let joined = Until::Joined { cluster: cluster.clone(), addresses, leaderless: None };
+    let timeout = durations::ready_seconds(pool) + JOIN_TIMEOUT_SECONDS;
+    plan.add_step(id, Step::waiting(title, because, after, joined, timeout))
 }
 
 /// Keeps the member's name on the pod of the failed node, while the database may still send a
