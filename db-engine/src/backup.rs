@@ -85,11 +85,12 @@ pub trait Backups: Sync {
     /// Converts the definitions that an earlier release of tsinfra has stored.
     fn migrate(&self, _definitions: &mut Definitions) {}
 
-    /// The statement that creates a database with a replica count of its own.
-    fn create_replicated(
+    /// The statement that creates a database of a backup with the replica count, the region groups
+    /// and the options of `declared`.
+    fn create_as_declared(
         &self,
         _database: &DatabaseDefinition,
-        _replicas: u32,
+        _declared: &crate::cluster::DatabaseSpec,
     ) -> Option<Statement> {
         None
     }

@@ -315,6 +315,8 @@ pub struct ClusterSpec {
     pub voters: u32,
     /// The addresses of the compute-only members.
     pub compute_members: Vec<String>,
+    /// The addresses of the members that store data.
+    pub storage_members: Vec<String>,
     /// The declared databases, by name.
     pub databases: BTreeMap<String, DatabaseSpec>,
     /// The addresses of the storage members whose pool sets `scale_out = "split"`.

@@ -22,6 +22,7 @@ pub mod shows;
 pub mod sim;
 pub mod queries;
 mod streams;
+mod vgroup_counts;
 pub mod vgroups;
 mod vnode_capacity;
 mod users;
@@ -80,6 +81,10 @@ impl Workloads for Tdengine {
 
     fn is_revised_variable(&self, name: &str) -> bool {
         workload::is_revised_variable(name)
+    }
+
+    fn was_overridden_variable(&self, name: &str) -> bool {
+        name == settings::env_name(workload::QUERY_POLICY)
     }
 
     fn min_memory_bytes(&self, role: Role) -> u64 {
@@ -200,6 +205,7 @@ impl Bootstrap for Tdengine {
         durability::warnings(cluster, topology)
             .into_iter()
             .chain(unread)
+            .chain(vgroup_counts::warnings(cluster, topology))
             .chain(streams::upgrade_warning(&cluster.version, topology))
             .chain(globals::endless_transaction_warning(topology))
             .collect()

@@ -20,6 +20,20 @@ pub trait EngineSettings {
         Ok(())
     }
 
+    /// Checks that this version of the database accepts a value. Values from Secrets skip this
+    /// check.
+    ///
+    /// # Errors
+    /// The accepted values.
+    fn check_setting_type(
+        &self,
+        _version: &str,
+        _setting: &str,
+        _value: &str,
+    ) -> Result<(), InvalidSetting> {
+        Ok(())
+    }
+
     /// False if the members of this role ignore their own value of a setting.
     fn is_read_by(&self, _setting: &str, _role: crate::cluster::Role) -> bool {
         true

@@ -32,6 +32,12 @@ pub trait Workloads {
         false
     }
 
+    /// True if earlier releases of tsinfra replaced the stack's value of this variable with their
+    /// own. An unchanged stack can then have a different value than its pods.
+    fn was_overridden_variable(&self, _name: &str) -> bool {
+        false
+    }
+
     /// True if tsinfra's default for this environment variable depends on the database's version.
     fn has_release_default(&self, _name: &str) -> bool {
         false

@@ -26,6 +26,7 @@ use crate::backup::{
     Fingerprint, FingerprintMethod, Instruction, QueryResult, Slice, SliceExport, TimeRange,
     Unexportable, UnsupportedName,
 };
+use crate::cluster::DatabaseSpec;
 use crate::engine::Unsupported;
 use crate::statement::Statement;
 use crate::tdengine::{releases, vnode_capacity};
@@ -113,8 +114,12 @@ impl Backups for TdengineBackups {
         databases::recover_replica_counts(definitions);
     }
 
-    fn create_replicated(&self, database: &DatabaseDefinition, replicas: u32) -> Option<Statement> {
-        databases::create_replicated(database, replicas)
+    fn create_as_declared(
+        &self,
+        database: &DatabaseDefinition,
+        declared: &DatabaseSpec,
+    ) -> Option<Statement> {
+        databases::create_as_declared(database, declared)
     }
 
     fn check_capacity(

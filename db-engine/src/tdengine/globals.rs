@@ -2,7 +2,6 @@
 //! environment variables.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
 use super::moves::COMMUNITY;
 use crate::cluster::ClusterSpec;
@@ -16,8 +15,7 @@ use crate::tdengine::shows::VARIABLES;
 
 /// One line for each setting: name, [`AlterEffect`], default. The names are those with
 /// `CFG_CATEGORY_GLOBAL` in `source/common/src/tglobal.c` of 3.3.6.6, without [`FIXED`] and the S3
-/// login. Effects and defaults were recorded from the community edition of that release. A number
-/// that this edition cannot change also has its lowest and its highest value, from that file.
+/// login. Effects and defaults were recorded from the community edition of that release.
 const TABLE: &str = include_str!("globals.txt");
 
 /// The name of the transaction `update-config-with-dnode`, cut to `TSDB_TRANS_OPER_LEN`.
@@ -58,13 +56,6 @@ pub fn all() -> impl Iterator<Item = (&'static str, AlterEffect, &'static str)> 
         };
         Some((name, effect, words.next().unwrap_or_default()))
     })
-}
-
-/// Returns the valid values of a number that the community edition cannot change after bootstrap.
-pub(super) fn permanent_range(setting: &str) -> Option<RangeInclusive<i64>> {
-    let line = TABLE.lines().find_map(|line| line.strip_prefix(setting)?.strip_prefix(' '))?;
-    let mut bounds = line.split(' ').skip(2).map(str::parse);
-    Some(bounds.next()?.ok()?..=bounds.next()?.ok()?)
 }
 
 /// Returns the effect of `ALTER ALL DNODES` on a setting, or `None` if it is not a known global

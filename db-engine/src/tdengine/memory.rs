@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use super::vgroup_counts::DEFAULT_VGROUPS;
 use crate::cluster::ClusterSpec;
 use crate::topology::Topology;
 
@@ -11,8 +12,6 @@ pub(super) const QUEUE_SETTINGS: [&str; 2] =
 
 /// taosd does not start with a smaller `syncLogBufferMemoryAllowed`.
 const QUEUE_BYTES_MIN: u64 = 100 << 20;
-
-const DEFAULT_VGROUPS: u32 = 2;
 
 /// Returns the value of each of [`QUEUE_SETTINGS`]. The share of 10% is the vendor's.
 pub(super) fn queue_bytes(limit_bytes: u64) -> u64 {

@@ -11,6 +11,7 @@ use crate::database_change::{DatabaseChange, DatabaseCondition, DatabaseTarget};
 use crate::engine::{ObservedDatabase, Topology, Unsupported, host};
 use crate::statement::Statement;
 use crate::tdengine::moves::check_scale_out;
+use crate::tdengine::vgroup_counts::{DEFAULT_VGROUPS, RESHARD_FIX};
 use crate::tdengine::vnode_capacity::{self, VnodeShortage, reserve};
 use crate::tdengine::{durability, globals, options, streams};
 
@@ -164,8 +165,6 @@ fn create_qnode(address: &str) -> DatabaseChange {
     }
 }
 
-const DEFAULT_VGROUPS: u32 = 2;
-
 fn reserve_database(
     name: &str,
     wanted: &DatabaseSpec,
@@ -236,7 +235,10 @@ fn alter_database(
                  cannot change after the database is created",
                 observed.groups
             ),
-            format!("set `vgroups = {}`, or remove the key", observed.groups),
+            format!(
+                "set `vgroups = {}`, or remove the key. To change the number, {RESHARD_FIX}",
+                observed.groups
+            ),
         ));
     }
     let mut changes = Vec::new();

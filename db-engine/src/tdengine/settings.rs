@@ -6,6 +6,7 @@
 //! ignores unknown names.
 
 mod effects;
+mod types;
 
 use std::collections::BTreeMap;
 
@@ -74,12 +75,21 @@ impl EngineSettings for Tdengine {
         }
     }
 
+    fn check_setting_type(
+        &self,
+        version: &str,
+        setting: &str,
+        value: &str,
+    ) -> Result<(), InvalidSetting> {
+        types::check(version, setting, globals::normalize(value))
+    }
+
     fn check_setting_effect(&self, setting: &str, value: &str) -> Option<SettingProblem> {
         match setting {
             "timezone" => effects::check_time_zone(value),
             "charset" => effects::check_charset(value),
             "locale" => effects::check_locale(value),
-            _ => effects::check_permanent_number(setting, value)
+            _ => effects::check_switch(setting, value)
                 .or_else(|| effects::check_adapter_name(setting)),
         }
     }

@@ -132,6 +132,7 @@ impl TdengineSim {
         (host.support_vnodes, host.up) = (process.support_vnodes, true);
         host.password.clone_from(&process.password);
         host.entrypoint = process.entrypoint;
+        host.up_ms = now_ms;
         let sets_password = *address == self.bootstrap.seed && host.entrypoint.is_vendor();
         if let Some(identity) = host.identity().filter(|_| sets_password) {
             let valid = &mut self.clusters[identity.cluster].password;

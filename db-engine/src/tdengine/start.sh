@@ -1,6 +1,6 @@
 # Runs taosd and taosAdapter as the first process of a dnode's container. It replaces the image's entrypoint.
 #
-# It needs bash, coreutils, taosd, taosadapter and taos. Comment lines are removed before the script goes into the pod template.
+# It needs bash, coreutils, getent, taosd, taosadapter and taos. Comment lines are removed before the script goes into the pod template.
 # Kubernetes expands "$$" and "$(VARIABLE)" in a command, so the script must not contain either.
 # shellcheck shell=bash
 
@@ -114,6 +114,60 @@ wait_for_dns_caches() {
   pause $((age > 0 ? 35 - age : 35))
 }
 
+# An mnode that is elected while the name of any dnode does not resolve hangs. After a stop of the whole cluster, this mnode
+# may be elected at once, and other pods may still be waiting for their volumes. A lost member's name never returns.
+wait_for_dnode_names() {
+  local mnode text host entry='"fqdn":"([^"]+)"(.*)'
+  text=$(< "$data/dnode/dnode.json")
+  text=${text//[[:space:]]/}
+  [[ $text = *"\"$TAOS_FQDN\",\"port\":$TAOS_SERVER_PORT,\"isMnode\":1"* ]] || return 0
+  read_mnodes
+  for mnode in "${mnodes[@]}"; do
+    if listens "$mnode"; then return; fi
+  done
+  while [[ $text =~ $entry ]]; do
+    host=${BASH_REMATCH[1]} text=${BASH_REMATCH[2]}
+    # 2 is "not found". Any other failure, such as a missing getent, does not delay the start.
+    while getent hosts "$host" > /dev/null; [ $? = 2 ] && [ $SECONDS -lt 300 ]; do
+      log "waiting for the name of $host to resolve"
+      pause 1
+    done
+  done
+}
+
+# accepts NAME=VALUE... succeeds if taosd reads all of these variables. taosd silently drops whatever follows an invalid
+# value, so the last variable shows the result.
+accepts() (
+  options=()
+  for variable; do options+=(-e "$variable"); done
+  unset "${!TAOS_@}"
+  [[ $(taosd -C -o /dev/null -e TAOS_DATA_DIR=/tmp "${options[@]}" -e TAOS_FQDN=127.0.0.9 2>&1) =~ \ fqdn\ +127\.0\.0\.9 ]]
+)
+
+# Without the variables that follow an invalid one, an empty taosd would bootstrap its own cluster with the default password.
+check_settings() {
+  local name variables=() rejected=''
+  for name in "${!TAOS_@}"; do
+    [ "$name" = TAOS_ROOT_PASSWORD ] || variables+=("$name=${!name}")
+  done
+  # If even an empty list fails, this release does not support the check.
+  if accepts "${variables[@]}" || ! accepts; then return; fi
+  for name in "${variables[@]}"; do
+    accepts "$name" || rejected+=" ${name%%=*}"
+  done
+  log "taosd rejects the value of${rejected:- a variable}: correct the setting in the stack"
+  exit 1
+}
+
+# Exits if the volume belongs to a different cluster than the stack's state names. The ID is 0 until a new dnode has joined.
+check_cluster_id() {
+  local pattern='"clusterId":[[:space:]]*"?(-?[1-9][0-9]*)'
+  [ -n "$TSINFRA_CLUSTER_ID" ] && [ -e "$data/dnode/dnode.json" ] && [[ $(< "$data/dnode/dnode.json") =~ $pattern ]] || return 0
+  [ "${BASH_REMATCH[1]}" != "$TSINFRA_CLUSTER_ID" ] || return 0
+  log "this volume belongs to cluster ${BASH_REMATCH[1]}, not to cluster $TSINFRA_CLUSTER_ID: restore the member's own volume"
+  exit 1
+}
+
 # Sets "pod_started" to the start time of the pod's first container. /dev/shm lasts as long as the pod.
 read_pod_start() {
   local file=/dev/shm/tsinfra-started
@@ -224,6 +278,11 @@ main() {
   # taosd reads its time zone from these files, and all dnodes must have the same one.
   { ln -sf "/usr/share/zoneinfo/$TZ" /etc/localtime; echo "$TZ" > /etc/timezone; } 2> /dev/null
 
+  # containerd 2 grants only 1,024 open files, and taosd exits if a commit cannot open one.
+  ulimit -Sn hard
+  check_settings
+  check_cluster_id
+
   # An empty taosd whose first endpoint is its own bootstraps a cluster. TSINFRA_CLUSTER_ID is set once the cluster exists.
   if [ ! -e "$data/dnode/dnode.json" ]; then
     if [ "$self" = "$TAOS_FIRST_EP" ] && [ -z "$TSINFRA_CLUSTER_ID$(running_seeds "$TAOS_SERVER_PORT")" ]; then
@@ -235,8 +294,10 @@ main() {
     fi
   elif [[ $(< "$data/dnode/dnode.json") = *'"fqdn"'*'"fqdn"'* ]]; then
     wait_for_dns_caches
+    wait_for_dnode_names
   fi
-  taosd &
+  # These options apply even if taosd drops a part of its environment.
+  taosd -e "TAOS_FQDN=$TAOS_FQDN" -e "TAOS_FIRST_EP=$TAOS_FIRST_EP" &
   server=$!
 
   # 2 is "service ok" and 3 is "service degraded". Neither needs an mnode leader.
@@ -246,6 +307,8 @@ main() {
   while kill -0 "$server" 2> /dev/null; do
     if [ -z "$adapter" ] || ! kill -0 "$adapter" 2> /dev/null; then
       [ -z "$adapter" ] || echo 'tsinfra: taosadapter exited: restarting it'
+      # The pod becomes Ready only with its taosAdapter.
+      check_cluster_id
       # Through its own dnode the adapter does not depend on the seed node.
       TAOS_FIRST_EP=$self taosadapter &
       adapter=$!

@@ -42,6 +42,17 @@ pub const CLUSTER_ID: &str = crate::workload::CLUSTER_ID_VARIABLE;
 
 const MONITOR_HOST: &str = "monitorFqdn";
 
+/// Each RPC thread holds several open files. By default, taosd sizes the pool by the cores of the
+/// node, because it reads no CPU limit of cgroup v2. `numOfCores` does not affect that pool
+/// (observed on 3.3.6.6).
+const RPC_THREADS: &str = "numOfRpcThreads";
+
+/// taosd's own default is never lower.
+const RPC_THREADS_MIN: u64 = 2;
+
+/// The setting that decides which parts of a client's queries run on qnodes.
+pub(super) const QUERY_POLICY: &str = "queryPolicy";
+
 const DATA_DIR: &str = "/var/lib/taos";
 const LOG_DIR: &str = "/var/log/taos";
 
@@ -115,6 +126,14 @@ fn env(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, EnvValue)> {
     settings.extend(memory::QUEUE_SETTINGS.map(|name| (name, queue_bytes.to_string())));
     // The vendor's image has the name of its build host here, which never resolves.
     settings.insert(MONITOR_HOST, "localhost".to_owned());
+    let rpc_threads = pool.cpu_milli.div_ceil(1000).max(RPC_THREADS_MIN);
+    settings.insert(RPC_THREADS, rpc_threads.to_string());
+    if pool.role == Role::Compute {
+        // Run the queries from this member's taosAdapter on qnodes, except for the parts that must
+        // run next to the data.
+        settings.insert(QUERY_POLICY, "2".to_owned());
+    }
+
     let reserved = |name: &str| RESERVED.iter().any(|&(reserved, _)| reserved == name);
     let in_template =
         |(name, _): &(&String, &String)| !globals::is_set_by_statement(&cluster.version, name);
@@ -148,9 +167,10 @@ pub(super) fn is_revised_variable(name: &str) -> bool {
         || globals::effect(&setting).is_some_and(globals::AlterEffect::is_alterable)
 }
 
-/// True for a default that earlier releases of tsinfra did not set.
+/// True for a default that earlier releases of tsinfra did not set, or did not let a stack change.
 fn is_later_default(setting: &str) -> bool {
-    let mut names = memory::QUEUE_SETTINGS.into_iter().chain([MONITOR_HOST]);
+    let mut names =
+        memory::QUEUE_SETTINGS.into_iter().chain([MONITOR_HOST, RPC_THREADS, QUERY_POLICY]);
     names.any(|name| name.eq_ignore_ascii_case(setting))
 }
 
@@ -175,11 +195,6 @@ fn identity(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(&'static str, String
     }
     if !pool.role.stores_data() {
         all.push((SUPPORT_VNODES, "0".to_owned()));
-    }
-    if pool.role == Role::Compute {
-        // Run the queries from this member's taosAdapter on qnodes, except for the parts that must
-        // run next to the data.
-        all.push(("queryPolicy", "2".to_owned()));
     }
     all
 }

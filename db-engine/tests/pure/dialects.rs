@@ -28,6 +28,7 @@ fn process(branch: KaiwudbVariant, ordinal: u32) -> DatabaseProcess {
         data: format!("volume-{ordinal}"),
         image: image.to_owned(),
         env: [].into(),
+        arguments: Vec::new(),
     }
 }
 

@@ -21,6 +21,7 @@ pub(crate) fn cluster() -> ClusterSpec {
         settings: owned(&settings),
         voters: 0,
         compute_members: Vec::new(),
+        storage_members: Vec::new(),
         databases: BTreeMap::new(),
         seed_host: "control-0.plant-control.iot.svc.cluster.local".to_owned(),
         clients: Default::default(),
@@ -97,6 +98,8 @@ pub(crate) fn render_workload(workload: &Workload) -> String {
         let value = match value {
             EnvValue::PodName => "<the pod's name>",
             EnvValue::Password => "<the password of the credentials>",
+            EnvValue::ClusterId => "<the cluster's ID in the state>",
+            EnvValue::PeerAddresses => "<the addresses of each pool's first members>",
             EnvValue::Text(text) => text,
         };
         line("env", format!("{name}={value}"));

@@ -135,6 +135,7 @@ fn process(ordinal: u32, data: &str) -> DatabaseProcess {
         data: data.to_owned(),
         image,
         env,
+        arguments: Vec::new(),
     }
 }
 

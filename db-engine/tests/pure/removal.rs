@@ -20,6 +20,7 @@ pub(crate) fn spec() -> ClusterSpec {
         settings: BTreeMap::new(),
         voters: 0,
         compute_members: Vec::new(),
+        storage_members: Vec::new(),
         databases: BTreeMap::new(),
         seed_host: "cn-0".to_owned(),
         clients: Default::default(),

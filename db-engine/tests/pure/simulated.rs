@@ -40,6 +40,7 @@ fn process(runs: ProcessKind, name: &str) -> DatabaseProcess {
         data: format!("volume-of-{name}"),
         image: image.to_owned(),
         env,
+        arguments: Vec::new(),
     }
 }
 

@@ -84,7 +84,8 @@ fn a_database_is_created_with_its_options_one_replica_and_no_expiry() {
         assert!(create.contains(part), "{create}");
     }
     assert_eq!((shop.replicas, shop.region_groups), (Some(3), Some(2)));
-    let replicated = backups().create_replicated(shop, 3).unwrap().text;
+    let declared = db_engine::cluster::DatabaseSpec { replicas: 3, ..Default::default() };
+    let replicated = backups().create_as_declared(shop, &declared).unwrap().text;
     assert_eq!(replicated, create.replace("`new` REPLICA 1", "`shop` REPLICA 3"));
 }
 

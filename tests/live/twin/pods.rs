@@ -127,6 +127,8 @@ fn member(pod: &Value, uid_of: &ByName<String>, sources: &Sources) -> Option<Twi
             data,
             image: text(&container["image"]),
             env,
+            // The simulator then lets a member join through any running member.
+            arguments: Vec::new(),
         },
         certificates,
         uid,

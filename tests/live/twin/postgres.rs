@@ -174,6 +174,7 @@ fn declines_tls_and_blocks_until_bootstrap() {
         data: "disk".to_owned(),
         image: "kwdb/kwdb:3.2.1".to_owned(),
         env: BTreeMap::new(),
+        arguments: Vec::new(),
     };
     let place = ("plant".to_owned(), "power".to_owned());
     let member = TwinMember {

@@ -35,6 +35,7 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
         check_commands(cluster, findings);
         let path = ["cluster", &cluster.name, engine, "settings"];
         check_settings(cluster, known, &cluster.settings, &path, findings);
+        check_types(cluster, &cluster.settings, &path, findings);
         check_secrets(cluster, known, &cluster.secret_settings, &path, findings);
         for pool in cluster.pools.values() {
             let path = ["cluster", &cluster.name, "pool", &pool.name, "settings"];
@@ -50,6 +51,7 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
                 continue;
             }
             check_settings(cluster, known, &pool.settings, &path, findings);
+            check_types(cluster, &pool.settings, &path, findings);
             check_secrets(cluster, known, &pool.secret_settings, &path, findings);
         }
     }
@@ -239,13 +241,35 @@ fn check_settings(
         let invalid = driver(cluster.engine).check_setting_value(name, value).err();
         let help = invalid.map(|InvalidSetting { help }| help.to_string());
         if let Some(help) = help.or_else(|| timezone::check_setting(name, value)) {
-            let error = StackError::new(format!("invalid value {} for `{name}`", quoted(value)))
-                .label(findings.value_span(&path), "invalid value")
-                .help(help);
-            findings.report_conflict(error);
+            report_invalid_value(name, value, help, &path, findings);
         }
     }
     check_values(settings, path, findings);
+}
+
+/// Rejects values that the database cannot parse, or that are out of its range.
+fn check_types(
+    cluster: &Cluster,
+    settings: &BTreeMap<String, String>,
+    path: &[&str],
+    findings: &ErrorLog,
+) {
+    for (name, value) in settings {
+        let path = [path, &[name]].concat();
+        let checked = driver(cluster.engine).check_setting_type(&cluster.version, name, value);
+        if let Err(InvalidSetting { help }) = checked
+            && findings.is_valid(&path)
+        {
+            report_invalid_value(name, value, help.to_string(), &path, findings);
+        }
+    }
+}
+
+fn report_invalid_value(name: &str, value: &str, help: String, path: &[&str], findings: &ErrorLog) {
+    let error = StackError::new(format!("invalid value {} for `{name}`", quoted(value)))
+        .label(findings.value_span(path), "invalid value")
+        .help(help);
+    findings.report_conflict(error);
 }
 
 /// Rejects setting values that are too long or contain newlines or other control characters,

@@ -8,6 +8,7 @@ use db_engine::backup::{
     Backups, DatabaseDefinition, Definition, Definitions, ExportMethod, ExportUnit, Fingerprint,
     FingerprintMethod, Instruction, Slice, TimeRange,
 };
+use db_engine::cluster::DatabaseSpec;
 use db_engine::engine::CommandOutput;
 use db_engine::statement::{Answer, Statement};
 
@@ -107,8 +108,8 @@ pub enum DataOperation<'a> {
         database: &'a str,
         definitions: &'a [&'a Definition],
     },
-    /// Creates a database with this many replicas.
-    CreateReplicated(&'a DatabaseDefinition, u32),
+    /// Creates a database with the replicas, the region groups and the options of a declaration.
+    CreateAsDeclared(&'a DatabaseDefinition, &'a DatabaseSpec),
     DropExtras {
         wanted: &'a DatabaseDefinition,
         found: &'a DatabaseDefinition,
@@ -172,8 +173,8 @@ impl DataOperation<'_> {
                     .map(|definition| definition.statement(&database, password))
                     .collect()
             }
-            Self::CreateReplicated(database, replicas) => {
-                Vec::from_iter(engine.create_replicated(database, replicas))
+            Self::CreateAsDeclared(database, declared) => {
+                Vec::from_iter(engine.create_as_declared(database, declared))
             }
             Self::DropExtras { wanted, found } => engine.drop_extras(wanted, found),
             Self::DeleteRows(database, range) => engine.delete_rows(database, range),

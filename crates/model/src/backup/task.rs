@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::cluster::DatabaseSpec;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -136,6 +137,10 @@ pub enum FileRestore {
 pub struct RestorePolicy {
     /// The replica count of each declared database.
     pub replicas: BTreeMap<String, u32>,
+    /// The declared databases that set their region groups or options, some of which cannot change
+    /// after a database is created.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub databases: BTreeMap<String, DatabaseSpec>,
     /// The number of members that can hold a replica.
     pub storage_members: u32,
     /// True if the restore finishes although rows are missing or differ.

@@ -74,7 +74,8 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
         data_replication: cluster.data_replication,
         settings: cluster.settings.clone(),
         voters: cluster.voters,
-        compute_members: compute_members(stack, cluster),
+        compute_members: members_with_role(stack, cluster, |role| role == Role::Compute),
+        storage_members: members_with_role(stack, cluster, Role::stores_data),
         databases: cluster.databases.clone(),
         split_for: split_targets(stack, cluster),
         seed_host: address(stack, &stack.names.set_name(&cluster.name, seed), 0),
@@ -94,8 +95,8 @@ pub fn has_replication(cluster: &Cluster) -> bool {
     driver(cluster.engine).info().replication.is_some()
 }
 
-fn compute_members(stack: &Stack, cluster: &Cluster) -> Vec<String> {
-    let pools = cluster.pools.values().filter(|pool| pool.role == Role::Compute);
+fn members_with_role(stack: &Stack, cluster: &Cluster, is_wanted: fn(Role) -> bool) -> Vec<String> {
+    let pools = cluster.pools.values().filter(|pool| is_wanted(pool.role));
     pools.flat_map(|pool| addresses(stack, cluster, pool)).collect()
 }
 

@@ -129,6 +129,9 @@ fn is_revised(cluster: &Cluster, wanted: &Value, live: &Value, path: &str) -> bo
             return true;
         }
         let engine = driver(cluster.engine);
+        if engine.was_overridden_variable(name) {
+            return variable(live, name).is_some();
+        }
         let tables = std::iter::once(&cluster.settings)
             .chain(cluster.pools.values().map(|pool| &pool.settings));
         let is_setting =

@@ -442,7 +442,12 @@ pub(super) fn execute(
         || SimApiError::Invalid("no other member is ready to receive the statement".to_owned());
     let SimMember { database: name, address } = queryable_pods(cluster, scope)
         .filter(|(key, _)| statement.recipient.includes(&key.name, &member.name))
-        .find_map(|(key, pod)| SimMember::of(key, pod))
+        .filter_map(|(key, pod)| SimMember::of(key, pod))
+        // The live client prefers a member that accepts its connection.
+        .min_by_key(|SimMember { database, address }| {
+            let sim = cluster.databases.get(database);
+            !sim.is_some_and(|sim| sim.serves(address, cluster.clock_ms))
+        })
         .ok_or_else(no_recipient)?;
     let now = cluster.clock_ms;
     let fault = cluster.faults.database_fault(&name, now);

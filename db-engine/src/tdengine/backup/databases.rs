@@ -9,6 +9,7 @@ use crate::backup::{
     AnswerTable, Answers, DatabaseDefinition, Definition, DefinitionPart, Definitions, QueryResult,
     RestoreStage, gather,
 };
+use crate::cluster::DatabaseSpec;
 use crate::engine::database_option::DAY_MS;
 use crate::statement::Statement;
 use crate::tdengine::options::{self, KEEP_DAYS_NS_MAX, NEW_DURATION_MS_MAX, OPTIONS};
@@ -111,10 +112,32 @@ fn define(row: &Row<'_>, response: AnswerTable<'_>) -> QueryResult<DatabaseDefin
     })
 }
 
-pub(super) fn create_replicated(database: &DatabaseDefinition, replicas: u32) -> Option<Statement> {
+/// Returns the backup's `CREATE DATABASE`, with the declared values in place of the recorded ones.
+pub(super) fn create_as_declared(
+    database: &DatabaseDefinition,
+    declared: &DatabaseSpec,
+) -> Option<Statement> {
+    let mut replacements = vec![format!("REPLICA {}", declared.replicas)];
+    replacements.extend(declared.groups.map(|groups| format!("VGROUPS {groups}")));
+    // The exported timestamps are in the recorded precision.
+    for option in OPTIONS.iter().filter(|option| option.name != "precision") {
+        let value = declared.options.get(option.name);
+        replacements.extend(value.map(|value| options::clause(option, value)));
+    }
+
     let mut create = database.definitions.first()?.clone();
     let DefinitionPart::Text(clauses) = create.parts.last_mut()? else { return None };
-    *clauses = format!(" REPLICA {replicas}{}", clauses.strip_prefix(" REPLICA 1")?);
+
+    // Each clause is a keyword and one value.
+    let words = Vec::from_iter(clauses.split_whitespace());
+    let mut merged = String::new();
+    for clause in words.chunks(2) {
+        let is_same = |replacement: &&String| replacement.split(' ').next() == Some(clause[0]);
+        merged.push(' ');
+        merged += &replacements.iter().find(is_same).cloned().unwrap_or_else(|| clause.join(" "));
+    }
+    *clauses = merged;
+
     Some(create.statement(&sql::identifier(&database.name), ""))
 }
 

@@ -1,8 +1,7 @@
 //! The settings that TDengine accepts, but ignores or misreads.
 
-use super::KNOWN;
+use super::{KNOWN, types};
 use crate::engine::{SettingProblem, Unsupported};
-use crate::tdengine::globals;
 
 /// The names that map to the variables of taosAdapter: the `BindEnv` calls in
 /// taosdata/taosadapter at ver-3.3.6.6. taosAdapter reads them when it starts.
@@ -69,14 +68,12 @@ pub(super) fn check_locale(value: &str) -> Option<SettingProblem> {
     )))
 }
 
-/// taosd starts with the default in place of an invalid number, and keeps that default for good.
-pub(super) fn check_permanent_number(setting: &str, value: &str) -> Option<SettingProblem> {
-    let range = globals::permanent_range(setting)?;
-    if globals::normalize(value).parse().is_ok_and(|number| range.contains(&number)) {
+pub(super) fn check_switch(setting: &str, value: &str) -> Option<SettingProblem> {
+    if !types::is_misread_switch(setting, value) {
         return None;
     }
     Some(SettingProblem::Ineffective(Unsupported::new(
-        format!("`{value}` is not a valid value of `{setting}`, which cannot change later"),
-        format!("use a whole number from {} to {}", range.start(), range.end()),
+        format!("TDengine reads `{value}` as false in `{setting}`"),
+        "use true or false",
     )))
 }

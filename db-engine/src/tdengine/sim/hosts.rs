@@ -26,6 +26,9 @@ pub(super) struct Host {
     #[serde(default, skip_serializing_if = "Entrypoint::is_vendor")]
     pub(super) entrypoint: Entrypoint,
     pub(super) up: bool,
+    /// The start time of the container.
+    #[serde(default)]
+    pub(super) up_ms: u64,
     /// The time from which the host's DNS name resolves: `None` if it always has, and `u64::MAX`
     /// while no pod has the name.
     #[serde(rename = "named_ms", default, skip_serializing_if = "Option::is_none")]

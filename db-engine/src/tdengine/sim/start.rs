@@ -2,9 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::hosts::CHECK_MS;
+use super::hosts::{CHECK_MS, DnodeIdentity, Host};
 use super::statements::TdengineChange;
 use super::{TdengineSim, endpoint};
+
+/// The limit of `wait_for_dnode_names`.
+const NAMES_TIMEOUT_MS: u64 = 300_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entrypoint {
@@ -34,6 +37,12 @@ impl TdengineSim {
                 self.entrypoint_polls.insert((at, address.to_owned()));
                 return;
             }
+            if let Some(at) = self.dnode_names_due_ms(host).filter(|at| *at > now_ms) {
+                // A new pod wakes the waiting hosts.
+                self.waiting.insert(address.to_owned());
+                self.entrypoint_polls.insert((at, address.to_owned()));
+                return;
+            }
             if host.identity().is_some() || self.bootstraps(address) {
                 self.start(address, now_ms);
                 self.wake(now_ms + CHECK_MS);
@@ -49,6 +58,16 @@ impl TdengineSim {
             }
             _ => host.adapter_ms = Some(now_ms),
         }
+    }
+
+    /// Returns until when the first mnode of a stopped cluster waits for the names of all dnodes.
+    fn dnode_names_due_ms(&self, host: &Host) -> Option<u64> {
+        let DnodeIdentity { cluster: index, dnode, .. } = host.identity()?;
+        let cluster = &self.clusters[index];
+        if !cluster.mnodes.contains_key(&dnode) || cluster.running_voters().next().is_some() {
+            return None;
+        }
+        Some(self.dnodes_resolve_ms(index, dnode).min(host.up_ms + NAMES_TIMEOUT_MS))
     }
 
     /// True if the member at `address`, which has no data, bootstraps a new cluster. The seed node

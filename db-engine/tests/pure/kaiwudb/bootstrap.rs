@@ -19,6 +19,7 @@ fn every_dialect_reports_pending_bootstrap() {
             data: "power-data-0".to_owned(),
             image: String::new(),
             env: BTreeMap::new(),
+            arguments: Vec::new(),
         };
         let mut sim = Simulated::new(&process, "id", "");
         sim.member_up(&process, 0);
@@ -39,6 +40,7 @@ fn new_cluster_is_busy_without_data_loss() {
         data: name.to_owned(),
         image: "kwdb/kwdb:3.2.1".to_owned(),
         env: BTreeMap::new(),
+        arguments: Vec::new(),
     });
     let mut sim = Simulated::new(&processes[0], "id", "");
     processes.iter().for_each(|process| sim.member_up(process, 0));

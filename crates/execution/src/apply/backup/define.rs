@@ -5,6 +5,7 @@
 //! missing.
 
 use db_engine::backup::{Definition, Definitions, RestoreStage};
+use db_engine::cluster::DatabaseSpec;
 use tsinfra_model::backup::request::{DataOperation, DataResponse, MemberHandle};
 use tsinfra_model::backup::task::RestoreTarget;
 
@@ -73,9 +74,10 @@ pub(super) async fn define(
     Ok(live)
 }
 
-/// Creates the databases that get several replicas. Adding replicas later would interrupt writes.
-/// [`define`] creates any other database with one replica.
-pub(super) async fn create_replicated(
+/// Creates the databases that get several replicas, or options from the stack. Adding replicas later
+/// would interrupt writes, and some options cannot change later. [`define`] creates any other
+/// database with one replica and its recorded options.
+pub(super) async fn create_as_declared(
     run: TaskRun<'_>,
     member: &MemberHandle,
     restore: &mut RestoreProgress,
@@ -86,17 +88,27 @@ pub(super) async fn create_replicated(
     for (_, database) in restore.databases() {
         let name = &database.name;
         let Some(recorded) = database.replicas else { continue };
-        let replicas = counts.of(name, recorded);
-        if replicas == 1 || live.database(name).is_some() {
+        if live.database(name).is_some() {
             continue;
         }
-        let create = DataOperation::CreateReplicated(&database, replicas);
-        match databases::operate(run, &format!("creating {name}"), member, create).await {
-            Ok(_) => {}
-            Err(RowError::Unprocessed(why)) => {
-                failures.push(format!("{replicas} replicas of {name}: {why}"))
+
+        let declared = restore.policy.databases.get(name);
+        let wanted = counts.of(name, recorded);
+        // If the replicas do not fit, a single one still gets the declared options.
+        let attempts = (wanted > 1).then_some(wanted).into_iter().chain(declared.map(|_| 1));
+        for replicas in attempts {
+            let spec = DatabaseSpec { replicas, ..declared.cloned().unwrap_or_default() };
+            let create = DataOperation::CreateAsDeclared(&database, &spec);
+            match databases::operate(run, &format!("creating {name}"), member, create).await {
+                Ok(_) => break,
+                Err(RowError::Unprocessed(why)) if replicas > 1 => {
+                    failures.push(format!("{replicas} replicas of {name}: {why}"));
+                }
+                Err(RowError::Unprocessed(why)) => {
+                    failures.push(format!("the declared options of {name}: {why}"));
+                }
+                Err(RowError::Fatal(outcome)) => return Err(outcome),
             }
-            Err(RowError::Fatal(outcome)) => return Err(outcome),
         }
     }
     restore.not_restored.extend(failures);

@@ -7,7 +7,7 @@ use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
 use tsinfra_model::backup::task::{FileRestore, RestoreTarget};
 
-use super::define::{create_replicated, define};
+use super::define::{create_as_declared, define};
 use super::restore_progress::{RestoreProgress, marks, reset_marks};
 use super::task_run::{TaskRun, failed};
 use super::{client_rows, databases, from_copy, install, parts};
@@ -64,7 +64,7 @@ pub(super) async fn run(
     }
     let marks = marks(run).await?;
     let existing = restore.live_definitions(run).await?;
-    create_replicated(run, &member, &mut restore, &existing).await?;
+    create_as_declared(run, &member, &mut restore, &existing).await?;
     let live = define(run, &member, &mut restore, RestoreStage::First, existing.clone()).await?;
     let live = define(run, &member, &mut restore, RestoreStage::BeforeRows, live).await?;
     let selected = BTreeMap::from_iter(

@@ -540,7 +540,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
                 DataOperation::HashExport(..) => "hash the export",
                 DataOperation::Import(..) => "import",
                 DataOperation::FindFiles(..) => "find data files",
-                DataOperation::Define { .. } | DataOperation::CreateReplicated(..) => {
+                DataOperation::Define { .. } | DataOperation::CreateAsDeclared(..) => {
                     "create definitions"
                 }
                 DataOperation::DropExtras { .. } => "drop extra tables",

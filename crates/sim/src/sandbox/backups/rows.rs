@@ -330,9 +330,13 @@ pub(super) fn operate(
             rows.entry(database.to_owned()).or_default();
             cluster.revision += 1;
         }
-        DataOperation::CreateReplicated(database, replicas) => {
-            let options = database.definitions.first().map(restored_options).unwrap_or_default();
-            let options = RestoredOptions { replicas: Some(replicas), ..options };
+        DataOperation::CreateAsDeclared(database, declared) => {
+            let mut options =
+                database.definitions.first().map(restored_options).unwrap_or_default();
+            options.replicas = Some(declared.replicas);
+            options.groups = declared.groups.unwrap_or(options.groups);
+            let changed = declared.options.iter().filter(|(name, _)| *name != "precision");
+            options.options.extend(changed.map(|(name, value)| (name.clone(), value.clone())));
             if let Err(error) = sim.restore_database(&database.name, options) {
                 return Ok(DataResponse::Unprocessed(error.to_string()));
             }

@@ -198,6 +198,23 @@ pub fn check_install(
             "declare those pools with their old roles. You can remove them after the restore",
         ));
     }
+    // The files fix the number of vgroups, so every plan after the restore would be refused.
+    let shapes = restores::found_backup(input, cluster.name).map(|contents| &contents.shapes);
+    for (name, shape) in shapes.into_iter().flatten() {
+        let declared = cluster.declared.databases.get(name).and_then(|database| database.groups);
+        if let Some(declared) = declared.filter(|declared| *declared != shape.region_groups) {
+            let actual = shape.region_groups;
+            found.note_for(
+                cluster.sets(),
+                format!(
+                    "Warning: the backup's data files give database `{name}` {}, but the stack \
+                     sets {declared}. Later plans are refused until you set `vgroups = {actual}`.",
+                    count(actual as usize, "vgroup")
+                ),
+            );
+        }
+    }
+
     let mut pools = PoolAddresses::new();
     for pool in &cluster.pools {
         if let Some(name) = recorded.pool_for(cluster.declared, &pool.name) {

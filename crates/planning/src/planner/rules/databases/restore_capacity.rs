@@ -23,8 +23,10 @@ pub(super) fn check(
     let Some(topology) = cluster.topology.filter(|topology| !topology.has_database(name)) else {
         return Ok(());
     };
+    let declared = cluster.declared.databases.get(name).and_then(|database| database.groups);
+    let region_groups = declared.unwrap_or(recorded.region_groups);
     let check = |replicas: u32| {
-        engine.check_capacity(name, DatabaseShape { replicas, ..*recorded }, topology)
+        engine.check_capacity(name, DatabaseShape { region_groups, replicas }, topology)
     };
     let replicas = restores::replica_counts(cluster).of(name, recorded.replicas);
     let Err(shortage) = check(replicas) else { return Ok(()) };

@@ -125,7 +125,9 @@ fn policy(
     let files = files.cloned().map(Box::new);
     let RestoredReplicas { declared, storage_members } = restores::replica_counts(cluster);
     let users = cluster.declared.users.keys().cloned().collect();
-    RestorePolicy { replicas: declared, storage_members, accepts_gaps, files, users }
+    let mut databases = cluster.declared.databases.clone();
+    databases.retain(|_, database| database.groups.is_some() || !database.options.is_empty());
+    RestorePolicy { replicas: declared, databases, storage_members, accepts_gaps, files, users }
 }
 
 /// Adds the steps from the start of the Jobs to their end, and returns the last one.
