@@ -93,3 +93,41 @@ fn single_node_stack_grows_to_three_members() {
         }
     }
 }
+
+#[test]
+fn separate_stacks_match_golden_files() {
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        let folder = folder();
+        let init =
+            format!("init --engine {engine} --disks csi --separate --production --name plant");
+        in_sandbox(folder.path(), &init, 0);
+        let text = fs::read_to_string(folder.path().join("stack.toml")).unwrap();
+        super::golden::check(&format!("init-separate-{engine}"), &text);
+    }
+}
+
+#[test]
+fn separate_pools_are_refused_on_one_node() {
+    let folder = folder();
+    let refused =
+        in_sandbox(folder.path(), "init --engine iotdb --disks csi --separate --nodes 1", 1);
+    assert!(refused.contains("--separate requires three Kubernetes nodes"), "{refused}");
+    assert!(!folder.path().join("stack.toml").exists());
+}
+
+#[test]
+fn separate_stack_survives_a_node_failure_or_init_warns() {
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        for profile in ["--throwaway", "--production"] {
+            let folder = folder();
+            let init = format!("init --engine {engine} --disks local --separate {profile}");
+            let created = in_sandbox(folder.path(), &init, 0);
+            in_sandbox(folder.path(), "apply --auto-approve", 0);
+            in_sandbox(folder.path(), "load --databases 1 --groups 4", 0);
+
+            let status = in_sandbox(folder.path(), "status", 0);
+            let has_warning = created.contains("Warning: downtime if one Kubernetes node fails");
+            assert_eq!(status.contains("tolerance: any"), !has_warning, "{created}{status}");
+        }
+    }
+}

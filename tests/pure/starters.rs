@@ -1,10 +1,10 @@
 //! Tests that every stack that `init` writes is valid and can be applied unchanged.
 
-use db_engine::cluster::EngineKind;
+use db_engine::cluster::{EngineKind, Role};
 use tsinfra::language::is_dns_label;
 use tsinfra::observed::node_size::NodeSize;
 use tsinfra::render::starter::{
-    Redundancy, StarterOptions, StarterProfile, VolumeSource, name, text, warnings,
+    Redundancy, StarterLayout, StarterOptions, StarterProfile, VolumeSource, name, text, warnings,
 };
 use tsinfra::stack::{Reclaim, Target};
 
@@ -33,6 +33,7 @@ fn starter_stacks_are_valid_and_apply() {
                 engine,
                 disks,
                 redundancy: Redundancy::ThreeNodes,
+                layout: StarterLayout::Mixed,
                 node_size: None,
             };
             let is_throwaway = starter.profile == StarterProfile::Throwaway;
@@ -70,6 +71,7 @@ fn members_fit_their_nodes_or_init_warns() {
                     disks: VolumeSource::Local(Vec::new()),
                     profile: StarterProfile::Protected,
                     redundancy: Redundancy::for_nodes(nodes),
+                    layout: StarterLayout::Mixed,
                     node_size: Some(NodeSize { cpu_milli, memory_bytes }),
                 };
                 let text = text(&starter);
@@ -90,6 +92,62 @@ fn members_fit_their_nodes_or_init_warns() {
                     assert!(text.contains("{ cpu = \"2\", memory = \"8Gi\" }"), "{text}");
                 }
             }
+        }
+    }
+}
+
+fn separate(engine: EngineKind) -> StarterOptions {
+    StarterOptions {
+        name: "plant".to_owned(),
+        namespace: None,
+        context: None,
+        file: "plant.toml".to_owned(),
+        engine,
+        disks: VolumeSource::Csi(None),
+        profile: StarterProfile::Protected,
+        redundancy: Redundancy::ThreeNodes,
+        layout: StarterLayout::Separate,
+        node_size: None,
+    }
+}
+
+#[test]
+fn separate_starters_have_both_pools_and_apply() {
+    use StarterProfile::{Production, Protected, Throwaway};
+    for engine in EngineKind::ALL {
+        for profile in [Throwaway, Protected, Production] {
+            for disks in [VolumeSource::Local(Vec::new()), VolumeSource::Csi(None)] {
+                let text = text(&StarterOptions { profile, disks, ..separate(engine) });
+                assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
+
+                let stack = tsinfra::language::read("plant.toml", &text).expect(&text);
+                let pools = &stack.clusters["db"].pools;
+                assert_eq!(
+                    (pools["query"].role, pools["data"].role),
+                    (Role::Compute, Role::Storage)
+                );
+                assert_converges(&text);
+            }
+        }
+    }
+}
+
+#[test]
+fn separate_pools_fit_their_nodes_or_init_warns() {
+    const GIB: u64 = 1 << 30;
+    for engine in EngineKind::ALL {
+        for (cpu_milli, memory_bytes) in [(2000, 2 * GIB), (2000, 7 * GIB), (8000, 15 * GIB)] {
+            let node_size = Some(NodeSize { cpu_milli, memory_bytes });
+            let starter = StarterOptions { node_size, ..separate(engine) };
+            let text = text(&starter);
+            let stack = tsinfra::language::read("plant.toml", &text).expect(&text);
+
+            let pools = &stack.clusters["db"].pools;
+            let cpu: u64 = pools.values().map(|pool| pool.pod_requests().0).sum();
+            let memory: u64 = pools.values().map(|pool| pool.pod_requests().1).sum();
+            let fits = cpu + 1000 <= cpu_milli && memory + GIB <= memory_bytes;
+            assert_eq!(fits, memory_bytes > 2 * GIB, "{text}");
+            assert_eq!(warnings(&starter).join(" ").contains("at least 8 GiB"), !fits, "{text}");
         }
     }
 }

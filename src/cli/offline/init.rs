@@ -22,7 +22,9 @@ use crate::observed::node_size::NodeSize;
 use crate::observed::{ListRequest, LiveObject, Observed, ReadScope};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
-use crate::render::starter::{self, Redundancy, StarterOptions, StarterProfile, VolumeSource};
+use crate::render::starter::{
+    self, Redundancy, StarterLayout, StarterOptions, StarterProfile, VolumeSource,
+};
 use crate::stack::Reclaim;
 use crate::world::World as _;
 use crate::{language, live};
@@ -37,6 +39,9 @@ Examples:
 
   # Create a production stack, with zones, backups and unattended runs
   tsinfra init plant.toml --engine iotdb --disks csi --production
+
+  # Create a stack with separate compute and storage pools
+  tsinfra init plant.toml --engine tdengine --disks csi --separate
 
   # Create a stack for one small node, such as an edge box
   tsinfra init edge.toml --engine tdengine --disks local --nodes 1
@@ -73,6 +78,10 @@ pub(crate) struct InitOptions {
     /// Run the cluster in three zones, with scheduled backups, drills and unattended repairs
     #[arg(long, conflicts_with = "throwaway")]
     production: bool,
+    /// Write a compute pool and a storage pool, which scale independently. Requires three
+    /// Kubernetes nodes
+    #[arg(long)]
+    separate: bool,
     /// Number of Kubernetes nodes to use [default: 3, or 1 if fewer than 3 nodes are schedulable]
     #[arg(long, value_enum, conflicts_with = "production")]
     nodes: Option<NodeCount>,
@@ -84,7 +93,7 @@ enum NodeCount {
     /// One copy of the data, which survives no failure
     #[value(name = "1")]
     One,
-    /// Three members in each pool
+    /// Three members in each pool that stores data or metadata
     #[value(name = "3")]
     Three,
 }
@@ -128,12 +137,7 @@ pub(crate) fn run(options: &InitOptions, env: &CommandEnv) -> Result<Exit, Comma
         }
     };
     let nodes = schedulable_nodes(&observed);
-    let redundancy = match options.nodes {
-        Some(NodeCount::One) => Redundancy::SingleNode,
-        Some(NodeCount::Three) => Redundancy::ThreeNodes,
-        None if options.production => Redundancy::ThreeNodes,
-        None => Redundancy::for_nodes(nodes.len()),
-    };
+    let redundancy = redundancy(options, nodes.len())?;
     let used = &nodes[..nodes.len().min(redundancy.members())];
     let node_size = NodeSize::smallest(used.iter().filter_map(|node| node.size));
     let disks = match disks {
@@ -163,6 +167,7 @@ pub(crate) fn run(options: &InitOptions, env: &CommandEnv) -> Result<Exit, Comma
         disks,
         profile,
         redundancy,
+        layout: if options.separate { StarterLayout::Separate } else { StarterLayout::Mixed },
         node_size,
     };
     for warning in starter::warnings(&starter) {
@@ -176,6 +181,30 @@ pub(crate) fn run(options: &InitOptions, env: &CommandEnv) -> Result<Exit, Comma
     create(&options.file, &text)?;
     screen.line(&format!("Created {file}. To preview it, run: tsinfra plan {file} --sandbox"));
     Ok(Exit::Success)
+}
+
+/// Chooses between one node and three. Fails if separate pools would share a single node.
+fn redundancy(options: &InitOptions, schedulable: usize) -> Result<Redundancy, CommandError> {
+    let redundancy = match options.nodes {
+        Some(NodeCount::One) => Redundancy::SingleNode,
+        Some(NodeCount::Three) => Redundancy::ThreeNodes,
+        None if options.production => Redundancy::ThreeNodes,
+        None => Redundancy::for_nodes(schedulable),
+    };
+    if !options.separate || redundancy == Redundancy::ThreeNodes {
+        return Ok(redundancy);
+    }
+
+    if options.nodes.is_some() {
+        return Err(CommandError::new(
+            "--separate requires three Kubernetes nodes, and cannot be used with --nodes 1",
+            "omit --separate. On one node, separate pools would share the same CPUs and memory",
+        ));
+    }
+    Err(CommandError::new(
+        format!("--separate requires three schedulable Kubernetes nodes, but found {schedulable}"),
+        "omit --separate, or pass --nodes 3 and add the nodes before you apply the stack",
+    ))
 }
 
 /// Fails if a new stack would overwrite `file`.
@@ -306,10 +335,24 @@ fn default_class(observed: &Observed) -> Option<(String, Reclaim)> {
 
 #[cfg(test)]
 mod tests {
+    use clap::FromArgMatches as _;
     use serde_json::json;
 
     use super::*;
     use crate::k8s::object::ObjectKey;
+
+    #[test]
+    fn separate_pools_need_three_nodes() {
+        let choose = |flags: &[&str], schedulable| {
+            let command = InitOptions::augment_args(clap::Command::new("init"));
+            let matches = command.get_matches_from([&["init", "--separate"], flags].concat());
+            redundancy(&InitOptions::from_arg_matches(&matches).unwrap(), schedulable).ok()
+        };
+        assert_eq!(choose(&[], 2), None);
+        assert_eq!(choose(&["--nodes=1"], 3), None);
+        assert_eq!(choose(&["--nodes=3"], 2), Some(Redundancy::ThreeNodes));
+        assert_eq!(choose(&[], 3), Some(Redundancy::ThreeNodes));
+    }
 
     #[test]
     fn unschedulable_nodes_are_omitted() {

@@ -13,12 +13,17 @@ use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::stack::Reclaim;
 use tsinfra_model::wording::escape_untrusted_json;
 
-pub use self::options::{Redundancy, StarterOptions, StarterProfile, VolumeSource};
+pub use self::options::{Redundancy, StarterLayout, StarterOptions, StarterProfile, VolumeSource};
 use self::sizing::StarterPool;
 
 /// The maximum length of a generated stack name, excluding its hash. StorageClass and PV names
 /// start with the stack name.
 const NAME_MAX: usize = 32;
+
+const SHARED_NODES_WARNING: &str = "\
+Warning: downtime if one Kubernetes node fails. Two pools store data, so two replicas of the same
+data can share a node. Before the first apply, set `spread = \"zone\"`, or give each pool its own
+nodes.";
 
 /// Derives a stack name from a file's directory and stem. If characters are dropped, a hash keeps
 /// the name unique.
@@ -50,13 +55,22 @@ pub fn warnings(starter: &StarterOptions) -> Vec<String> {
     if starter.redundancy == Redundancy::SingleNode {
         warnings.push(single_node::WARNING.to_owned());
     }
+    if replicas_can_share_a_node(starter) {
+        warnings.push(SHARED_NODES_WARNING.to_owned());
+    }
     warnings.extend(sizing::shortage(starter));
     warnings
 }
 
+/// Kubernetes spreads only the members of one pool. In a production stack, the database keeps the
+/// replicas in separate zones.
+fn replicas_can_share_a_node(starter: &StarterOptions) -> bool {
+    let data_pools = sizing::pools(starter).iter().filter(|pool| pool.role.stores_data()).count();
+    data_pools > 1 && starter.profile != StarterProfile::Production
+}
+
 fn unformatted_text(starter: &StarterOptions) -> String {
     let StarterOptions { name, namespace, context, file, engine, disks, profile, .. } = starter;
-    let members = starter.redundancy.members();
     let is_throwaway = *profile == StarterProfile::Throwaway;
     let is_production = *profile == StarterProfile::Production;
     let driver = driver(*engine);
@@ -105,28 +119,46 @@ fn unformatted_text(starter: &StarterOptions) -> String {
     text.push_str(&security(*engine));
     text.push_str(&match starter.redundancy {
         Redundancy::SingleNode => single_node::replication(*engine),
-        Redundancy::ThreeNodes if is_production => production::replication(*engine),
+        Redundancy::ThreeNodes if is_production => production::replication(*engine, starter.layout),
+        Redundancy::ThreeNodes if replicas_can_share_a_node(starter) => {
+            SHARED_NODES_WARNING.lines().map(|line| format!("# {line}\n")).collect()
+        }
         Redundancy::ThreeNodes => {
             "# To survive the loss of a zone, set `spread = \"zone\"` before the first apply.\n"
                 .to_owned()
         }
     });
     for pool in &pools {
-        let StarterPool { name, role, tier, volume_size, .. } = pool;
-        let note = match role {
-            Role::Control => "Stores metadata. Use an odd number of members.",
-            _ => "Stores data and serves clients.",
-        };
-        text.push_str(&format!(
-            "\n# {note}\n[cluster.db.pool.{name}]\nrole = \"{role}\"\nnodes = {members}\nstorage = \
-             {{ tier = \"{tier}\", size = \"{volume_size}\" }}\nresources = {}\n",
-            pool.resources(),
-        ));
+        text.push_str(&pool_table(pool, starter.layout));
     }
     if is_production {
         let is_local = matches!(disks, VolumeSource::Local(_));
         let drill_path = is_local.then(|| format!("/data/{word}/drill"));
         text.push_str(&production::operations(name, driver.info().backups, drill_path.as_deref()));
+    }
+    text
+}
+
+/// Returns the `[cluster.db.pool.POOL]` table of one pool, with a comment on its role.
+fn pool_table(pool: &StarterPool, layout: StarterLayout) -> String {
+    let StarterPool { name, role, members, tier, volume_size, .. } = pool;
+    let note = match (role, layout) {
+        (Role::Control, _) => "Stores metadata. Use an odd number of members.",
+        (Role::Mixed, StarterLayout::Mixed) => "Stores data and serves clients.",
+        (Role::Mixed, StarterLayout::Separate) => {
+            "Bootstraps the cluster, which requires a `mixed` pool. Stores data and serves clients."
+        }
+        (Role::Compute, _) => "Serves clients and stores no data, so scaling it moves no data.",
+        (Role::Storage, _) => "Stores data and gets no client connections.",
+    };
+
+    let mut text = format!(
+        "\n# {note}\n[cluster.db.pool.{name}]\nrole = \"{role}\"\nnodes = {members}\nstorage = \
+         {{ tier = \"{tier}\", size = \"{volume_size}\" }}\nresources = {}\n",
+        pool.resources(),
+    );
+    if *role == Role::Storage {
+        text.push_str("# New members get a share of the existing data.\nscale_out = \"migrate\"\n");
     }
     text
 }
@@ -160,6 +192,12 @@ fn storage(starter: &StarterOptions, pool: &StarterPool, reclaim: &str) -> Strin
                 "kind    = \"local\"\nreclaim = \"retain\"\nprepare = \"create\"    # tsinfra \
                  creates the directories\n",
             );
+            if pool.role == Role::Compute {
+                text.push_str(
+                    "recycle = \"scrub\"    # lets a scale-out reuse a removed member's \
+                     directory\n",
+                );
+            }
             if nodes.len() < members {
                 text.push_str(
                     "# Replace the node names with your own. To list them, run `kubectl get \

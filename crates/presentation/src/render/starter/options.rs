@@ -17,8 +17,17 @@ pub struct StarterOptions {
     pub disks: VolumeSource,
     pub profile: StarterProfile,
     pub redundancy: Redundancy,
+    pub layout: StarterLayout,
     /// The smallest of the nodes that get a member, if their sizes are known.
     pub node_size: Option<NodeSize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StarterLayout {
+    /// One pool stores the data and serves the clients.
+    Mixed,
+    /// A compute pool and a storage pool, which scale independently. Requires three nodes.
+    Separate,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +43,7 @@ impl Redundancy {
         if matches!(schedulable, 1 | 2) { Self::SingleNode } else { Self::ThreeNodes }
     }
 
-    /// The number of members in each pool.
+    /// The number of nodes that the stack uses. Each node runs at most one member of a pool.
     pub fn members(self) -> usize {
         match self {
             Self::SingleNode => 1,

@@ -3,32 +3,42 @@
 use db_engine::backup::Backups;
 use db_engine::cluster::EngineKind;
 
+use super::options::StarterLayout;
+
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// Returns the last keys of the cluster's table, and the engine's tables.
-pub(super) fn replication(engine: EngineKind) -> String {
+pub(super) fn replication(engine: EngineKind, layout: StarterLayout) -> String {
+    let storage = match layout {
+        StarterLayout::Mixed => "",
+        StarterLayout::Separate => "storage ",
+    };
     let tables = match engine {
         EngineKind::Iotdb => {
-            r#"
-# IoTDB ignores zones when it places new regions, so each zone has exactly one DataNode.
+            format!(
+                r#"
+# IoTDB ignores zones when it places new regions, so each zone has exactly one {storage}DataNode.
 [cluster.db.iotdb]
 schema_replication = 3
 data_replication = 2 # cannot be changed later
 "#
+            )
         }
         EngineKind::Tdengine => {
-            r#"
-# TDengine ignores zones when it places new vgroups, so each zone has exactly one dnode.
+            format!(
+                r#"
+# TDengine ignores zones when it places new vgroups, so each zone has exactly one {storage}dnode.
 [cluster.db.tdengine]
 mnodes = 3
-settings = { supportVnodes = 32 } # the most vgroups that the cluster can hold
+settings = {{ supportVnodes = 32 }} # the most vgroups that the cluster can hold
 
 [cluster.db.database.metrics] # declare every database, because TDengine's default is 1 replica
 replica = 3
 vgroups = 4 # cannot be changed later
 "#
+            )
         }
-        EngineKind::Kaiwudb(_) => "",
+        EngineKind::Kaiwudb(_) => String::new(),
     };
     format!("spread = \"zone\" # requires nodes in three zones\n{tables}")
 }
