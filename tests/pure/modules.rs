@@ -156,7 +156,14 @@ fn member_limit_counts_only_modules() {
 
 #[test]
 fn shipped_modules_accept_production_inputs() {
-    for name in ["iotdb-ha", "iotdb-elastic", "iotdb-elastic-ha", "tdengine-ha"] {
+    for name in [
+        "iotdb-ha",
+        "iotdb-elastic",
+        "iotdb-elastic-ha",
+        "tdengine-ha",
+        "tdengine-elastic-ha",
+        "kaiwudb-elastic-ha",
+    ] {
         let module =
             fs::read_to_string(repo_path("modules").join(name).join("module.toml")).unwrap();
         let with = |inputs: &str| {
@@ -174,4 +181,73 @@ fn shipped_modules_accept_production_inputs() {
             (Some("a".into()), Some(true), stack::ExposeKind::LoadBalancer, Some("b".into()));
         assert_eq!(with(all), given);
     }
+}
+
+/// Returns a stack that calls a shipped module with its required inputs, and with `inputs`.
+pub(crate) fn calling_shipped(name: &str, inputs: &str) -> String {
+    let module = fs::read_to_string(repo_path("modules").join(name).join("module.toml"));
+    let module = module.expect("a shipped module");
+    let volume = |node| format!("{{ node = 'worker-{node}', path = '/d/0', capacity = '100Gi' }}");
+    let required = if module.contains("[inputs.volumes]") {
+        format!("volumes = [{}]", [1, 2, 3].map(volume).join(", "))
+    } else {
+        "tier = 'ssd'".to_owned()
+    };
+    format!(
+        "[stack]\nname = 'plant'\npaths = ['/d']\n[storage.ssd]\nkind = 'csi'\nprovisioner = \
+         'a.example'\nreclaim = 'delete'\n[module.db]\nsource = 'db'\n[module.db.inputs]\n\
+         {required}\n{inputs}\n#== db\n{module}"
+    )
+}
+
+pub(crate) fn shipped_database_modules() -> Vec<String> {
+    let entries = fs::read_dir(repo_path("modules")).expect("the directory").flatten();
+    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    names.filter(|name| !name.starts_with("storage-")).collect()
+}
+
+fn shipped_cluster(name: &str, inputs: &str) -> stack::Cluster {
+    read_valid(&calling_shipped(name, inputs), &[]).clusters.remove("db.main").expect("a cluster")
+}
+
+#[test]
+fn database_modules_pass_spread_through() {
+    for name in shipped_database_modules() {
+        for spread in stack::Spread::ALL {
+            let cluster = shipped_cluster(&name, &format!("spread = '{}'", spread.as_str()));
+            assert_eq!(cluster.spread, Some(spread), "{name}");
+        }
+    }
+}
+
+/// Any default would restart the members of existing clusters.
+#[test]
+fn released_modules_set_no_spread_or_pod_options_by_default() {
+    for name in ["iotdb-ha", "iotdb-elastic", "tdengine-ha", "kaiwudb-local"] {
+        let cluster = shipped_cluster(name, "");
+        assert_eq!(cluster.spread, None, "{name}");
+        assert!(cluster.pools.values().all(|pool| pool.pod == Default::default()), "{name}");
+    }
+}
+
+#[test]
+fn elastic_modules_give_each_pool_its_own_nodes() {
+    let inputs = "compute_pod.node_selector.kind = 'cpu'\nstorage_pod.node_selector.kind = 'disk'";
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        let pools = shipped_cluster(&format!("{engine}-elastic-ha"), inputs).pools;
+        assert_eq!(pools["query"].pod.node_selector["kind"], "cpu", "{engine}");
+        assert_eq!(pools["archive"].pod.node_selector["kind"], "disk", "{engine}");
+    }
+}
+
+#[test]
+fn only_an_optional_input_can_be_unset() {
+    let errors = |inputs| match read(&calling_shipped("iotdb-ha", inputs), &[]) {
+        Ok(_) => String::new(),
+        Err(errors) => errors.render(false, 100),
+    };
+    assert_eq!(errors("spread = {}"), "");
+    assert!(errors("spread = 'rack'").contains("allowed values are `node`, `zone`"));
+    assert!(errors("spread = { zone = true }").contains("`spread` must be a string"));
+    assert!(errors("protect = {}").contains("`protect` must be"));
 }

@@ -1,10 +1,11 @@
 //! Modules in plans: adding an instance does not affect the others, and an existing cluster moves into a module without a
 //! restart.
 
+use serde_json::json;
 use tsinfra::plan::selection::{Address, Selection};
 
 use super::*;
-use crate::modules::{SITES, read};
+use crate::modules::{SITES, calling_shipped, read, shipped_database_modules};
 
 fn sites(text: &str) -> Stack {
     read(text, &[]).unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)))
@@ -163,4 +164,29 @@ fn forgotten_input_is_reported() {
     assert_eq!(warnings(&with("3")), [""; 0]);
     apply_all(&world, &sites(&text));
     assert_eq!(warnings(&sites(&text)), [""; 0]);
+}
+
+#[test]
+fn database_modules_run_on_dedicated_tainted_nodes() {
+    let inputs = "pod.node_selector.pool = 'db'\n\
+                  pod.tolerations = [{ key = 'dedicated', value = 'db', effect = 'NoSchedule' }]";
+    let taint = json!({ "key": "dedicated", "value": "db", "effect": "NoSchedule" });
+    for name in shipped_database_modules() {
+        let (world, stack) = (Sandbox::in_memory(), sites(&calling_shipped(&name, inputs)));
+        world.add_prerequisites(&Prerequisites::for_stack(&stack));
+        world.modify_cluster(|cluster| {
+            for node in cluster.keys_of(Kind::Node) {
+                let patch = json!({ "spec": { "taints": [taint] } });
+                cluster.edit_as("kubectl-taint", &node, &patch).unwrap();
+            }
+        });
+
+        apply_all(&world, &stack);
+        assert!(plan(&world, &stack).is_empty(), "{name}");
+        for (key, pod) in world.snapshot().of_kind(Kind::Pod) {
+            let tolerations = pod["spec"]["tolerations"].as_array().expect(&name);
+            assert!(tolerations.iter().any(|toleration| toleration["key"] == "dedicated"), "{key}");
+            assert_eq!(pod["spec"]["nodeSelector"]["pool"], "db", "{name}: {key}");
+        }
+    }
 }

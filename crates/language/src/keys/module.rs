@@ -57,7 +57,8 @@ const INPUT: [Key; 7] = [
     Key::new(
         "default",
         ValueType::Any,
-        "The value to use if the input is not set. An input without a default is required.",
+        "The value to use if the input is not set. An input without a default is required. With \
+         `{}`, an input of any type can stay unset, which omits the cluster key that uses it.",
     )
     .example("3"),
     Key::new(

@@ -72,7 +72,9 @@ pub(super) fn resolve_values<'t>(
         if node.is_none() {
             report_missing(&name, &value, &spec, call_site, findings);
         }
-        let node = node.filter(|node| is_valid_input(&name, node, &spec, findings));
+        // TOML has no null, so `default = {}` makes an input of any type optional.
+        let is_unset = default.is_some_and(is_empty_table) && node.is_some_and(is_empty_table);
+        let node = node.filter(|node| is_unset || is_valid_input(&name, node, &spec, findings));
         values.insert(name, node.cloned());
     }
     for (name, node) in
@@ -81,6 +83,10 @@ pub(super) fn resolve_values<'t>(
         report_unknown(name, node, &names, findings);
     }
     values
+}
+
+fn is_empty_table(node: &TomlNode<'_>) -> bool {
+    node.get_ref().as_table().is_some_and(DeTable::is_empty)
 }
 
 /// Parses an input's declaration.
