@@ -1,9 +1,10 @@
 //! Compares each desired object with the live object, and returns a change or a refusal.
 
+use db_engine::cluster::Role;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::fix::Fix;
+use tsinfra_model::plan::fix::{Fix, KubectlCall};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{
     Change, ChangeOperation, DEFAULT_CREATE_REASON, FieldChange, FieldConflict,
@@ -11,6 +12,7 @@ use tsinfra_model::plan::{
 use tsinfra_model::world::Preview;
 
 use crate::desired::DesiredObject;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::members::online_settings;
 use crate::planner::facts::membership::{dead_member, orphans};
 use crate::planner::facts::objects::differences::{
@@ -230,16 +232,42 @@ fn check_conflicts(
             is_forced: taken,
         });
         if !taken && !field_managers::is_interactive(manager) {
-            let refusal = RefusalDraft::new(
-                format!("field manager `{manager}` has set {field} and may set it again"),
-                format!(
-                    "stop `{manager}` from setting the field, or overwrite the field with \
-                     --consent {key}"
+            let refusal = match input.model.pool(key) {
+                Some(pool) if field == ".spec.replicas" => autoscaled_pool(input, pool, manager),
+                _ => RefusalDraft::new(
+                    format!("field manager `{manager}` has set {field} and may set it again"),
+                    format!(
+                        "stop `{manager}` from setting the field, or overwrite the field with \
+                         --consent {key}"
+                    ),
                 ),
-            );
+            };
             found.refuse(key, Rule::Conflict, refusal.with_consents([key]));
         }
     }
+}
+
+/// The refusal for a pool whose size a controller has set. A HorizontalPodAutoscaler writes as
+/// `kube-controller-manager`, and that manager keeps the field after the autoscaler is deleted.
+fn autoscaled_pool(input: &PlanInput<'_>, pool: &PoolModel<'_>, manager: &str) -> RefusalDraft {
+    let (current, declared) = (pool.live_replicas(), pool.replicas());
+    let reason = format!(
+        "field manager `{manager}` has set .spec.replicas to {current}, and the stack sets \
+         {declared}. The usual cause is a HorizontalPodAutoscaler, which stops members without \
+         draining them"
+    );
+
+    let list = input.kubectl(KubectlCall::Other("get hpa".to_owned()));
+    let mut help = format!(
+        "delete the pool's autoscaler if `{list}` still lists it. The field manager remains after \
+         that, so apply once with --consent {}",
+        pool.stateful_set
+    );
+    // A lower `nodes` would omit members that were never drained, and voters need an odd number.
+    if current > i64::from(declared) && pool.role != Role::Control {
+        help += &format!(". To keep the added members instead, set `nodes = {current}`");
+    }
+    RefusalDraft::new(reason, help)
 }
 
 /// Refuses to shrink a StatefulSet's storage. Returns whether it refused.
