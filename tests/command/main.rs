@@ -9,6 +9,7 @@ mod directories;
 mod disks;
 mod documented;
 mod eject;
+mod empty_compute_pool;
 mod fetched;
 mod inputs;
 mod golden;

@@ -16,6 +16,7 @@ mod compute_nodes;
 mod custom_names;
 mod declared_databases;
 mod dnodes;
+mod empty_compute_pools;
 mod drift;
 mod deleted_claims;
 mod destroy_and_restore;

@@ -73,6 +73,12 @@ fn cluster_recovers_after_a_single_pool_is_applied() {
     audit(combinations::single_pool_histories(), Mix::BROAD);
 }
 
+#[test]
+#[ignore = ".ci/run fast"]
+fn compute_pool_scales_to_zero_and_back_after_failures() {
+    audit(combinations::empty_compute_pool_histories(), Mix::BROAD);
+}
+
 /// `TSINFRA_HISTORIES` is the number of histories. To repeat one, set it to 1, and `TSINFRA_SEED` to the history's number.
 /// `TSINFRA_KEEP` names a directory for its stack, its sandbox and its line for [`REGRESSIONS`].
 fn audit_new(mix: Mix) {

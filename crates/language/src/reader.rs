@@ -148,6 +148,13 @@ impl<'a> TomlTable<'a> {
         self.value_of(self.entries?, self.key(name).required())
     }
 
+    /// Reports a required key as missing, with `addition` in place of the key's own help.
+    pub(super) fn report_if_missing(&self, name: &str, addition: &'static str) {
+        if self.entries.is_some() && !self.has(name) {
+            self.report_missing(&self.key(name).if_missing(addition));
+        }
+    }
+
     fn value_of(&self, entries: &'a DeTable<'a>, key: Key) -> Option<Value<'a>> {
         let entry = entries.get_key_value(key.name);
         if entry.is_none() && key.is_required {

@@ -124,6 +124,8 @@ const CASES: &[Case] = &[
         .setup(delete_and_replace_objects)
         .extra_goldens(&["plan.json", "plan.html"]),
     case("conflict-with-controller").setup(edit_as_controller),
+    case("conflict-with-autoscaler").setup(super::empty_compute_pools::add_member_as_autoscaler),
+    case("compute-pool-to-zero"),
     case("conflict-consented")
         .setup(edit_as_controller)
         .consents(&["PodDisruptionBudget/tsdb/history-storing"]),

@@ -49,7 +49,7 @@ const TYPOS: [(&str, &str); 26] = [
     ("role = \"mixed\"", "role = \"mxid\""),
     ("role = \"mixed\"", "role = \"compute\""),
     ("role = \"mixed\"\n", "\n"),
-    ("nodes = 3", "nodes = 0"),
+    ("nodes = 3", "nodes = -1"),
     ("nodes = 3", "nodes: 3"),
     ("nodes = 3\n", "\n"),
     ("tier = \"disk\", size = \"20Gi\"", "tier = \"dsik\", size = \"20Gi\""),

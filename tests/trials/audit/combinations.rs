@@ -132,3 +132,40 @@ pub(super) fn single_pool_histories() -> Vec<StoredHistory> {
     }
     all
 }
+
+/// A compute pool scales to zero members, or from zero, after a failure. Each command then meets
+/// the result.
+pub(super) fn empty_compute_pool_histories() -> Vec<StoredHistory> {
+    let rounds = [
+        (vec![], json!({ "Stop": "cluster.east" })),
+        (vec![], json!({ "Restart": "cluster.east.pool.query" })),
+        (vec![], json!({ "Destroy": "cluster.east" })),
+        (vec![on("NodeDown", "data-1")], json!({ "Backup": "east" })),
+        (vec![on("SetDeleted", "data-0")], json!({ "Restart": "cluster.east" })),
+        (vec![on("SetDeleted", "query-0")], json!("Apply")),
+        (vec![on("ScaledAway", "query-1")], json!("Apply")),
+        (vec![on("ClaimDeleted", "query-0")], json!("Apply")),
+        (vec![on("NodeDown", "query-0")], json!("Apply")),
+    ];
+    let mut all = Vec::new();
+    for engine in ["iotdb", "tdengine", "kaiwudb"] {
+        for (before, after) in [(2, 0), (0, 2)] {
+            let mut stack = plain(engine, &["east"]);
+            stack["cluster"]["east"]["pool"]["query"] = pool("compute", before, "temporary");
+            let edit =
+                json!({ "cluster": { "east": { "pool": { "query": { "nodes": after } } } } });
+
+            for (failures, command) in &rounds {
+                if before == 0 && json!(failures).to_string().contains("query") {
+                    continue;
+                }
+                let mut choices = vec![stack.clone(), json!(2), json!(failures.len())];
+                choices.extend(failures.clone());
+                choices.extend([json!(400), json!("Apply"), json!(1), edit.clone()]);
+                choices.extend([json!(0), json!(90), command.clone(), json!(0)]);
+                all.push(StoredHistory { seed: all.len() as u64, choices });
+            }
+        }
+    }
+    all
+}

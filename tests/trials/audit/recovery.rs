@@ -76,8 +76,12 @@ impl Engineer<'_> {
     fn unhealthy_part(&self) -> Option<String> {
         let world = self.site.sandbox.snapshot();
         for name in names(&self.site.document["cluster"]) {
-            let mut sets =
-                world.of_kind(Kind::StatefulSet).filter(|(key, _)| key.name.starts_with(&name));
+            // A stop does not label a pool that the stack declares without members.
+            let pools = &self.site.document["cluster"][&name]["pool"];
+            let mut sets = world.of_kind(Kind::StatefulSet).filter(|(key, _)| {
+                let pool = key.name.strip_prefix(&format!("{name}-"));
+                pool.is_some_and(|pool| pools[pool]["nodes"] != 0)
+            });
             if sets.all(|(_, set)| !set["metadata"]["labels"][LABEL_STOPPED].is_null()) {
                 continue;
             }

@@ -105,7 +105,7 @@ fn with_random_cluster(dice: &mut Dice, mut document: Value, name: &str, engine:
         pools.push(("cold", "storage", pool_size(dice)));
     }
     if dice.one_in(5) {
-        pools.push(("query", "compute", 1 + dice.below(2)));
+        pools.push(("query", "compute", dice.below(3)));
     }
     for (pool, role, nodes) in pools {
         document["cluster"][name]["pool"][pool] = random_pool(dice, &mut document, role, nodes);
@@ -124,4 +124,5 @@ fn random_stacks_have_every_role_and_volume_kind() {
     for word in ["control", "mixed", "storage", "compute", "kept", "temporary", "class", "local"] {
         assert!(text.contains(&format!(":\"{word}")), "{word}");
     }
+    assert!(text.contains("\"nodes\":0"), "no compute pool is empty");
 }

@@ -19,6 +19,7 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
             check_role(cluster, pool, findings);
             check_memory(cluster, pool, findings);
         }
+        check_client_endpoint(cluster, findings);
         if !findings.is_valid(&["cluster", &cluster.name, "engine"]) {
             continue;
         }
@@ -32,6 +33,30 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
         check_replication(cluster, findings);
         check_size(cluster, findings);
     }
+}
+
+/// Checks that a compute pool without members leaves the client Service an endpoint.
+fn check_client_endpoint(cluster: &Cluster, findings: &ErrorLog) {
+    if !all_roles_valid(cluster, findings) {
+        return;
+    }
+
+    // A cluster may have no such pool at all. It then has no client Service.
+    let serving = Vec::from_iter(cluster.pools.values().filter(|pool| pool.role.serves_clients()));
+    if serving.is_empty() || serving.iter().any(|pool| pool.nodes > 0) {
+        return;
+    }
+
+    let mut error =
+        StackError::new(format!("cluster `{}` has no member that serves clients", cluster.name));
+    for pool in serving {
+        let span = findings.value_span(&["cluster", &cluster.name, "pool", &pool.name, "nodes"]);
+        error = error.label(span, "no other pool serves clients");
+    }
+    findings.report_conflict(error.help(
+        "a `compute` pool can have `nodes = 0` only if a `mixed` pool or another `compute` pool \
+         has members. Set `nodes` to 1 or more. To shut the whole cluster down, run `tsinfra stop`",
+    ));
 }
 
 /// Checks that the cluster has no more members than the database can list.

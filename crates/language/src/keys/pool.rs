@@ -21,17 +21,19 @@ pub(crate) const POOL: [Key; 10] = [
     .example("\"mixed\""),
     Key::new(
         "nodes",
-        ValueType::Number(1, NODES_MAX as i64),
+        ValueType::Number(0, NODES_MAX as i64),
         "The number of members (database pods) in the pool, not the number of Kubernetes nodes. \
          Increase `nodes` to scale out, or decrease it to scale in. An IoTDB `control` pool needs \
-         an odd number, because ConfigNodes need a majority.",
+         an odd number, because ConfigNodes need a majority. Only a `compute` pool can have 0 \
+         members, and only if another pool serves clients.",
     )
     .required()
     .example("3"),
     Key::new(
         "storage",
         ValueType::Table(|| STORAGE.into()),
-        "The storage tier and size of each member's PVC.",
+        "The storage tier and size of each member's PVC. A `compute` member also needs a small \
+         volume, because the database stores the member's identity there.",
     )
     .required()
     .example("{ tier = \"ssd\", size = \"200Gi\" }")

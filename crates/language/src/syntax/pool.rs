@@ -24,9 +24,13 @@ pub(super) fn read(
     engine: EngineKind,
     cluster_pod: &PodOptions,
 ) -> Pool {
-    let role = table.read("role", |value| read_role(value, engine)).unwrap_or(Role::Mixed);
-    let help = "set `nodes` to the number of members in the pool";
-    let nodes = table.read("nodes", |value| value.number(help)).unwrap_or(1);
+    let role = table.read("role", |value| read_role(value, engine));
+    let nodes = table.read("nodes", |value| read_nodes(value, role)).unwrap_or(1);
+    let role = role.unwrap_or(Role::Mixed);
+
+    if role == Role::Compute {
+        table.report_if_missing("storage", compute_volume_help(engine));
+    }
     let storage = table.table("storage");
     let data = read_volume(&storage);
     let mut separate_volumes = BTreeMap::new();
@@ -78,6 +82,38 @@ fn read_role(value: &Value<'_>, engine: EngineKind) -> Option<Role> {
         known.map(|known| known.describe())
     };
     value.keyword_described("role", &Role::ALL.map(|role| (role.as_str(), role)), title)
+}
+
+/// Reads the size of a pool. `role` is `None` if the pool's role has an error.
+fn read_nodes(value: &Value<'_>, role: Option<Role>) -> Option<u32> {
+    let nodes = value.number("set `nodes` to the number of members in the pool")?;
+    if nodes == 0 && role.is_some_and(|role| role != Role::Compute) {
+        let help = "set `nodes` to 1 or more. To remove a pool, delete its table from the stack";
+        value.report_invalid("only a `compute` pool can have `nodes = 0`", "no members", help);
+        return None;
+    }
+    Some(nodes)
+}
+
+/// Returns what a compute pool without `storage` must add, and why.
+fn compute_volume_help(engine: EngineKind) -> &'static str {
+    match engine {
+        EngineKind::Iotdb => {
+            "a small volume, such as `storage = { tier = \"ssd\", size = \"10Gi\" }`. A compute \
+             DataNode holds no regions, but it stores its node ID on the volume. Without that ID, \
+             the DataNode cannot rejoin the cluster after a restart"
+        }
+        EngineKind::Tdengine => {
+            "a small volume, such as `storage = { tier = \"ssd\", size = \"10Gi\" }`. A compute \
+             dnode holds no vnodes, but it stores its dnode ID and the cluster's ID on the volume. \
+             Without those IDs, the dnode cannot rejoin the cluster after a restart"
+        }
+        EngineKind::Kaiwudb(_) => {
+            "a small volume, such as `storage = { tier = \"ssd\", size = \"10Gi\" }`. A compute \
+             node holds no ranges, but it stores its node ID on the volume. Without that ID, each \
+             restart would add a new node, and leave a dead node in the cluster"
+        }
+    }
 }
 
 fn read_volume(table: &TomlTable<'_>) -> Storage {

@@ -48,6 +48,9 @@ pub struct DesiredPool {
     /// True if the pool's first member bootstraps the cluster. Restarted without data, it would
     /// bootstrap a second cluster.
     pub is_seed: bool,
+    /// True if the stack no longer declares the pool. A declared compute pool can also have no
+    /// members, but it keeps its StatefulSet.
+    pub is_retired: bool,
     pub stateful_set: ObjectKey,
     /// The database's term for a member, such as `DataNode`.
     pub title: &'static str,

@@ -27,7 +27,7 @@ pub(super) fn steps(
         started.insert(pool::start_containers(input, plan, pool, after));
     }
     let verified = restore::steps(input, plan, cluster, request, started);
-    for pool in &cluster.pools {
+    for pool in cluster.pools.iter().filter(|pool| !pool.members.is_empty()) {
         let mut joined = waits::joined_step(
             input,
             plan,

@@ -7,7 +7,7 @@ use tsinfra_model::plan::step::{StepId, StepName};
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::after_reconcile;
-use crate::planner::facts::membership::members;
+use crate::planner::facts::membership::members::{self, EndpointOrder};
 use crate::planner::facts::membership::stage::{ClusterStage, returns_members};
 use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::storage::retained_data::has_reserved_volume;
@@ -118,6 +118,9 @@ impl PoolTurn<'_> {
             (Resume, Resume) => shares_quorum && is_later,
             (Resume, _) => false,
             (_, Recreate | Update) => is_later,
+            (Update, Create) if EndpointOrder::of(self.pool) == EndpointOrder::StopsServing => {
+                is_later
+            }
             (_, Create) => is_later && other.pool.role == Role::Control,
             (_, Restore | Resume | Shrink) => false,
         }

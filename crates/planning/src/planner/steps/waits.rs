@@ -46,7 +46,7 @@ pub fn ensure_pool_wait(
     pool: &PoolModel<'_>,
     because: &str,
 ) {
-    if !is_reconciled(plan, pool) {
+    if !is_reconciled(plan, pool) && !pool.members.is_empty() {
         wait_rolled_out(plan, pool, pool.replicas(), NEEDED_LATER, BTreeSet::new());
         wait_joined(input, plan, pool, because);
     }
@@ -106,6 +106,9 @@ pub fn wait_joined(
     pool: &PoolModel<'_>,
     because: &str,
 ) {
+    if pool.members.is_empty() {
+        return;
+    }
     let step = joined_step(input, plan, pool, pool.addresses.clone(), because);
     add_join(plan, pool, step);
 }

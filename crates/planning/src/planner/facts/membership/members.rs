@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 use db_engine::engine::{Topology, TopologyMember, host};
-use tsinfra_model::k8s::object::{ANNOTATION_DATABASE, ANNOTATION_MEMBER, LABEL_DOMAIN, ObjectKey};
+use tsinfra_model::k8s::object::{
+    ANNOTATION_DATABASE, ANNOTATION_MEMBER, LABEL_DOMAIN, LABEL_SERVES, ObjectKey,
+};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::Cluster;
@@ -226,8 +228,41 @@ pub fn pools_in_change_order<'a>(
     cluster: &'a ClusterModel<'a>,
 ) -> Vec<&'a PoolModel<'a>> {
     let mut pools: Vec<&PoolModel<'_>> = cluster.pools.iter().collect();
-    pools.sort_by_key(|pool| (shrinks(input, pool), decommissioning(input, pool).is_empty()));
+    pools.sort_by_key(|pool| {
+        (shrinks(input, pool), decommissioning(input, pool).is_empty(), EndpointOrder::of(pool))
+    });
     pools
+}
+
+/// The order in which pools change so that the client Service always has an endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum EndpointOrder {
+    /// All other members join through a control pool.
+    Control,
+    /// A compute pool scales out from zero members.
+    StartsServing,
+    Unchanged,
+    /// The pool's new role takes its members out of the client Service.
+    StopsServing,
+}
+
+impl EndpointOrder {
+    pub fn of(pool: &PoolModel<'_>) -> Self {
+        if pool.role == Role::Control {
+            return Self::Control;
+        }
+        // No member can join a database that is down, and another pool's change may be the cure.
+        let (Some(live), Some(_)) = (pool.live, pool.topology) else { return Self::Unchanged };
+
+        let serves_now = live.as_set().template().metadata().label(LABEL_SERVES).is_some();
+        if serves_now && !pool.role.serves_clients() {
+            Self::StopsServing
+        } else if pool.role == Role::Compute && pool.live_replicas() == 0 && pool.replicas() > 0 {
+            Self::StartsServing
+        } else {
+            Self::Unchanged
+        }
+    }
 }
 
 /// Returns whether the members of a StatefulSet vote on the cluster's metadata.

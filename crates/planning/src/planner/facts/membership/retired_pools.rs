@@ -20,10 +20,9 @@ use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 use crate::planner::timeouts::STOP_TIMEOUT_SECONDS_MIN;
 
-/// True if the stack no longer declares a pool. Such a pool has no desired members, whereas a
-/// declared pool always has some.
+/// True if the stack no longer declares a pool.
 pub fn is_retired(pool: &DesiredPool) -> bool {
-    pool.addresses.is_empty()
+    pool.is_retired
 }
 
 /// Returns a cluster's undeclared pools that still have a StatefulSet, PVCs or volumes, each with
@@ -75,6 +74,7 @@ fn retired(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, pool: &str) -> Opt
         name: pool.to_owned(),
         role,
         is_seed: false,
+        is_retired: true,
         stateful_set: set,
         title,
         addresses: BTreeSet::new(),
