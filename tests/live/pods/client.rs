@@ -14,6 +14,7 @@ use db_engine::iotdb::rest::{self, NON_QUERY, QUERY, TABLE_NON_QUERY, TABLE_QUER
 use db_engine::statement::{Answer, ResultTable, SqlDialect};
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{Mutex as AsyncMutex, MutexGuard as AsyncMutexGuard};
 use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::live::{LiveOptions, LiveWorld};
 use tsinfra::observed::{ListRequest, LiveObject, ReadScope};
@@ -33,17 +34,28 @@ const DEVICES: usize = 2;
 /// The first timestamp of a burst. It is in the same time partition as the other rows, and so in the same region.
 const BURST_FROM: u64 = 100_000_000;
 
+/// The pool that stores the regions.
+pub(crate) const DATA_POOL: &str = "data";
+
 #[derive(Clone)]
 pub(crate) struct Client {
     bed: Arc<Bed>,
     namespace: &'static str,
     kubeconfig: PathBuf,
+    /// The pool whose members receive the requests.
+    pool: &'static str,
     pub(crate) login: RestLogin,
 }
 
 impl Client {
     pub(crate) fn new(bed: Arc<Bed>, namespace: &'static str) -> Self {
-        Self { kubeconfig: bed.kubeconfig.clone(), bed, namespace, login: RestLogin::plain("root") }
+        let (kubeconfig, login) = (bed.kubeconfig.clone(), RestLogin::plain("root"));
+        Self { bed, namespace, kubeconfig, pool: DATA_POOL, login }
+    }
+
+    /// A client that sends its requests only to the members of `pool`.
+    pub(crate) fn through(&self, pool: &'static str) -> Self {
+        Self { pool, ..self.clone() }
     }
 
     /// Lists the objects of a kind in the client's namespace.
@@ -61,12 +73,12 @@ impl Client {
         Ok(seen.objects.into_iter().collect())
     }
 
-    /// The REST addresses of the Ready DataNodes.
+    /// The REST addresses of the pool's Ready DataNodes.
     async fn endpoints(&self) -> Result<Vec<SocketAddr>, String> {
         let pods = self.list(Kind::Pod).await?;
         let serving = pods
             .iter()
-            .filter(|(key, pod)| key.name.contains("data") && pod.pod_state().passes_probe());
+            .filter(|(key, pod)| key.name.contains(self.pool) && pod.pod_state().passes_probe());
         let addresses = serving.filter_map(|(_, pod)| pod.text("/status/podIP")?.parse().ok());
         Ok(addresses.map(|address: IpAddr| SocketAddr::new(address, 18080)).collect())
     }
@@ -107,7 +119,7 @@ impl Client {
         let listed = listed.into_iter().collect::<Result<Vec<_>, _>>()?;
         let mut files = BTreeMap::new();
         for (key, pod) in
-            self.objects(Kind::Pod).into_iter().filter(|(key, _)| key.name.contains("data"))
+            self.objects(Kind::Pod).into_iter().filter(|(key, _)| key.name.contains(DATA_POOL))
         {
             let address: IpAddr = pod
                 .text("/status/podIP")
@@ -302,6 +314,8 @@ pub(crate) struct Writer {
     stats: Arc<Mutex<WriteStats>>,
     databases: Arc<AtomicUsize>,
     stopped: Arc<AtomicBool>,
+    /// The thread holds this lock during each write.
+    turn: Arc<AsyncMutex<()>>,
     thread: JoinHandle<()>,
 }
 
@@ -315,11 +329,18 @@ impl Writer {
         let databases = Arc::new(AtomicUsize::new(1));
         let (seen, stop_flag, database_count) =
             (Arc::clone(&stats), Arc::clone(&stopped), Arc::clone(&databases));
+        let turn = Arc::new(AsyncMutex::new(()));
+        let own_turn = Arc::clone(&turn);
         let thread = std::thread::spawn(move || {
             client.bed.enter();
-            runtime().block_on(write(&client, &seen, &stop_flag, &database_count));
+            runtime().block_on(write(&client, &seen, &stop_flag, &database_count, &own_turn));
         });
-        Self { stats, databases, stopped, thread }
+        Self { stats, databases, stopped, turn, thread }
+    }
+
+    /// Waits for the current attempt. No row is sent until the guard is dropped.
+    pub(crate) fn pause(&self) -> AsyncMutexGuard<'_, ()> {
+        self.turn.blocking_lock()
     }
 
     /// Also writes to one more database. Its new regions go to the DataNodes with the fewest regions.
@@ -375,10 +396,20 @@ async fn write(
     stats: &Mutex<WriteStats>,
     stopped: &AtomicBool,
     databases: &AtomicUsize,
+    turn: &AsyncMutex<()>,
 ) {
     let mut endpoints = Vec::new();
     let (mut row, mut database_count) = (0, 1);
     while !stopped.load(Ordering::Relaxed) {
+        let own_turn = match turn.try_lock() {
+            Ok(own_turn) => own_turn,
+            Err(_) => {
+                // Members may have joined since the last lookup, and must get writes too.
+                endpoints.clear();
+                turn.lock().await
+            }
+        };
+
         if endpoints.is_empty() {
             endpoints = client.endpoints().await.unwrap_or_default();
         }
@@ -415,7 +446,7 @@ async fn write(
                 endpoints.remove(at);
             }
         }
-        drop(stats);
+        drop((stats, own_turn));
         pause(PAUSE);
     }
 }

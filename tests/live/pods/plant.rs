@@ -4,6 +4,7 @@
 mod audit;
 mod backups;
 mod consensus;
+mod crash;
 mod days_left;
 mod fixes;
 mod import;
@@ -25,7 +26,7 @@ use tempfile::TempDir;
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::render::text::unwrap_lines;
 
-use super::client::{Client, WriteStats, Writer};
+use super::client::{Client, DATA_POOL, WriteStats, Writer};
 use super::nodes::{NODE_COUNT, Nodes};
 use super::rows;
 use crate::bed::Bed;
@@ -72,6 +73,8 @@ pub(crate) struct PodFixture {
     name: &'static str,
     stack: String,
     client: Client,
+    /// The pool through which the application writes and queries.
+    serving_pool: &'static str,
     writer: Option<Writer>,
     /// The rows that were in flight when a node was permanently lost.
     in_flight: BTreeSet<u64>,
@@ -99,6 +102,7 @@ impl PodFixture {
             name,
             stack,
             client,
+            serving_pool: DATA_POOL,
             writer: None,
             in_flight: BTreeSet::new(),
             voters_checked: started.clone(),
@@ -203,7 +207,7 @@ impl PodFixture {
 
     /// Starts the continuous writer.
     pub(crate) fn start_writing(&mut self) {
-        self.writer = Some(Writer::start(self.client.clone()));
+        self.writer = Some(Writer::start(self.client.through(self.serving_pool)));
         self.wait_for_writes("the first rows");
     }
 
@@ -263,7 +267,8 @@ impl PodFixture {
 
     /// Asserts that a query returns the first `written` rows.
     pub(crate) fn assert_queried_rows(&self, written: u64) {
-        let rows = self.eventually("no query succeeds", || self.client.rows());
+        let client = self.client.through(self.serving_pool);
+        let rows = self.eventually("no query succeeds", || client.rows());
         assert!((0..written).all(|row| rows.contains(&row)), "{:?}", rows::ranges(&rows));
     }
 

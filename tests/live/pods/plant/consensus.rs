@@ -1,8 +1,6 @@
 //! The ConfigNodes' Raft group: a join that is interrupted, and the logs that explain a missing leader.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::{CONVERGE_TIMEOUT, PodFixture};
@@ -31,7 +29,7 @@ fn real_database_recovers_from_an_interrupted_join() {
         joining = pods.into_iter().find(|pod| second.is_some_and(|line| line.contains(pod)));
     }
     let joining = joining.expect("a pod");
-    plant.kill_database(joining);
+    plant.kill_databases(&[joining]);
     let has_joined = plant.log(joining).contains("started and joined the cluster");
     assert!(!has_joined, "{joining} was killed too late");
     let run = apply.wait();
@@ -71,24 +69,5 @@ impl PodFixture {
             format!("{pod}:\n  {}\n", lines[lines.len().saturating_sub(5)..].join("\n  "))
         };
         ["db-config-0", "db-config-1", "db-config-2"].map(of_pod).concat()
-    }
-
-    /// Kills the JVM of a pod on this fixture's nodes, as the kernel does if the pod is out of memory.
-    fn kill_database(&self, pod: &str) {
-        let directory = self.bed.kubeconfig.with_file_name("");
-        let group = directory.file_name().expect("a name").to_string_lossy();
-        let is_database = |process: &PathBuf| {
-            let has = |file: &str, text: &str| {
-                fs::read_to_string(process.join(file)).is_ok_and(|it| it.contains(text))
-            };
-            has("comm", "java")
-                && has("cgroup", &group)
-                && has("environ", &format!("POD_NAME={pod}\0"))
-        };
-        let mut processes = fs::read_dir("/proc").expect("/proc").flatten().map(|it| it.path());
-        let process = processes.find(is_database).expect("the pod's JVM");
-        let mut kill = Command::new("bash");
-        kill.args(["-c", "kill -KILL $0"]).arg(process.file_name().expect("a PID"));
-        assert!(kill.status().expect("bash starts").success());
     }
 }

@@ -4,39 +4,83 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use serde_json::json;
 use tsinfra::k8s::object::{Kind, ObjectKey};
 
 use super::PodFixture;
 use super::backups::SCHEMA;
 use super::backups::store::Store;
+use super::scale_out::{COMPUTE_POOL, WEEK_MS};
 use crate::bed::VERSION_VARIABLE;
 use crate::pods::client::Client;
 use crate::pods::login::RestLogin;
 use crate::pods::nodes::files_under;
+use crate::stage::Run;
 
 const SECURED: &str =
     "\ncredentials = { secret = \"db-root\", generate = true }\ntls = { generate = true }\nengine";
 
+/// The volumes of the compute pool. In a shared tier, a compute member could take the volume that a
+/// ConfigNode needs.
+const SCRATCH_TIER: &str = r#"
+[storage.scratch]
+kind = "local"
+prepare = "create"
+volumes = [
+  { node = "worker-3", path = "/mnt/NAME/scratch", capacity = "1Gi" },
+  { node = "worker-4", path = "/mnt/NAME/scratch", capacity = "1Gi" },
+]
+"#;
+
 const APPLY: [&str; 2] = ["apply", "--auto-approve"];
+
+/// The pool of [`COMPUTE_POOL`].
+const QUERY_POOL: &str = "query";
+
+/// `split` adds region groups only if the devices use at least half of the 1,000 series slots.
+const FLEET_DEVICES: u64 = 2_000;
+
+/// The time of the fleet's first rows: 2026-03-01.
+const FLEET_START_MS: u64 = 1_772_323_200_000;
+
+/// An even share is 25%. IoTDB draws the members of each new region group at random.
+const SPLIT_SHARE_MIN: f64 = 0.1;
+
+#[derive(Clone, Copy)]
+enum Layout {
+    /// ConfigNodes, and DataNodes that both store and serve.
+    Mixed,
+    /// ConfigNodes, compute DataNodes and storage DataNodes. The client uses only the compute pool.
+    Separated,
+}
 
 #[test]
 #[ignore = ".ci/run pods"]
 fn real_database_lifecycle() {
-    let (mut plant, store) = PodFixture::secured_and_writing("life");
+    let (mut plant, store) = PodFixture::secured_and_writing("life", Layout::Separated);
     plant.run("rolling restart", &["restart", "--auto-approve"]);
     plant.assert_all_rows();
-    plant.scale_out();
-    plant.edit("nodes = 4", "nodes = 3").finish_scale_in();
+
+    plant.scale_out_both_pools_and_split();
+    plant.crash_all_members();
+    plant.assert_fleet_rows();
+
+    plant.scale_in_both_pools();
+    plant.crash_all_members();
+    plant.assert_fleet_rows();
+
     let backup = plant.back_up_under_writes();
     plant.assert_nothing_left(&store);
-    plant.destroy_and_restore(&store, &backup);
+    plant.destroy_and_restore(&store, &backup, Layout::Separated);
+    plant.assert_fleet_rows();
 }
 
-/// Adds a power cut with the default TCP timeouts, a damaged replica, a killed scale-in and a drill.
+/// Uses one mixed pool and `migrate`. Adds a power cut with the default TCP timeouts, a damaged
+/// replica, a killed scale-in and a drill.
 #[test]
 #[ignore = ".ci/explore pods"]
 fn real_database_lifecycle_with_faults() {
-    let (mut plant, store) = PodFixture::secured_and_writing("rough");
+    let (mut plant, store) = PodFixture::secured_and_writing("rough", Layout::Mixed);
 
     plant.run("rolling restart", &["restart", "--auto-approve"]);
     plant.restart_with_power_cuts(1);
@@ -66,7 +110,7 @@ fn real_database_lifecycle_with_faults() {
     assert!(drill.text.contains("Drill complete!"), "{}", drill.text);
     plant.assert_nothing_left(&store);
 
-    plant.destroy_and_restore(&store, &backup);
+    plant.destroy_and_restore(&store, &backup, Layout::Mixed);
 }
 
 /// What a restore must bring back.
@@ -76,12 +120,17 @@ struct BackedUp {
     acknowledged: u64,
 }
 
+fn assert_replicas_were_compared(run: &Run) {
+    let text = &run.text;
+    assert!(text.contains("comparing the replicas") && !text.contains("not compared"), "{text}");
+}
+
 impl PodFixture {
-    fn secured_and_writing(name: &'static str) -> (Self, Store) {
+    fn secured_and_writing(name: &'static str, layout: Layout) -> (Self, Store) {
         let mut plant = Self::enter(name);
         let store = Store::start(&plant.bed);
         store.create_secret(plant.name);
-        plant.edit("\nengine", SECURED).add_backup_table().apply("created");
+        plant.declare(layout).add_backup_table().apply("created");
         let pods = plant.client.objects(Kind::Pod);
         // An older kubelet would reject a pod with these sysctls.
         let is_allowed =
@@ -97,17 +146,71 @@ impl PodFixture {
         (plant, store)
     }
 
+    /// Secures the stack, and gives it the pools of `layout`.
+    fn declare(&mut self, layout: Layout) -> &mut Self {
+        if let Layout::Separated = layout {
+            self.edit("role = \"mixed\"", "role = \"storage\"\nscale_out = \"split\"");
+            self.stack += &COMPUTE_POOL.replace("\"meta\"", "\"scratch\"");
+            self.stack += &SCRATCH_TIER.replace("NAME", self.name);
+            self.serving_pool = QUERY_POOL;
+        }
+        self.edit("\nengine", SECURED)
+    }
+
+    /// The existing devices must write to the new storage member in the next time partition,
+    /// although no region has moved.
+    fn scale_out_both_pools_and_split(&mut self) {
+        self.create_fleet_table();
+        self.write_fleet_table(FLEET_DEVICES, FLEET_START_MS);
+        let before = self.fleet_regions();
+
+        self.edit("\"split\"\nnodes = 3", "\"split\"\nnodes = 4");
+        self.edit("\"compute\"\nnodes = 1", "\"compute\"\nnodes = 2");
+        let split = self.apply("3 -> 4 storage and 1 -> 2 compute members").unwrapped();
+        assert!(split.contains("increase the data region groups of fleet"), "{split}");
+        assert_eq!(self.fleet_regions(), before, "{split}");
+
+        self.write_fleet_table(FLEET_DEVICES, FLEET_START_MS + WEEK_MS);
+        let share = self.share_of_new_slots("db-data-3", &before);
+        assert!(share >= SPLIT_SHARE_MIN, "db-data-3 has a share of {share}:\n{split}");
+        self.log_step(&format!("db-data-3 has {:.0}% of the next time partition", share * 100.0));
+        self.assert_regions_only_on_storage();
+    }
+
+    fn scale_in_both_pools(&mut self) {
+        self.edit("\"split\"\nnodes = 4", "\"split\"\nnodes = 3");
+        self.edit("\"compute\"\nnodes = 2", "\"compute\"\nnodes = 1");
+        let what = "4 -> 3 storage and 2 -> 1 compute members";
+        assert_replicas_were_compared(&self.run(what, &["apply", "--auto-approve", "--full"]));
+
+        let members = self.eventually("no member is listed", || self.client.members());
+        assert!(!members.contains("db-data-3") && !members.contains("db-query-1"), "{members}");
+        self.assert_regions_only_on_storage();
+        self.assert_all_rows();
+    }
+
+    fn assert_regions_only_on_storage(&self) {
+        for query in ["SHOW REGIONS", "T SHOW REGIONS"] {
+            let regions = self.sql(query).to_string();
+            assert!(regions.contains("db-data-") && !regions.contains("db-query-"), "{regions}");
+        }
+    }
+
+    /// Each device has one row from before the split, and one from after it.
+    fn assert_fleet_rows(&self) {
+        let client = self.client.through(self.serving_pool);
+        let query = "SELECT count(v) AS n FROM fleet.meters GROUP BY time";
+        let counts = self.eventually("the fleet cannot be read", || client.sql(true, query));
+        assert_eq!(counts["values"], json!([[FLEET_DEVICES], [FLEET_DEVICES]]));
+    }
+
     fn scale_out(&mut self) {
         self.edit(
             "nodes = 3\nstorage = { tier = \"disk\"",
             "scale_out = \"migrate\"\nnodes = 4\nstorage = { tier = \"disk\"",
         );
         let moved = self.run("3 -> 4 DataNodes", &["apply", "--auto-approve", "--full"]);
-        assert!(
-            moved.text.contains("comparing the replicas") && !moved.text.contains("not compared"),
-            "{}",
-            moved.text
-        );
+        assert_replicas_were_compared(&moved);
         self.assert_all_rows();
     }
 
@@ -127,12 +230,12 @@ impl PodFixture {
         backup
     }
 
-    fn destroy_and_restore(&mut self, store: &Store, backup: &BackedUp) {
+    fn destroy_and_restore(&mut self, store: &Store, backup: &BackedUp, layout: Layout) {
         self.destroy_with_volumes(store);
         (self.name, self.client) = ("copy", Client::new(Arc::clone(&self.bed), "copy"));
         self.stack = include_str!("../stack.toml").replace("NAME", self.name);
         store.create_secret(self.name);
-        self.edit("\nengine", SECURED).restore("restored");
+        self.declare(layout).restore("restored");
         self.log_in();
         assert_eq!(self.contents(), backup.contents);
         self.assert_rows(backup.acknowledged);

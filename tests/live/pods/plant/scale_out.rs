@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use db_engine::engine::host;
 use serde_json::Value;
 use tsinfra::k8s::object::Kind;
 use tsinfra::observed::LiveObject;
@@ -14,7 +15,7 @@ use crate::bed;
 use crate::parallel::print_uncaptured;
 use crate::process::pause;
 
-const WEEK_MS: u64 = 604_800_000;
+pub(super) const WEEK_MS: u64 = 604_800_000;
 
 pub(super) const COMPUTE_POOL: &str = r#"
 [cluster.db.pool.query]
@@ -55,8 +56,7 @@ fn share_after_split(name: &'static str, devices: u64) -> f64 {
     plant.edit("role = \"control\"\nnodes = 3", "role = \"control\"\nnodes = 1");
     plant.edit("default_data_region_group_num_per_database = 1\n", "");
     plant.edit("role = \"mixed\"\n", "role = \"mixed\"\nscale_out = \"split\"\n").apply("created");
-    plant.sql("T CREATE DATABASE fleet");
-    plant.sql("T CREATE TABLE fleet.meters(device STRING TAG, v INT32 FIELD)");
+    plant.create_fleet_table();
     plant.write_weeks(devices, 0..3);
     plant.start_writing();
     plant.flush();
@@ -74,12 +74,7 @@ fn share_after_split(name: &'static str, devices: u64) -> f64 {
     assert_eq!(plant.fleet_regions(), before);
 
     plant.write_weeks(devices, 3..5);
-    let new = plant.fleet_regions().into_iter().map(|(replica, slots)| {
-        let added = slots - before.get(&replica).copied().unwrap_or(0);
-        (if replica.member.starts_with("db-data-3.") { added } else { 0 }, added)
-    });
-    let (on_new, all): (Vec<u64>, Vec<u64>) = new.unzip();
-    let share = on_new.iter().sum::<u64>() as f64 / all.iter().sum::<u64>() as f64;
+    let share = plant.share_of_new_slots("db-data-3", &before);
     print_uncaptured(&format!("{devices} devices: forecast {forecast:.3}, measured {share:.3}"));
     assert!((share - forecast).abs() <= 0.05, "{plan}");
     let written = plant.stop_writing();
@@ -88,7 +83,7 @@ fn share_after_split(name: &'static str, devices: u64) -> f64 {
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Replica {
+pub(super) struct Replica {
     region: String,
     member: String,
 }
@@ -138,15 +133,38 @@ impl PodFixture {
             client.arg(pod.text("/status/podIP").expect("an address"));
             client.args([devices, time].map(|number| number.to_string()));
             assert!(client.status().expect("Python runs").success());
-            let rows = Vec::from_iter((0..devices).map(|at| format!("({time}, 'd{at}', 1)")));
-            for rows in rows.chunks(100).map(|rows| rows.join(", ")) {
-                self.sql(&format!("T INSERT INTO fleet.meters(time, device, v) VALUES {rows}"));
-            }
+            self.write_fleet_table(devices, time);
         }
     }
 
+    pub(super) fn create_fleet_table(&self) {
+        self.sql("T CREATE DATABASE fleet");
+        self.sql("T CREATE TABLE fleet.meters(device STRING TAG, v INT32 FIELD)");
+    }
+
+    /// Writes one row for each device.
+    pub(super) fn write_fleet_table(&self, devices: u64, time: u64) {
+        let rows = Vec::from_iter((0..devices).map(|at| format!("({time}, 'd{at}', 1)")));
+        for rows in rows.chunks(100).map(|rows| rows.join(", ")) {
+            self.sql(&format!("T INSERT INTO fleet.meters(time, device, v) VALUES {rows}"));
+        }
+    }
+
+    /// Returns the share of `pod` in the time partitions that the fleet has got since `before`.
+    pub(super) fn share_of_new_slots(&self, pod: &str, before: &BTreeMap<Replica, u64>) -> f64 {
+        let (mut on_pod, mut all) = (0, 0);
+        for (replica, slots) in self.fleet_regions() {
+            let added = slots - before.get(&replica).copied().unwrap_or(0);
+            all += added;
+            if host(&replica.member) == pod {
+                on_pod += added;
+            }
+        }
+        on_pod as f64 / all as f64
+    }
+
     /// Returns the number of time partitions, summed over the series slots, of each fleet replica.
-    fn fleet_regions(&self) -> BTreeMap<Replica, u64> {
+    pub(super) fn fleet_regions(&self) -> BTreeMap<Replica, u64> {
         let query = "T SELECT region_id, internal_address, time_slot_num \
                      FROM information_schema.regions WHERE database IN ('fleet', 'root.fleet')";
         let rows = self.sql(query)["values"].as_array().expect("a table").clone();

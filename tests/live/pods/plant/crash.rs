@@ -1,0 +1,77 @@
+//! Kills database processes. A running cluster can hide that it cannot start from its files.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::Command;
+
+use tsinfra::k8s::object::{Kind, LABEL_POOL};
+
+use super::PodFixture;
+
+impl PodFixture {
+    /// Pauses the client and kills every member. The cluster must recover without an apply, with
+    /// every acknowledged row, and accept writes again.
+    pub(super) fn crash_all_members(&self) {
+        let paused = self.writer.as_ref().expect("the writer is running").pause();
+        let before = self.restart_counts();
+        self.kill_databases(&Vec::from_iter(before.keys().map(String::as_str)));
+
+        // The pods stay Ready until the kubelets detect the exits.
+        self.eventually("a killed member has not restarted", || {
+            let counts = self.restart_counts();
+            let has_restarted = before.iter().all(|(pod, count)| counts.get(pod) > Some(count));
+            if has_restarted { Ok(()) } else { Err(format!("{before:?}, then {counts:?}")) }
+        });
+        self.wait_until_running();
+        self.eventually("the cluster needs attention after the crash", || {
+            let status = self.start(&["status", "--detailed-exitcode"]).1.wait();
+            if status.code == Some(0) { Ok(()) } else { Err(status.text) }
+        });
+        self.log_step(&format!("all {} members recovered from a kill", before.len()));
+
+        self.assert_all_rows();
+        self.assert_queried_rows(self.written());
+
+        drop(paused);
+        self.wait_for_writes("writing again");
+    }
+
+    /// The number of times that each member's container has restarted.
+    fn restart_counts(&self) -> BTreeMap<String, i64> {
+        let mut counts = BTreeMap::new();
+        for (key, pod) in self.client.objects(Kind::Pod) {
+            if pod.label(LABEL_POOL).is_some() {
+                let count = pod.number("/status/containerStatuses/0/restartCount");
+                counts.insert(key.name, count.expect("a container status"));
+            }
+        }
+        counts
+    }
+
+    /// Kills the JVMs of these pods at once, as the kernel does if a pod is out of memory.
+    pub(super) fn kill_databases(&self, pods: &[&str]) {
+        let mut kill = Command::new("bash");
+        kill.args(["-c", "kill -KILL \"$@\"", "kill"]);
+        kill.args(pods.iter().map(|pod| self.database_pid(pod)));
+        assert!(kill.status().expect("bash starts").success());
+    }
+
+    /// Finds a pod's JVM by its control group, which excludes every process outside these nodes.
+    fn database_pid(&self, pod: &str) -> String {
+        let directory = self.bed.kubeconfig.with_file_name("");
+        let group = directory.file_name().expect("a name").to_string_lossy();
+        let variable = format!("POD_NAME={pod}\0");
+
+        for process in fs::read_dir("/proc").expect("/proc").flatten() {
+            let evidence = [("comm", "java"), ("cgroup", &group), ("environ", &variable)];
+            let is_database = evidence.iter().all(|(file, wanted)| {
+                fs::read_to_string(process.path().join(file))
+                    .is_ok_and(|text| text.contains(wanted))
+            });
+            if is_database {
+                return process.file_name().to_string_lossy().into_owned();
+            }
+        }
+        panic!("{pod} has no JVM");
+    }
+}
