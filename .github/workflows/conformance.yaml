@@ -24,15 +24,17 @@ defaults:
 
 jobs:
   kind:
-    name: ${{ matrix.engine }}
+    name: ${{ matrix.engine }}, ${{ matrix.layout }}
     strategy:
       fail-fast: false
       matrix:
         engine: [iotdb, tdengine, kaiwudb]
+        layout: [mixed, separated]
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 260
     env:
       ENGINE: ${{ matrix.engine }}
+      TSINFRA_CONFORMANCE_LAYOUTS: ${{ matrix.layout }}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -52,10 +54,10 @@ jobs:
         run: sudo sysctl fs.inotify.max_user_watches=524288 fs.inotify.max_user_instances=512 vm.max_map_count=10000000
       # After `timeout`, the script still exports the logs. The job's own timeout would kill it.
       - name: Run the conformance test
-        run: timeout 130m tests/conformance/kind/run "$ENGINE"
+        run: timeout 240m tests/conformance/kind/run "$ENGINE"
       - uses: actions/upload-artifact@v7
         if: failure()
         with:
-          name: conformance-${{ matrix.engine }}
+          name: conformance-${{ matrix.engine }}-${{ matrix.layout }}
           path: ~/.cache/tsinfra/conformance
           overwrite: true

@@ -64,6 +64,10 @@ impl<'a> Deployment<'a> {
         self.stack.clusters.values().next().expect("a shipped stack has a cluster")
     }
 
+    pub(crate) fn seed_pool(&self) -> &'static str {
+        self.shape.layout.seed_pool(self.engine.kind)
+    }
+
     /// `None` in the sandbox.
     pub(crate) fn client(&self) -> Option<Client<'_>> {
         Some(Client { live: self.place.site.live()?, stack: &self.stack, cluster: self.cluster() })
@@ -97,6 +101,17 @@ impl<'a> Deployment<'a> {
         }
     }
 
+    /// Runs a command without printing it. If the command fails, the error has its output.
+    pub(crate) async fn quietly(&self, line: &str) -> Result<(), Error> {
+        let output = self.command(line).output().await?;
+        if output.status.success() {
+            return Ok(());
+        }
+        let printed = [output.stdout, output.stderr].concat();
+        let printed = String::from_utf8_lossy(&printed);
+        Err(format!("`tsinfra {line}`: {}\n{printed}", output.status).into())
+    }
+
     /// The cluster must be healthy, with nothing left to apply.
     pub(crate) async fn check_health(&self) -> Result<(), Error> {
         self.tsinfra("status --detailed-exitcode").await?;
@@ -119,6 +134,15 @@ impl<'a> Deployment<'a> {
         Ok(pods)
     }
 
+    pub(crate) async fn members_of(
+        &self,
+        pool: &str,
+    ) -> Result<Vec<(ObjectKey, LiveObject)>, Error> {
+        let mut pods = self.members().await?;
+        pods.retain(|(_, pod)| pod.label(LABEL_POOL) == Some(pool));
+        Ok(pods)
+    }
+
     pub(crate) async fn member_uids(&self) -> Result<BTreeSet<String>, Error> {
         Ok(self.members().await?.iter().map(|(_, pod)| pod.uid().to_owned()).collect())
     }
@@ -126,8 +150,7 @@ impl<'a> Deployment<'a> {
     /// Destroys the stack, and restores its newest backup into a new one.
     pub(crate) async fn replace_with_copy(&mut self) -> Result<(), Error> {
         self.destroy().await?;
-        let (name, source) = (format!("{}-copy", self.shape.name), Some(self.shape.name.clone()));
-        let shape = Shape { name, source, has_spare_volumes: false, ..self.shape.clone() };
+        let shape = self.shape.of_copy();
         *self = Self::prepare(self.options, self.engine, self.place, shape).await?;
         check_complete(&self.tsinfra("apply --auto-approve").await?)
     }

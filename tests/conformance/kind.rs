@@ -7,6 +7,9 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
+use crate::options::Options;
+use crate::scenarios::SCENARIOS;
+
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/kind");
 const PREREQUISITES: [&str; 4] = ["cargo", "docker", "kind", "kubectl"];
 
@@ -124,22 +127,123 @@ fn unknown_engine_creates_nothing() {
     assert_eq!(report.calls, "");
 }
 
+/// Runs `run-on-test-nodes` beside the archive `image.tar`, which has only this file.
+#[cfg(target_os = "linux")]
+fn stderr_with_archive(file: &str, content: &str, arguments: &[&str]) -> String {
+    let directory = tempfile::tempdir().expect("a directory");
+    fs::write(directory.path().join(file), content).expect("a file");
+    let mut tar = Command::new("tar");
+    tar.args(["-cf", "image.tar", file]).current_dir(&directory);
+    assert!(tar.status().expect("tar starts").success());
+
+    // No directory can be created below a file, so the script fails before it starts any node.
+    let mut script = Command::new(format!("{SCRIPTS}/run-on-test-nodes"));
+    script.env_clear().env("PATH", std::env::var_os("PATH").expect("a PATH"));
+    script.env("TSINFRA_TEST_CACHE", directory.path().join("image.tar/cache"));
+    let output =
+        script.args(arguments).current_dir(&directory).output().expect("the script starts");
+    assert!(!output.status.success());
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn test_nodes_take_the_image_and_the_version_from_the_archive() {
+    let docker = r#"[{"RepoTags": ["docker.io/tdengine/tdengine:3.3.6.6"]}]"#;
+    let oci =
+        r#"{"annotations": {"org.opencontainers.image.ref.name": "lab:5000/td:v3.3.6.6-own"}}"#;
+    for (file, content, expected) in [
+        ("manifest.json", docker, "docker.io/tdengine/tdengine:3.3.6.6 as version 3.3.6.6\n"),
+        ("index.json", oci, "lab:5000/td:v3.3.6.6-own as version 3.3.6.6\n"),
+        ("manifest.json", r#"[{"RepoTags": ["td:latest"]}]"#, "has no version"),
+        ("manifest.json", r#"[{"RepoTags": []}]"#, "exactly one named image"),
+    ] {
+        let arguments = ["--engine", "tdengine", "--image", "image.tar"];
+        let stderr = stderr_with_archive(file, content, &arguments);
+        assert!(stderr.contains(expected), "{stderr}");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn test_nodes_reject_invalid_arguments() {
+    for (arguments, expected) in [
+        (&["--engine", "kaiwudb"][..], "name an archive with --image"),
+        (&["--engine", "kwbd"], "unknown engine"),
+        (&["--image", "missing.tar"], "does not exist"),
+        (&["--layout"], "requires a value"),
+        (&["separated"], "unknown argument"),
+    ] {
+        let stderr = stderr_with_archive("manifest.json", "[]", arguments);
+        assert!(stderr.contains(expected), "{stderr}");
+    }
+}
+
 /// Runs everything that `kind/run iotdb` runs, except kind itself.
-fn passes_on_test_nodes(histories: &str) -> bool {
+fn passes_on_test_nodes(arguments: &[&str], histories: &str) -> bool {
     let mut script = Command::new(format!("{SCRIPTS}/run-on-test-nodes"));
     // The test runner sets this variable. With it, Cargo would rebuild all dependencies.
     script.env_remove("RUSTC_BOOTSTRAP").env("TSINFRA_CONFORMANCE_HISTORIES", histories);
-    script.status().expect("the script starts").success()
+    script.args(arguments).status().expect("the script starts").success()
+}
+
+/// An exploration job has a timeout of 75 minutes, and each kill can cause a back-off of 5 minutes.
+const SCENARIO_GROUPS: [&str; 3] = [
+    "login,metrics,upgrade,restart,zones,vacate,stop-start,unattended,drill,restore-database,\
+     restore-cluster",
+    "lose-seed,lose-compute,lose-storage",
+    "scale-out-compute,split,scale-seed,destroy-retained",
+];
+
+#[test]
+fn exploration_has_every_scenario() {
+    let groups = SCENARIO_GROUPS.join(",") + ",histories";
+    let options = Options::from_pairs(&[("CONTEXT", "lab"), ("SCENARIOS", &groups)]);
+    assert_eq!(options.unwrap().unwrap().scenarios, SCENARIOS.into());
+}
+
+fn group_passes(layout: &str, group: usize) -> bool {
+    passes_on_test_nodes(&["--layout", layout, "--scenarios", SCENARIO_GROUPS[group]], "0")
 }
 
 #[test]
 #[ignore = ".ci/explore pods"]
-fn scenarios_pass_on_the_test_nodes() {
-    assert!(passes_on_test_nodes("0"));
+fn mixed_operations_pass_on_the_test_nodes() {
+    assert!(group_passes("mixed", 0));
+}
+
+#[test]
+#[ignore = ".ci/explore pods"]
+fn mixed_losses_pass_on_the_test_nodes() {
+    assert!(group_passes("mixed", 1));
+}
+
+#[test]
+#[ignore = ".ci/explore pods"]
+fn mixed_scaling_passes_on_the_test_nodes() {
+    assert!(group_passes("mixed", 2));
+}
+
+#[test]
+#[ignore = ".ci/explore pods"]
+fn separated_operations_pass_on_the_test_nodes() {
+    assert!(group_passes("separated", 0));
+}
+
+#[test]
+#[ignore = ".ci/explore pods"]
+fn separated_losses_pass_on_the_test_nodes() {
+    assert!(group_passes("separated", 1));
+}
+
+#[test]
+#[ignore = ".ci/explore pods"]
+fn separated_scaling_passes_on_the_test_nodes() {
+    assert!(group_passes("separated", 2));
 }
 
 #[test]
 #[ignore = ".ci/explore pods"]
 fn generated_histories_restore_exactly_on_the_test_nodes() {
-    assert!(passes_on_test_nodes("100"));
+    assert!(passes_on_test_nodes(&["--layout", "mixed"], "100"));
 }

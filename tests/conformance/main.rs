@@ -1,5 +1,5 @@
-//! Runs one list of scenarios on each engine's shipped stack: always in the sandbox, and on request
-//! in a real Kubernetes cluster.
+//! Runs one list of scenarios on each engine, with mixed and with separated pools: always in the
+//! sandbox, and on request in a real Kubernetes cluster.
 //!
 //! It contacts no cluster unless `TSINFRA_CONFORMANCE_CONTEXT` names a kubeconfig context. See
 //! docs/conformance.md.
@@ -14,25 +14,34 @@ mod dump;
 mod histories;
 #[cfg(unix)]
 mod kind;
+mod layout;
 mod metrics;
 mod options;
 mod preset;
 mod rows;
+mod run;
 mod samples;
 mod scenarios;
 mod site;
 mod stacks;
 mod transport;
 
+use layout::Layout;
 use options::{CONTEXT, EngineOptions, Options};
-use scenarios::{Outcome, SCENARIOS, Scenario};
+use run::Outcome;
+use scenarios::{SCENARIOS, Scenario};
 use site::Site;
 
 type Error = Box<dyn std::error::Error>;
 
-fn run(options: &Options, engine: &EngineOptions, site: Site) -> Result<Vec<Outcome>, Error> {
+fn run(
+    options: &Options,
+    engine: &EngineOptions,
+    layout: Layout,
+    site: Site,
+) -> Result<Vec<Outcome>, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(scenarios::run_all(options, engine, &site))
+    runtime.block_on(run::run_all(options, engine, layout, &site))
 }
 
 #[test]
@@ -44,55 +53,101 @@ fn real_cluster_passes_every_scenario() {
     };
     let mut failures = Vec::new();
     for engine in &options.engines {
-        if let Err(error) = run(&options, engine, Site::kubernetes(&options.context)) {
-            println!("{}: FAILED: {error}", engine.kind.as_str());
-            failures.push(engine.kind.as_str());
+        for layout in options.layouts.iter().copied() {
+            if let Err(error) = run(&options, engine, layout, Site::kubernetes(&options.context)) {
+                let title = format!("{}, {}", engine.kind.as_str(), layout.name());
+                println!("{title}: FAILED: {error}");
+                failures.push(title);
+            }
         }
     }
-    assert!(failures.is_empty(), "conformance failed for {}", failures.join(", "));
+    assert!(failures.is_empty(), "conformance failed for {}", failures.join("; "));
 }
 
-/// Runs the scenarios in the sandbox, starting from the release `earlier`. Returns those that were
-/// skipped.
-fn skipped_in_sandbox(engine: &str, earlier: &str) -> Vec<Scenario> {
-    let options = Options::from_pairs(&[
-        ("CONTEXT", "unused"),
+const LOCAL_NODES: (&str, &str) = ("LOCAL_NODES", "worker-1,worker-2,worker-3,worker-4,worker-5");
+
+/// The sandbox serves no clients, and the histories would replace the other scenarios.
+const NEVER_SIMULATED: [Scenario; 3] = [Scenario::Login, Scenario::Metrics, Scenario::Histories];
+
+/// Runs scenarios in the sandbox with the small preset.
+fn simulate(layout: Layout, pairs: &[(&str, &str)]) -> Vec<(Scenario, Outcome)> {
+    let options =
+        Options::from_pairs(&[&[("CONTEXT", "unused"), ("PRESET", "small")], pairs].concat());
+    let options = options.expect("valid options").expect("an opt-in");
+    let outcomes = run(&options, &options.engines[0], layout, Site::Sandbox);
+    SCENARIOS.into_iter().zip(outcomes.unwrap_or_else(|error| panic!("{error}"))).collect()
+}
+
+/// Runs all scenarios in the sandbox, starting from the release `earlier`. Returns the names of
+/// those that the engine or the layout has skipped.
+fn skipped_in_sandbox(engine: &str, earlier: &str, layout: Layout) -> Vec<&'static str> {
+    let pairs = [
         ("ENGINES", engine),
         (&format!("{}_FROM_VERSION", engine.to_uppercase()), earlier),
-        ("LOCAL_NODES", "worker-1,worker-2,worker-3,worker-4,worker-5"),
+        LOCAL_NODES,
         ("ZONES", "zone-a,zone-b,zone-c"),
         ("CORDON", "1"),
-        ("PRESET", "small"),
         ("REPOSITORY", "s3:https://s3.example/backups"),
-    ]);
-    let options = options.expect("valid options").expect("an opt-in");
-    let outcomes = run(&options, &options.engines[0], Site::Sandbox);
-    let outcomes = outcomes.unwrap_or_else(|error| panic!("{error}"));
-    let all = SCENARIOS.into_iter().zip(outcomes);
-    all.filter(|(_, outcome)| *outcome != Outcome::Passed).map(|(scenario, _)| scenario).collect()
+    ];
+
+    let mut skipped = Vec::new();
+    for (scenario, outcome) in simulate(layout, &pairs) {
+        if outcome != Outcome::Passed && !NEVER_SIMULATED.contains(&scenario) {
+            skipped.push(scenario.name());
+        }
+    }
+    skipped
 }
 
 #[test]
-fn simulated_iotdb_passes() {
-    let skipped =
-        [Scenario::Login, Scenario::Metrics, Scenario::RestoreDatabase, Scenario::Histories];
-    assert_eq!(skipped_in_sandbox("iotdb", "2.0.11"), skipped);
+fn simulated_mixed_iotdb_passes() {
+    let skipped = ["scale-out-compute", "lose-compute", "scale-in-compute", "restore-database"];
+    assert_eq!(skipped_in_sandbox("iotdb", "2.0.11", Layout::Mixed), skipped);
 }
 
 #[test]
-fn simulated_tdengine_passes() {
-    assert_eq!(
-        skipped_in_sandbox("tdengine", "3.3.6.6"),
-        [Scenario::Login, Scenario::Metrics, Scenario::Histories]
-    );
+fn simulated_separated_iotdb_passes() {
+    assert_eq!(skipped_in_sandbox("iotdb", "2.0.11", Layout::Separated), ["restore-database"]);
+}
+
+/// The scenarios of the compute pool and the seed pool that precede `split`.
+const OF_OTHER_POOLS: [&str; 4] =
+    ["scale-out-compute", "lose-seed", "lose-compute", "scale-in-compute"];
+
+#[test]
+fn simulated_mixed_tdengine_passes() {
+    let skipped = [&OF_OTHER_POOLS[..], &["split", "scale-seed"]].concat();
+    assert_eq!(skipped_in_sandbox("tdengine", "3.3.6.6", Layout::Mixed), skipped);
 }
 
 #[test]
-fn simulated_kaiwudb_passes() {
-    assert_eq!(
-        skipped_in_sandbox("kaiwudb", "3.2.0"),
-        [Scenario::Login, Scenario::Metrics, Scenario::Histories]
-    );
+fn simulated_separated_tdengine_passes() {
+    assert_eq!(skipped_in_sandbox("tdengine", "3.3.6.6", Layout::Separated), ["split"]);
+}
+
+#[test]
+fn simulated_mixed_kaiwudb_passes() {
+    let skipped = [&OF_OTHER_POOLS[..], &["scale-seed"]].concat();
+    assert_eq!(skipped_in_sandbox("kaiwudb", "3.2.0", Layout::Mixed), skipped);
+}
+
+#[test]
+fn simulated_separated_kaiwudb_passes() {
+    assert_eq!(skipped_in_sandbox("kaiwudb", "3.2.0", Layout::Separated), [""; 0]);
+}
+
+/// CSI volumes need a different reclaim policy for `destroy`, and no entry for a new member.
+#[test]
+fn selected_scenarios_pass_on_simulated_csi_volumes() {
+    let pairs = [
+        ("ENGINES", "iotdb"),
+        ("STORAGE_CLASS", "gp3"),
+        ("SCENARIOS", "lose-compute,destroy-retained"),
+    ];
+    let mut outcomes = simulate(Layout::Separated, &pairs);
+    outcomes.retain(|(_, outcome)| *outcome == Outcome::Passed);
+    let passed = Vec::from_iter(outcomes.into_iter().map(|(scenario, _)| scenario.name()));
+    assert_eq!(passed, ["create", "load", "lose-compute", "destroy-retained"]);
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! The test's options, read from environment variables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::EngineKind;
 use toml::Table;
 
+use crate::layout::Layout;
 use crate::preset::Preset;
+use crate::scenarios::{self, SCENARIOS, Scenario};
 
 /// The opt-in. There is deliberately no fallback to the current context.
 pub(crate) const CONTEXT: &str = "TSINFRA_CONFORMANCE_CONTEXT";
@@ -17,6 +19,8 @@ const LOCAL_NODES_MIN: usize = 4;
 pub(crate) struct Options {
     pub(crate) context: String,
     pub(crate) engines: Vec<EngineOptions>,
+    pub(crate) layouts: Vec<Layout>,
+    pub(crate) scenarios: BTreeSet<Scenario>,
     pub(crate) storage: Storage,
     pub(crate) volume_size: String,
     pub(crate) preset: Preset,
@@ -58,6 +62,16 @@ pub(crate) enum Storage {
     Local(Vec<String>),
 }
 
+impl Storage {
+    /// The nodes with local volumes.
+    pub(crate) fn nodes(&self) -> &[String] {
+        match self {
+            Self::Local(nodes) => nodes,
+            Self::DefaultClass | Self::Class(_) => &[],
+        }
+    }
+}
+
 impl Options {
     /// `None` without the opt-in. An empty variable counts as unset.
     pub(crate) fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Option<Self>, String> {
@@ -65,10 +79,9 @@ impl Options {
             variable(&format!("TSINFRA_CONFORMANCE_{name}")).filter(|value| !value.is_empty())
         };
         let Some(context) = get("CONTEXT") else { return Ok(None) };
-        let kinds = match get("ENGINES") {
-            Some(words) => list(&words).iter().map(|word| kind(word)).collect::<Result<_, _>>()?,
-            None => EngineKind::ALL.to_vec(),
-        };
+        let kinds = choose("ENGINES", get("ENGINES"), &EngineKind::ALL, EngineKind::as_str)?;
+        let layouts = choose("LAYOUTS", get("LAYOUTS"), &Layout::ALL, Layout::name)?;
+        let chosen = choose("SCENARIOS", get("SCENARIOS"), &SCENARIOS, Scenario::name)?;
         let engine = |kind: EngineKind| {
             let word = kind.as_str().to_uppercase();
             let settings = get(&format!("{word}_SETTINGS")).unwrap_or_default();
@@ -112,6 +125,8 @@ impl Options {
         Ok(Some(Self {
             context,
             engines: kinds.into_iter().map(engine).collect::<Result<_, String>>()?,
+            layouts,
+            scenarios: scenarios::with_companions(chosen),
             storage,
             volume_size: get("VOLUME_SIZE").unwrap_or_else(|| "10Gi".to_owned()),
             preset,
@@ -141,11 +156,26 @@ fn list(text: &str) -> Vec<String> {
     text.split(',').map(|item| item.trim().to_owned()).collect()
 }
 
-fn kind(word: &str) -> Result<EngineKind, String> {
-    EngineKind::ALL.into_iter().find(|kind| kind.as_str() == word).ok_or_else(|| {
-        let known = EngineKind::ALL.map(EngineKind::as_str).join(", ");
-        format!("TSINFRA_CONFORMANCE_ENGINES has the unknown engine `{word}`; choose from {known}")
-    })
+/// The items that an option names, or all items if the option is unset.
+fn choose<T: Copy>(
+    option: &str,
+    value: Option<String>,
+    all: &[T],
+    name: fn(T) -> &'static str,
+) -> Result<Vec<T>, String> {
+    let Some(value) = value else { return Ok(all.to_vec()) };
+
+    let mut chosen = Vec::new();
+    for word in list(&value) {
+        let Some(item) = all.iter().find(|item| name(**item) == word) else {
+            let known = Vec::from_iter(all.iter().copied().map(name)).join(", ");
+            return Err(format!(
+                "TSINFRA_CONFORMANCE_{option} has the unknown name `{word}`; choose from {known}"
+            ));
+        };
+        chosen.push(*item);
+    }
+    Ok(chosen)
 }
 
 #[test]
@@ -154,12 +184,15 @@ fn runs_only_with_named_context() {
     assert!(matches!(Options::from_pairs(&[("CONTEXT", "")]), Ok(None)));
     let options = Options::from_pairs(&[("CONTEXT", "lab")]).unwrap().unwrap();
     assert_eq!((options.engines.len(), options.storage), (3, Storage::DefaultClass));
+    assert_eq!((options.layouts.len(), options.scenarios.len()), (2, SCENARIOS.len()));
 }
 
 #[test]
 fn invalid_options_are_errors() {
     for (name, value) in [
         ("ENGINES", "iotbd"),
+        ("LAYOUTS", "separate"),
+        ("SCENARIOS", "restart,scale"),
         ("LOCAL_NODES", "a,b,c"),
         ("IOTDB_SETTINGS", "a"),
         ("REPOSITORY_LOGIN", "a"),

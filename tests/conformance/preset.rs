@@ -27,11 +27,13 @@ impl Preset {
         let (cpu_limit, memory) = match (engine, role) {
             (EngineKind::Iotdb, "control") => ("1", "640Mi"),
             (EngineKind::Iotdb, _) => ("1", "1280Mi"),
+            (EngineKind::Tdengine, "control") => ("1", "1Gi"),
             (EngineKind::Tdengine | EngineKind::Kaiwudb(_), _) => ("2", "2Gi"),
         };
+        let cpu_request = if matches!(role, "control" | "compute") { "150m" } else { "250m" };
         Some(toml! {
             memory = memory
-            requests = { cpu = "250m" }
+            requests = { cpu = cpu_request }
             limits = { cpu = cpu_limit }
         })
     }

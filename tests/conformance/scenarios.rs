@@ -1,35 +1,12 @@
-//! The scenarios, in order. Each continues with the cluster that the previous one has left.
-//!
-//! On a real cluster, a client writes during every command, and all rows are compared afterwards.
+//! The scenarios, in order, and which of them a run includes. Each continues with the cluster that
+//! the previous one has left.
 
-use std::cell::RefCell;
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
 
-use db_engine::cluster::{EngineKind, Role};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
-use tsinfra::observed::ListRequest;
+use crate::layout::{Layout, STORAGE_POOL};
+use crate::options::{EngineOptions, Options};
 
-use crate::deployment::{Deployment, check_complete};
-use crate::dump::Dump;
-use crate::options::{EngineOptions, Options, Storage};
-use crate::rows::{self, Ledger};
-use crate::site::{Place, Site};
-use crate::stacks::{BACKUP, Shape};
-use crate::{Error, metrics};
-use crate::{histories, samples};
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A framed Thrift call of `getProperties`, which IoTDB's client port answers without a login.
-const THRIFT_CALL: &[u8] = b"\0\0\0\x1a\x80\x01\0\x01\0\0\0\x0dgetProperties\0\0\0\x01\0";
-
-const NO_CLIENTS: Outcome = Outcome::Skipped("the sandbox serves no clients");
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Scenario {
     Create,
     Login,
@@ -39,10 +16,19 @@ pub(crate) enum Scenario {
     Upgrade,
     Restart,
     ScaleOut,
+    ScaleOutCompute,
     Zones,
     Vacate,
+    LoseSeed,
+    LoseCompute,
+    LoseStorage,
+    ScaleInCompute,
     ScaleIn,
+    Split,
+    /// Follows `vacate`, because a new control member of TDengine can never leave its node.
+    ScaleSeed,
     StopAndStart,
+    DestroyRetained,
     Unattended,
     Backup,
     Drill,
@@ -52,7 +38,7 @@ pub(crate) enum Scenario {
     Histories,
 }
 
-pub(crate) const SCENARIOS: [Scenario; 17] = [
+pub(crate) const SCENARIOS: [Scenario; 25] = [
     Scenario::Create,
     Scenario::Login,
     Scenario::Load,
@@ -60,10 +46,18 @@ pub(crate) const SCENARIOS: [Scenario; 17] = [
     Scenario::Upgrade,
     Scenario::Restart,
     Scenario::ScaleOut,
+    Scenario::ScaleOutCompute,
     Scenario::Zones,
     Scenario::Vacate,
+    Scenario::LoseSeed,
+    Scenario::LoseCompute,
+    Scenario::LoseStorage,
+    Scenario::ScaleInCompute,
     Scenario::ScaleIn,
+    Scenario::Split,
+    Scenario::ScaleSeed,
     Scenario::StopAndStart,
+    Scenario::DestroyRetained,
     Scenario::Unattended,
     Scenario::Backup,
     Scenario::Drill,
@@ -77,15 +71,23 @@ impl Scenario {
         match self {
             Self::Create => "create",
             Self::Login => "login",
-            Self::Metrics => "metrics",
             Self::Load => "load",
+            Self::Metrics => "metrics",
             Self::Upgrade => "upgrade",
             Self::Restart => "restart",
             Self::ScaleOut => "scale-out",
+            Self::ScaleOutCompute => "scale-out-compute",
             Self::Zones => "zones",
             Self::Vacate => "vacate",
+            Self::LoseSeed => "lose-seed",
+            Self::LoseCompute => "lose-compute",
+            Self::LoseStorage => "lose-storage",
+            Self::ScaleInCompute => "scale-in-compute",
             Self::ScaleIn => "scale-in",
+            Self::Split => "split",
+            Self::ScaleSeed => "scale-seed",
             Self::StopAndStart => "stop-start",
+            Self::DestroyRetained => "destroy-retained",
             Self::Unattended => "unattended",
             Self::Backup => "backup",
             Self::Drill => "drill",
@@ -95,15 +97,42 @@ impl Scenario {
         }
     }
 
-    /// The option that this scenario needs, if it is not set.
-    fn missing_option(self, options: &Options, engine: &EngineOptions) -> Option<&'static str> {
+    /// The scenarios that prepare the cluster for this one, or that undo its change.
+    fn companions(self) -> &'static [Self] {
+        match self {
+            Self::ScaleOut => &[Self::ScaleIn],
+            Self::ScaleOutCompute => &[Self::ScaleInCompute],
+            Self::ScaleInCompute => &[Self::ScaleOutCompute],
+            // The remaining members must be able to hold every replica of a lost member.
+            Self::LoseSeed | Self::LoseStorage => &[Self::ScaleOut],
+            Self::Vacate | Self::ScaleIn => &[Self::ScaleOut],
+            Self::Drill | Self::RestoreDatabase | Self::RestoreCluster => &[Self::Backup],
+            _ => &[],
+        }
+    }
+
+    /// The reason to skip this scenario, if it is known before the run.
+    pub(crate) fn obstacle(
+        self,
+        options: &Options,
+        engine: &EngineOptions,
+        layout: Layout,
+    ) -> Option<&'static str> {
         match self {
             Self::Histories if options.histories == 0 => Some("HISTORIES is not set"),
             Self::Histories => options.repository.is_none().then_some("REPOSITORY is not set"),
             _ if options.histories > 0 => Some("HISTORIES is set"),
+            _ if !options.scenarios.contains(&self) => Some("SCENARIOS omits it"),
             Self::Upgrade if engine.from_version.is_none() => Some("FROM_VERSION is not set"),
             Self::Zones if options.zones.is_empty() => Some("ZONES is not set"),
             Self::Vacate if !options.may_cordon => Some("CORDON is not set"),
+            Self::ScaleOutCompute | Self::LoseCompute | Self::ScaleInCompute => {
+                (layout == Layout::Mixed).then_some("this layout has no compute pool")
+            }
+            Self::ScaleSeed | Self::LoseSeed => {
+                let is_storage = layout.seed_pool(engine.kind) == STORAGE_POOL;
+                is_storage.then_some("the seed pool is the storage pool")
+            }
             Self::Backup | Self::Drill | Self::RestoreDatabase | Self::RestoreCluster => {
                 options.repository.is_none().then_some("REPOSITORY is not set")
             }
@@ -112,270 +141,20 @@ impl Scenario {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    Passed,
-    Skipped(&'static str),
+/// Adds the scenarios that the chosen ones require. Every run creates a cluster and loads data.
+pub(crate) fn with_companions(mut pending: Vec<Scenario>) -> BTreeSet<Scenario> {
+    let mut selected = BTreeSet::from([Scenario::Create, Scenario::Load]);
+    while let Some(scenario) = pending.pop() {
+        if selected.insert(scenario) {
+            pending.extend(scenario.companions());
+        }
+    }
+    selected
 }
 
-struct Run<'a> {
-    deployment: Deployment<'a>,
-    ledger: RefCell<Ledger>,
-    /// The sample data as it was loaded. Empty before that, and in the sandbox.
-    dump: Dump,
-    /// The rows that a restore must have.
-    backed_up: Ledger,
-}
-
-/// Runs the scenarios in a new namespace. After a failure, everything stays in place for debugging.
-pub(crate) async fn run_all(
-    options: &Options,
-    engine: &EngineOptions,
-    site: &Site,
-) -> Result<Vec<Outcome>, Error> {
-    let (kind, start_ms) = (engine.kind.as_str(), jiff::Timestamp::now().as_millisecond());
-    let name = format!("conformance-{kind}-{:06x}", start_ms & 0xff_ffff);
-    let directory = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(&name);
-    std::fs::create_dir_all(&directory)?;
-    let place = Place { site, directory: &directory };
-    let storage = match &options.storage {
-        Storage::DefaultClass => Storage::Class(default_class(place).await?),
-        other => other.clone(),
-    };
-    let options = &Options { storage, ..options.clone() };
-    let shape = Shape { name, version: engine.from_version.clone(), ..Shape::default() };
-    let deployment = Deployment::prepare(options, engine, place, shape).await?;
-    let ledger = Ledger::new(engine.kind, start_ms.unsigned_abs());
-    let mut run =
-        Run { deployment, backed_up: ledger.clone(), ledger: ledger.into(), dump: Dump::new() };
-    let (mut outcomes, mut summary) = (Vec::new(), Vec::new());
-    for scenario in SCENARIOS {
-        let started = Instant::now();
-        let outcome = match scenario.missing_option(options, engine) {
-            Some(why) => Outcome::Skipped(why),
-            None => run.perform(scenario).await.map_err(|error| run.explain(scenario, &error))?,
-        };
-        let result = match outcome {
-            Outcome::Passed => format!("passed in {} s", started.elapsed().as_secs()),
-            Outcome::Skipped(why) => format!("skipped, because {why}"),
-        };
-        let line = format!("{kind}: {}: {result}", scenario.name());
-        println!("{line}");
-        summary.push(line);
-        outcomes.push(outcome);
-    }
-    run.deployment.destroy().await?;
-    std::fs::remove_dir_all(&directory)?;
-    let version = &run.deployment.cluster().version;
-    println!("\n{}\n{kind}: PASSED: version {version}", summary.join("\n"));
-    Ok(outcomes)
-}
-
-async fn default_class(place: Place<'_>) -> Result<String, Error> {
-    let all = ListRequest { kind: Kind::StorageClass, namespace: None, labels: Labels::new() };
-    let default = place.list(all).await?.into_iter().find(|(_, class)| {
-        class.annotation("storageclass.kubernetes.io/is-default-class") == Some("true")
-    });
-    let help = "the cluster has no default StorageClass; set TSINFRA_CONFORMANCE_STORAGE_CLASS or \
-                TSINFRA_CONFORMANCE_LOCAL_NODES";
-    Ok(default.ok_or(help)?.0.name)
-}
-
-impl Run<'_> {
-    fn explain(&self, scenario: Scenario, error: &Error) -> String {
-        let Deployment { place, shape, .. } = &self.deployment;
-        let (file, target) = (place.directory.join(shape.file()), place.site.target().join(" "));
-        format!(
-            "{}: {error}\nNamespace {name} is kept for debugging. To clean up, run:\n  tsinfra \
-             destroy {} {target}\n  kubectl {target} delete namespace {name}",
-            scenario.name(),
-            file.display(),
-            name = shape.name,
-        )
-    }
-
-    async fn perform(&mut self, scenario: Scenario) -> Result<Outcome, Error> {
-        match scenario {
-            Scenario::Create => {
-                self.deployment.tsinfra("apply --auto-approve").await?;
-                self.deployment.check_health().await?;
-            }
-            Scenario::Login => return self.log_in().await,
-            Scenario::Metrics => {
-                let Some(client) = self.deployment.client() else { return Ok(NO_CLIENTS) };
-                metrics::check(&client, &self.deployment.members().await?).await?;
-            }
-            Scenario::Load => self.load().await?,
-            Scenario::Upgrade => {
-                self.deployment.reshape(|shape| shape.version = None)?;
-                // Some upgrades stop all members.
-                let name = &self.deployment.cluster().name;
-                self.restart_with(&format!("apply --consent cluster.{name}")).await?;
-            }
-            Scenario::Restart => self.restart_with("restart").await?,
-            Scenario::ScaleOut | Scenario::ScaleIn => {
-                let extra = i64::from(scenario == Scenario::ScaleOut);
-                self.deployment.reshape(|shape| {
-                    (shape.extra_members, shape.has_spare_volumes) = (extra, true)
-                })?;
-                self.change("apply --auto-approve").await?;
-            }
-            Scenario::Zones => {
-                for zone in &self.deployment.options.zones {
-                    let line = format!("status --without {zone} --detailed-exitcode");
-                    self.deployment.tsinfra(&line).await?;
-                }
-            }
-            Scenario::Vacate => self.vacate().await?,
-            Scenario::StopAndStart => {
-                self.while_writing("stop --auto-approve").await?;
-                if let Some((pod, _)) = self.deployment.members().await?.first() {
-                    return Err(format!("{pod} still exists").into());
-                }
-                self.change("start --auto-approve").await?;
-            }
-            Scenario::Unattended => {
-                let Deployment { place, stack, .. } = &self.deployment;
-                let name = &self.deployment.cluster().name;
-                place.delete(&ObjectKey::namespaced(Kind::Service, &stack.namespace, name)).await?;
-                self.change("unattended").await?;
-            }
-            Scenario::Backup => {
-                self.backed_up = self.ledger.borrow().clone();
-                self.change("backup --auto-approve").await?;
-            }
-            Scenario::Drill => {
-                self.change(&format!("drill {BACKUP} --auto-approve")).await?;
-            }
-            Scenario::RestoreDatabase => return self.restore_database().await,
-            Scenario::RestoreCluster => self.restore_cluster().await?,
-            Scenario::Histories => histories::run(&mut self.deployment).await?,
-        }
-        Ok(Outcome::Passed)
-    }
-
-    async fn while_writing(&self, line: &str) -> Result<String, Error> {
-        let Some(client) = self.deployment.client() else {
-            return self.deployment.tsinfra(line).await;
-        };
-        tokio::select! {
-            output = self.deployment.tsinfra(line) => output,
-            never = rows::write_forever(&client, &self.ledger) => match never {},
-        }
-    }
-
-    /// Runs a command. Afterwards, the cluster must be healthy and have every row.
-    async fn change(&self, line: &str) -> Result<String, Error> {
-        let output = self.while_writing(line).await?;
-        self.deployment.check_health().await?;
-        self.compare().await.map(|()| output)
-    }
-
-    /// Queries every serving pod. A result that lacks rows is not retried.
-    async fn compare(&self) -> Result<(), Error> {
-        let Some(client) = self.deployment.client() else { return Ok(()) };
-        let serving = client.cluster.pools.values().filter(|pool| pool.role == Role::Mixed);
-        let members: usize = serving.map(|pool| pool.nodes as usize).sum();
-        let pods = client.pods().await?;
-        if pods.len() != members {
-            return Err(format!("expected {members} Ready serving pods, found {pods:?}").into());
-        }
-        let ledger = self.ledger.borrow().clone();
-        for pod in &pods {
-            ledger.compare(&client, pod, rows::database(client.cluster.engine)).await?;
-        }
-        samples::compare(&client, &self.dump).await?;
-        println!("all {} acknowledged rows found through {members} pods", ledger.acknowledged());
-        Ok(())
-    }
-
-    async fn log_in(&self) -> Result<Outcome, Error> {
-        let Some(client) = self.deployment.client() else { return Ok(NO_CLIENTS) };
-        client.check_only_generated_password_works().await?;
-        if client.cluster.engine == EngineKind::Iotdb {
-            timeout(CONNECT_TIMEOUT, self.check_client_port()).await??;
-        }
-        Ok(Outcome::Passed)
-    }
-
-    /// IoTDB's client port is not the REST port that the other checks use, and can be bound to a
-    /// different address.
-    async fn check_client_port(&self) -> Result<(), Error> {
-        let mut connect = self.deployment.command("connect --sql").spawn()?;
-        let mut output = BufReader::new(connect.stdout.take().ok_or("no output")?).lines();
-        let address = output.next_line().await?.ok_or("`tsinfra connect` printed no address")?;
-        let mut stream = TcpStream::connect(address.trim()).await?;
-        stream.write_all(THRIFT_CALL).await?;
-        let reply = stream.read_u32().await;
-        reply.map_err(|error| format!("no response through `tsinfra connect`: {error}"))?;
-        Ok(connect.kill().await?)
-    }
-
-    async fn load(&mut self) -> Result<(), Error> {
-        match self.deployment.client() {
-            Some(client) => {
-                self.dump = samples::load(&client, self.deployment.options.bulk_rows).await?;
-                self.ledger.get_mut().write_first_rows(&client).await?;
-            }
-            None => {
-                self.deployment.tsinfra("load --databases 1 --groups 6").await?;
-                self.deployment.reshape(|shape| shape.has_simulated_data = true)?;
-            }
-        }
-        // IoTDB has created its regions without regard to zones.
-        self.change("apply --auto-approve").await.map(drop)
-    }
-
-    async fn restart_with(&self, command: &str) -> Result<(), Error> {
-        let before = self.deployment.member_uids().await?;
-        self.change(&format!("{command} --auto-approve")).await?;
-        if before.is_empty() || !before.is_disjoint(&self.deployment.member_uids().await?) {
-            return Err("not every member has restarted".into());
-        }
-        Ok(())
-    }
-
-    /// Moves the member that the scale-out has added.
-    async fn vacate(&self) -> Result<(), Error> {
-        let node_of_last = async || {
-            let (_, pod) = self.deployment.members().await?.pop().ok_or("no member")?;
-            Ok::<_, Error>(pod.as_pod().node_name().ok_or("a member has no node")?.to_owned())
-        };
-        let (node, place) = (node_of_last().await?, self.deployment.place);
-        place.mark_node("cordon", &node).await?;
-        let vacated = self.while_writing(&format!("vacate {node} --auto-approve")).await;
-        place.mark_node("uncordon", &node).await?;
-        vacated?;
-        if node_of_last().await? == node {
-            return Err(format!("the member is still on {node}").into());
-        }
-        // The next apply removes the volume that the member has left.
-        self.change("apply --auto-approve").await.map(drop)
-    }
-
-    /// The ledger after a restore: later rows may be missing.
-    fn restored_ledger(&self) -> Ledger {
-        self.backed_up.allowing_rows_of(&self.ledger.borrow())
-    }
-
-    async fn restore_database(&self) -> Result<Outcome, Error> {
-        let engine = self.deployment.engine.kind;
-        if engine == EngineKind::Iotdb {
-            return Ok(Outcome::Skipped("IoTDB cannot rename a tree-model database"));
-        }
-        let source = rows::database(engine);
-        let cluster = &self.deployment.cluster().name;
-        let line = format!("restore {cluster} --database {source} --as restored --auto-approve");
-        check_complete(&self.while_writing(&line).await?)?;
-        if let Some(client) = self.deployment.client() {
-            self.restored_ledger().compare(&client, &client.any_pod().await?, "restored").await?;
-        }
-        self.compare().await.map(|()| Outcome::Passed)
-    }
-
-    async fn restore_cluster(&mut self) -> Result<(), Error> {
-        self.deployment.replace_with_copy().await?;
-        self.ledger = self.restored_ledger().into();
-        self.change("apply --auto-approve").await.map(drop)
-    }
+#[test]
+fn selection_includes_indirect_companions() {
+    let selected = with_companions(vec![Scenario::LoseSeed, Scenario::Drill]);
+    let names = Vec::from_iter(selected.into_iter().map(Scenario::name));
+    assert_eq!(names, ["create", "load", "scale-out", "lose-seed", "scale-in", "backup", "drill"]);
 }

@@ -1,15 +1,25 @@
 //! The Kubernetes cluster under test: a real one, or the sandbox.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
+use db_engine::census::Census;
 use tsinfra::k8s::object::ObjectKey;
 use tsinfra::live::{LiveOptions, LiveWorld};
 use tsinfra::observed::{ListRequest, LiveObject, ReadScope};
 use tsinfra::plan::step::Action;
-use tsinfra::sandbox::Sandbox;
+use tsinfra::sandbox::{Sandbox, SimCluster};
 use tsinfra::world::World as _;
 
 use crate::Error;
+
+/// After repeated kills, a kubelet delays the restart by up to 5 minutes. The database then starts.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+const POLL_PAUSE: Duration = Duration::from_secs(5);
+
+/// Simulated time is free, but each poll costs CPU time.
+const SIMULATED_POLL_PAUSE: Duration = Duration::from_secs(60);
 
 pub(crate) enum Site {
     /// The sandbox in the run's directory. It has no SQL clients.
@@ -85,6 +95,47 @@ impl Place<'_> {
     pub(crate) async fn delete(self, key: &ObjectKey) -> Result<(), Error> {
         let live = self.get(key).await?.ok_or_else(|| format!("{key} does not exist"))?;
         self.perform(&Action::delete(key.clone(), live.uid().to_owned())).await
+    }
+
+    /// Changes the sandbox directly.
+    pub(crate) fn simulate(self, change: impl FnOnce(&mut SimCluster)) -> Result<(), Error> {
+        Sandbox::open(&self.sandbox())?.modify_cluster(change);
+        Ok(())
+    }
+
+    /// The true state of the simulated database `NAMESPACE/CLUSTER`.
+    pub(crate) fn census(self, database: &str) -> Result<Census, Error> {
+        let cluster = Sandbox::read_only(&self.sandbox())?.snapshot();
+        Ok(cluster.databases.get(database).ok_or("the sandbox has no such database")?.census())
+    }
+
+    /// Lets the time between two polls pass.
+    pub(crate) async fn pause(self) -> Result<(), Error> {
+        if self.site.live().is_none() {
+            return self.simulate(|cluster| cluster.advance(SIMULATED_POLL_PAUSE));
+        }
+        tokio::time::sleep(POLL_PAUSE).await;
+        Ok(())
+    }
+
+    /// Repeats `check` until it succeeds. After the timeout, returns its last error.
+    pub(crate) async fn wait_for(
+        self,
+        what: &str,
+        check: impl AsyncFn() -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (started, mut simulated) = (Instant::now(), Duration::ZERO);
+        loop {
+            self.pause().await?;
+            if self.site.live().is_none() {
+                simulated += SIMULATED_POLL_PAUSE;
+            }
+
+            let Err(error) = check().await else { return Ok(()) };
+            if started.elapsed() + simulated > WAIT_TIMEOUT {
+                return Err(format!("timed out waiting for {what}: {error}").into());
+            }
+        }
     }
 
     /// Runs `cordon` or `uncordon`. tsinfra never changes a real Node, so this needs kubectl.

@@ -1,8 +1,12 @@
 //! The shipped stacks, adapted to the cluster under test.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use db_engine::cluster::EngineKind;
 use toml::{Table, Value};
 
+use crate::layout::{Layout, STORAGE_POOL};
 use crate::options::{EngineOptions, Options, Storage};
 
 /// The parent of all local volumes on a node. Each run uses its own subdirectory.
@@ -56,10 +60,16 @@ fn child<'a>(parent: &'a mut Table, key: &str) -> &'a mut Table {
 pub(crate) struct Shape {
     /// The name of both the stack and its namespace.
     pub(crate) name: String,
-    /// The number of storage members beyond those of the shipped stack.
-    pub(crate) extra_members: i64,
-    /// False if only the first three local nodes have volumes, so that the voters start there.
-    pub(crate) has_spare_volumes: bool,
+    pub(crate) layout: Layout,
+    /// The number of members that each pool has gained, or lost if negative.
+    pub(crate) added_members: BTreeMap<&'static str, i64>,
+    /// The local volumes beyond those of the first members. A member leaves its volume released, so
+    /// each new member needs a new volume.
+    pub(crate) added_volumes: Vec<AddedVolume>,
+    /// True if the storage pool scales out with `split` instead of `migrate`.
+    pub(crate) splits: bool,
+    /// True if CSI volumes outlive their PVCs.
+    pub(crate) retains_volumes: bool,
     /// True after `tsinfra load`, which creates a database of its own.
     pub(crate) has_simulated_data: bool,
     /// True if KaiwuDB's backups skip every window whose files are unchanged.
@@ -70,7 +80,35 @@ pub(crate) struct Shape {
     pub(crate) source: Option<String>,
 }
 
+#[derive(Clone, Debug)]
+pub(crate) struct AddedVolume {
+    pool: &'static str,
+    node: String,
+}
+
 impl Shape {
+    pub(crate) fn resize(&mut self, pool: &'static str, change: i64) {
+        *self.added_members.entry(pool).or_default() += change;
+    }
+
+    pub(crate) fn add_volumes(
+        &mut self,
+        pool: &'static str,
+        nodes: impl IntoIterator<Item = String>,
+    ) {
+        self.added_volumes.extend(nodes.into_iter().map(|node| AddedVolume { pool, node }));
+    }
+
+    /// The shape of a new stack that restores this stack's backup.
+    pub(crate) fn of_copy(&self) -> Self {
+        let (name, source) = (format!("{}-copy", self.name), Some(self.name.clone()));
+        let mut copy = Self { name, source, ..self.clone() };
+
+        // Only a pool that has grown needs more than its first volumes.
+        copy.added_volumes.retain(|added| self.added_members.get(added.pool) > Some(&0));
+        copy
+    }
+
     pub(crate) fn file(&self) -> String {
         format!("{}.toml", self.name)
     }
@@ -115,11 +153,18 @@ pub(crate) fn text(options: &Options, engine: &EngineOptions, shape: &Shape) -> 
         if !options.zones.is_empty() {
             cluster.insert("spread".into(), "zone".into());
         }
+        // The default number of mnodes follows the size of their pool.
+        if shape.layout == Layout::Separated {
+            child(cluster, engine.kind.as_str()).remove("mnodes");
+        }
+
+        shape.layout.arrange(engine.kind, child(cluster, "pool"));
         for (pool_name, pool) in child(cluster, "pool").iter_mut() {
             // One tier for each pool, so that no PVC takes the local volume of another pool.
-            tiers.insert(pool_name.clone(), tier(options, shape, &format!("{name}/{pool_name}")));
+            let first_nodes = shape.layout.first_nodes(engine.kind, pool_name);
+            tiers.insert(pool_name.clone(), tier(options, shape, pool_name, first_nodes));
             let pool = pool.as_table_mut().expect("a pool");
-            override_pool(pool, pool_name, options, shape.extra_members);
+            override_pool(pool, pool_name, options, shape);
             override_resources(pool, options, engine.kind);
         }
     }
@@ -153,13 +198,16 @@ fn override_cluster(cluster: &mut Table, engine: &EngineOptions, shape: &Shape) 
     child(child(cluster, engine.kind.as_str()), "settings").extend(engine.settings.clone());
 }
 
-fn override_pool(pool: &mut Table, name: &str, options: &Options, extra: i64) {
+fn override_pool(pool: &mut Table, name: &str, options: &Options, shape: &Shape) {
     let size = options.volume_size.as_str();
     pool.insert("storage".into(), table([("tier", name.into()), ("size", size.into())]));
-    if pool["role"].as_str() == Some("mixed") {
-        let nodes = pool["nodes"].as_integer().expect("a number of nodes");
-        pool.insert("nodes".into(), (nodes + extra).into());
-        pool.insert("scale_out".into(), "migrate".into());
+
+    let nodes = pool["nodes"].as_integer().expect("a number of nodes");
+    let added = shape.added_members.get(name).copied().unwrap_or(0);
+    pool.insert("nodes".into(), (nodes + added).into());
+
+    if name == STORAGE_POOL {
+        pool.insert("scale_out".into(), if shape.splits { "split" } else { "migrate" }.into());
     }
 }
 
@@ -180,24 +228,30 @@ fn override_resources(pool: &mut Table, options: &Options, engine: EngineKind) {
     }
 }
 
-fn tier(options: &Options, shape: &Shape, directory: &str) -> Value {
+fn tier(options: &Options, shape: &Shape, pool: &str, first_nodes: Range<usize>) -> Value {
     match &options.storage {
         Storage::Class(class) => table([
             ("kind", "csi".into()),
             ("class", class.as_str().into()),
-            ("reclaim", "delete".into()),
+            ("reclaim", if shape.retains_volumes { "retain" } else { "delete" }.into()),
         ]),
         Storage::DefaultClass => unreachable!("the default class is resolved to a name first"),
         Storage::Local(nodes) => {
-            let volume = |node: &String| {
-                table([
-                    ("node", node.as_str().into()),
-                    ("path", format!("{LOCAL_ROOT}/{directory}").into()),
-                    ("capacity", options.volume_size.as_str().into()),
-                ])
-            };
-            let count = if shape.has_spare_volumes { nodes.len() } else { 3 };
-            let volumes: Vec<Value> = nodes.iter().take(count).map(volume).collect();
+            let directory = format!("{LOCAL_ROOT}/{}/{pool}", shape.name);
+            let mut volumes = Vec::new();
+            for node in &nodes[first_nodes] {
+                volumes.push(local_volume(options, node, &directory));
+            }
+            for (index, added) in shape.added_volumes.iter().enumerate() {
+                if added.pool == pool {
+                    volumes.push(local_volume(
+                        options,
+                        &added.node,
+                        &format!("{directory}-{index}"),
+                    ));
+                }
+            }
+
             table([
                 ("kind", "local".into()),
                 ("prepare", "create".into()),
@@ -207,17 +261,19 @@ fn tier(options: &Options, shape: &Shape, directory: &str) -> Value {
     }
 }
 
+fn local_volume(options: &Options, node: &str, path: &str) -> Value {
+    let capacity = options.volume_size.as_str();
+    table([("node", node.into()), ("path", path.into()), ("capacity", capacity.into())])
+}
+
 #[cfg(test)]
-fn read(pairs: &[(&str, &str)], extra: i64) -> Vec<tsinfra::stack::Stack> {
+fn read(pairs: &[(&str, &str)], layout: Layout, extra: i64) -> Vec<tsinfra::stack::Stack> {
     let options = Options::from_pairs(&[&[("CONTEXT", "lab")], pairs].concat());
     let options = options.expect("valid options").expect("an opt-in");
     let read = |engine| {
-        let shape = Shape {
-            name: "run".to_owned(),
-            extra_members: extra,
-            has_spare_volumes: true,
-            ..Shape::default()
-        };
+        let mut shape = Shape { name: "run".to_owned(), layout, ..Shape::default() };
+        shape.resize(STORAGE_POOL, extra);
+        shape.add_volumes(STORAGE_POOL, ["d".to_owned()]);
         let stack = tsinfra::language::read("stack.toml", &text(&options, engine, &shape));
         stack.unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)))
     };
@@ -228,10 +284,20 @@ fn read(pairs: &[(&str, &str)], extra: i64) -> Vec<tsinfra::stack::Stack> {
 #[test]
 fn every_adapted_stack_is_valid() {
     for storage in [("STORAGE_CLASS", "gp3"), ("LOCAL_NODES", "a,b,c,d")] {
-        for stack in read(&[storage], 1) {
-            assert_eq!(stack.namespace, "run");
-            let cluster = stack.clusters.values().next().unwrap();
-            assert_eq!(cluster.pools["data"].nodes, 4);
+        for layout in Layout::ALL {
+            for stack in read(&[storage], layout, 1) {
+                assert_eq!(stack.namespace, "run");
+                let pools = &stack.clusters.values().next().unwrap().pools;
+                let storing = pools.values().filter(|pool| pool.role.stores_data());
+                assert_eq!(storing.map(|pool| pool.nodes).sum::<u32>(), 4);
+
+                let is_separated = layout == Layout::Separated;
+                assert_eq!(pools[STORAGE_POOL].role.serves_clients(), !is_separated);
+                assert_eq!(
+                    pools.values().any(|pool| pool.role.as_str() == "compute"),
+                    is_separated
+                );
+            }
         }
     }
 }
@@ -239,18 +305,20 @@ fn every_adapted_stack_is_valid() {
 /// The peak is a drill, which runs a copy of every member. Kubernetes and the Jobs need the rest of
 /// the host.
 #[test]
-fn small_preset_needs_at_most_3_cpus_and_12_gib() {
-    for stack in read(&[("PRESET", "small"), ("STORAGE_CLASS", "gp3")], 0) {
-        let cluster = stack.clusters.values().next().unwrap();
-        let mut millicores = 0;
-        let mut bytes = 0;
-        for pool in cluster.pools.values() {
-            let members = 2 * u64::from(pool.nodes);
-            millicores += members * pool.bounds.cpu_request.unwrap_or(pool.cpu).milli();
-            bytes += members * pool.memory.bytes();
+fn small_preset_needs_at_most_3_cpus_and_the_documented_memory() {
+    for (layout, gib_max) in [(Layout::Mixed, 12), (Layout::Separated, 26)] {
+        for stack in read(&[("PRESET", "small"), ("STORAGE_CLASS", "gp3")], layout, 0) {
+            let cluster = stack.clusters.values().next().unwrap();
+            let mut millicores = 0;
+            let mut bytes = 0;
+            for pool in cluster.pools.values() {
+                let members = 2 * u64::from(pool.nodes);
+                millicores += members * pool.bounds.cpu_request.unwrap_or(pool.cpu).milli();
+                bytes += members * pool.memory.bytes();
+            }
+            assert!(millicores <= 3000, "{:?} requests {millicores} millicores", cluster.engine);
+            assert!(bytes <= gib_max << 30, "{:?} may use {bytes} bytes", cluster.engine);
         }
-        assert!(millicores <= 3000, "{:?} requests {millicores} millicores", cluster.engine);
-        assert!(bytes <= 12 << 30, "{:?} may use {bytes} bytes", cluster.engine);
     }
 }
 
@@ -264,7 +332,7 @@ fn options_override_the_preset() {
         ("MEMORY", "5Gi"),
         ("IOTDB_SETTINGS", "disk_space_warning_threshold = 0.5"),
     ];
-    let cluster = &read(&pairs, 0)[0].clusters["demo"];
+    let cluster = &read(&pairs, Layout::Mixed, 0)[0].clusters["demo"];
     assert_eq!(cluster.pools["data"].cpu.to_string(), "3");
     assert_eq!(cluster.pools["data"].memory.to_string(), "5Gi");
     assert_eq!(cluster.settings["disk_space_warning_threshold"], "0.5");
@@ -280,7 +348,7 @@ fn overrides_reach_the_stack() {
         ("IOTDB_IMAGE", "registry.plant.local:5000/iotdb:patched"),
         ("IOTDB_SETTINGS", "cn_connection_timeout_ms = 10000"),
     ];
-    let cluster = &read(&pairs, 0)[0].clusters["demo"];
+    let cluster = &read(&pairs, Layout::Mixed, 0)[0].clusters["demo"];
     assert_eq!(cluster.version, "2.0.7");
     assert_eq!(cluster.image.repository.as_deref(), Some("registry.plant.local:5000/iotdb"));
     assert_eq!(cluster.image.tag.as_deref(), Some("patched"));
