@@ -43,7 +43,7 @@ const FLEET_DEVICES: u64 = 2_000;
 /// The time of the fleet's first rows: 2026-03-01.
 const FLEET_START_MS: u64 = 1_772_323_200_000;
 
-/// An even share is 25%. IoTDB draws the members of each new region group at random.
+/// An even share is 25%. The result depends on which members IoTDB gives the new region groups.
 const SPLIT_SHARE_MIN: f64 = 0.1;
 
 #[derive(Clone, Copy)]
