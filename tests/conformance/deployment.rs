@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Stdio;
 
+use db_engine::cluster::EngineKind;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
@@ -101,15 +102,28 @@ impl<'a> Deployment<'a> {
         }
     }
 
-    /// Runs a command without printing it. If the command fails, the error has its output.
-    pub(crate) async fn quietly(&self, line: &str) -> Result<(), Error> {
+    /// Runs a command without printing it, and returns its output. An error has the output too.
+    pub(crate) async fn quietly(&self, line: &str) -> Result<String, Error> {
         let output = self.command(line).output().await?;
+        let printed = [output.stdout, output.stderr].concat();
+        let printed = String::from_utf8_lossy(&printed).into_owned();
         if output.status.success() {
+            return Ok(printed);
+        }
+        Err(format!("`tsinfra {line}`: {}\n{printed}", output.status).into())
+    }
+
+    /// IoTDB replicates asynchronously, and a query can read a replica that is behind.
+    pub(crate) async fn wait_for_replication(&self) -> Result<(), Error> {
+        if self.engine.kind != EngineKind::Iotdb {
             return Ok(());
         }
-        let printed = [output.stdout, output.stderr].concat();
-        let printed = String::from_utf8_lossy(&printed);
-        Err(format!("`tsinfra {line}`: {}\n{printed}", output.status).into())
+
+        let has_no_lag = async || {
+            let status = self.quietly("status").await?;
+            if status.contains("Replication lag: none") { Ok(()) } else { Err(status.into()) }
+        };
+        self.place.wait_for("the replication", has_no_lag).await
     }
 
     /// The cluster must be healthy, with nothing left to apply.

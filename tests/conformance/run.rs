@@ -283,8 +283,12 @@ impl Run<'_> {
     async fn load(&mut self) -> Result<(), Error> {
         match self.deployment.client() {
             Some(client) => {
-                self.dump = samples::load(&client, self.deployment.options.bulk_rows).await?;
+                let bulk_rows = self.deployment.options.bulk_rows;
+                samples::load(&client, bulk_rows).await?;
                 self.ledger.get_mut().write_first_rows(&client).await?;
+
+                self.deployment.wait_for_replication().await?;
+                self.dump = samples::read_loaded(&client, bulk_rows).await?;
             }
             None => {
                 self.deployment.tsinfra("load --databases 1 --groups 6").await?;

@@ -38,8 +38,7 @@ fn script(engine: EngineKind) -> Script {
     }
 }
 
-/// Loads the data, and returns what the queries find.
-pub(crate) async fn load(client: &Client<'_>, bulk_rows: u64) -> Result<Dump, Error> {
+pub(crate) async fn load(client: &Client<'_>, bulk_rows: u64) -> Result<(), Error> {
     let (engine, pod) = (client.cluster.engine, client.any_pod().await?);
     client.run_once(&pod, &script(engine).statements).await?;
     client.run(&pod, &rows::schema(engine, "bulk")).await?;
@@ -48,6 +47,12 @@ pub(crate) async fn load(client: &Client<'_>, bulk_rows: u64) -> Result<Dump, Er
         let insert = rows::insert(engine, "bulk", batch as u64, BULK_START_MS, numbers);
         client.run(&pod, &[insert]).await?;
     }
+    Ok(())
+}
+
+/// Checks the size of the large table, and returns what the queries find.
+pub(crate) async fn read_loaded(client: &Client<'_>, bulk_rows: u64) -> Result<Dump, Error> {
+    let (engine, pod) = (client.cluster.engine, client.any_pod().await?);
     let count = client.run(&pod, &[rows::count(engine, "bulk")]).await?;
     let found: u64 = count.iter().flat_map(rows::numbers).sum();
     if found != bulk_rows {

@@ -119,10 +119,10 @@ impl Place<'_> {
     }
 
     /// Repeats `check` until it succeeds. After the timeout, returns its last error.
-    pub(crate) async fn wait_for(
+    pub(crate) async fn wait_for<T>(
         self,
         what: &str,
-        check: impl AsyncFn() -> Result<(), Error>,
+        check: impl AsyncFn() -> Result<T, Error>,
     ) -> Result<(), Error> {
         let (started, mut simulated) = (Instant::now(), Duration::ZERO);
         loop {
