@@ -16,8 +16,9 @@ const INTERVAL_SETTING: &str = "mndSdbWriteDelta";
 
 pub(super) const DEFAULT_INTERVAL: u32 = 200;
 
-/// A statement that changes nothing, but adds to the mnodes' log.
-pub(super) const PADDING: &str = "ALTER USER root SYSINFO 1";
+/// A statement that changes nothing, but adds two entries to the mnodes' log. 100 of them replaced
+/// the checkpoint of all three mnodes in 4 seconds (recorded on 3.3.6.6).
+const PADDING: &str = "ALTER USER root ENABLE 1";
 
 /// Returns the changes that drop a running dnode's qnode and snode, so that `DROP DNODE` finds
 /// neither.
@@ -42,7 +43,7 @@ fn drop_qnode(address: &str) -> DatabaseChange {
         reason: reason("qnode"),
         member: Some(address.to_owned()),
         statement: Some(Statement::long_running("DROP QNODE ON DNODE ").member_id(address)),
-        condition: DatabaseCondition::NoQnode { address: address.to_owned() },
+        condition: DatabaseCondition::NoComputeRole { address: address.to_owned() },
     }
 }
 
@@ -57,6 +58,7 @@ fn reason(component: &str) -> String {
 /// they cannot survive. The change therefore fills the log up to the next checkpoint.
 pub(super) fn after_forced_removal(topology: &Topology, address: &str) -> DatabaseChange {
     let configured = topology.settings.get(INTERVAL_SETTING).and_then(|value| value.parse().ok());
+    // One entry per statement is enough, in case a release logs fewer than 3.3.6.6.
     let times = configured.unwrap_or(DEFAULT_INTERVAL);
 
     DatabaseChange {

@@ -26,6 +26,19 @@ const FILES: &str = concat!(
 
 const DATA: &str = "vnode/vnode2/tsdb/v2f-3ver1.data";
 
+/// The cluster is idle, and `taosd -s` responds as 3.3.6.6 does.
+const FAKES: &str = r#"
+sync() { :; }
+timeout() { shift 3; "$@"; }
+taos() { echo '"db:6030"' > "$result/1"; printf 'taos>\nQuery OK, 1 row(s) in set\n'; }
+taosd() {
+  if [ "$(< mnode/data/sdb.data)" = readable ]; then echo '{}' > sdb.json; return 3; fi
+  echo '01/04 21:46:54.069065 00028644 C MND ERROR qnode:2, failed to perform insert action since Object is dropping'
+  echo '01/04 21:46:54.069079 00028644 C MND ERROR failed to read sdb file since Dnode does not exist'
+  return 255
+}
+"#;
+
 struct Volume(tempfile::TempDir);
 
 impl Volume {
@@ -88,7 +101,7 @@ impl Volume {
             panic!("{task:?} is no script")
         };
         let output = Command::new("bash")
-            .args(["-c", &format!("sync() {{ :; }}\n{text}"), "tsinfra"])
+            .args(["-c", &format!("{FAKES}{text}"), "tsinfra"])
             .args(arguments)
             .envs([("TAOS_FQDN", "db"), ("TAOS_SERVER_PORT", "6030"), ("TSINFRA_CUT_SECONDS", "0")])
             .envs([("TSINFRA_USER", "root"), ("TSINFRA_PASSWORD", "hunter2")])
@@ -136,6 +149,23 @@ fn installed_replica_has_the_pages_of_the_cut_and_its_own_identity() {
     }
     let error = target.run(FileTask::Receive { backup: "second" }).expect_err("another backup");
     assert!(error.contains("a part of backup first"), "{error}");
+}
+
+#[test]
+fn cut_requires_a_checkpoint_that_opens() {
+    let volume = Volume::empty();
+    for name in ["dnode.json", "dnode.info"] {
+        volume.write(&format!("dnode/{name}"), "{}");
+    }
+
+    volume.write("mnode/data/sdb.data", "readable");
+    assert_ne!(volume.run(FileTask::CutMetadata).expect("a cut").trim(), FileTask::BUSY);
+    assert!(!volume.path("tsinfra-backup/checkpoint").exists());
+
+    volume.write("mnode/data/sdb.data", "a qnode without its dnode");
+    let error = volume.run(FileTask::CutMetadata).expect_err("an unreadable checkpoint");
+    assert!(error.contains("start again: qnode:2, failed to perform insert action"), "{error}");
+    assert!(error.contains("Run `tsinfra restart`"), "{error}");
 }
 
 #[test]

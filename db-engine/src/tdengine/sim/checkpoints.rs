@@ -8,14 +8,17 @@ use super::cluster::TdengineCluster;
 use super::statements::TdengineChange;
 use crate::tdengine::checkpoint::DEFAULT_INTERVAL;
 
-/// The log entries of a simple transaction: its start, its commit and its end.
-const TRANSACTION_ENTRIES: u64 = 3;
+/// The log entries of a simple transaction, such as `ALTER USER` (recorded).
+const TRANSACTION_ENTRIES: u64 = 2;
+
+/// The log entries of `DROP DNODE` for an empty dnode (recorded).
+const REMOVAL_ENTRIES: u64 = 3;
 
 /// The further entries for each vnode of a dropped dnode. Three vnodes took 21 in all (recorded).
 const VNODE_ENTRIES: u64 = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Checkpoints {
+pub(super) struct MnodeCheckpoints {
     /// The log entries since the last checkpoint.
     entries: u64,
     /// The dnodes whose mnode runs, but could not open its checkpoint.
@@ -32,7 +35,7 @@ pub(super) struct LogEntries {
     has_orphan: bool,
 }
 
-impl Checkpoints {
+impl MnodeCheckpoints {
     pub(super) fn are_readable(&self) -> bool {
         self.unreadable.is_empty()
     }
@@ -60,7 +63,7 @@ impl TdengineCluster {
         };
         let vnodes = self.vnode_counts().get(id).copied().unwrap_or(0);
         LogEntries {
-            count: TRANSACTION_ENTRIES + VNODE_ENTRIES * vnodes,
+            count: REMOVAL_ENTRIES + VNODE_ENTRIES * vnodes,
             has_orphan: self.qnodes.contains_key(id) || self.snodes.contains_key(id),
         }
     }

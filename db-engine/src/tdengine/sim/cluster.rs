@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::checkpoints::Checkpoints;
+use super::checkpoints::MnodeCheckpoints;
 use super::dnodes::Dnode;
 use super::mnodes::{ELECT_MS, JOIN_MS, Mnode, MnodeStage};
 use super::transactions::Transaction;
@@ -67,7 +67,7 @@ pub(super) struct TdengineCluster {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) without_heartbeats: BTreeSet<i64>,
     #[serde(default)]
-    pub(super) checkpoints: Checkpoints,
+    pub(super) checkpoints: MnodeCheckpoints,
     /// The vgroups whose leader cannot finish restoring, because no follower takes its log.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) blocked_vgroups: BTreeSet<i64>,
@@ -139,7 +139,7 @@ impl TdengineCluster {
             password: None,
             settings: BTreeMap::new(),
             without_heartbeats: BTreeSet::new(),
-            checkpoints: Checkpoints::default(),
+            checkpoints: MnodeCheckpoints::default(),
             blocked_vgroups: BTreeSet::new(),
             events: BTreeSet::new(),
         }

@@ -98,7 +98,7 @@ fn change(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
         "DROP" => parse_drop(tokens),
         "ALTER" if tokens.accept("USER") => {
             let user = tokens.name()?;
-            if tokens.accept("SYSINFO") {
+            if tokens.accept("ENABLE") {
                 return tokens.expect(&["1"]).map(|()| TdengineChange::Ignored);
             }
             tokens.expect(&["PASS"])?;

@@ -60,6 +60,22 @@ digest() {
   fi
 }
 
+# Fails unless taosd can read the copied checkpoint. A running mnode never reads its own, so nothing else shows the damage.
+# `taosd -s` writes to the directory that it opens, and its exit code is the size of sdb.json.
+check_checkpoint() (
+  local scratch=$PWD/checkpoint
+  rm -rf "$scratch" && mkdir -p "$scratch/mnode/data" && cp files/mnode/data/sdb.data "$scratch/mnode/data/" || exit
+  trap 'rm -rf "$scratch"' EXIT
+  cd "$scratch" || exit
+  unset "${!TAOS_@}"
+  timeout -s KILL 300 taosd -s -o stdout -e "TAOS_DATA_DIR=$scratch" -e TAOS_FQDN=127.0.0.1 > log 2>&1
+  [ ! -s sdb.json ] || exit 0
+  grep -aq 'failed to read sdb file' log || fail "taosd could not check the mnode's checkpoint: $(tail -n 1 log)"
+  fail "the mnode's checkpoint is unreadable, so neither this backup nor this mnode could start again: \
+$(grep -am 1 'MND ERROR' log | sed 's/.*MND ERROR //'). Do not kill the process. Run \`tsinfra restart\`, which makes each mnode \
+write a new checkpoint, and then repeat the backup"
+)
+
 cut_metadata() {
   local before state
   expect "$data/mnode" 'data|mnode.json*|sync|tmp|wal'
@@ -71,6 +87,7 @@ cut_metadata() {
   local code=$?
   [ "$before" = "$(stamp "$data/mnode")" ] || { echo busy; return; }
   [ $code = 0 ] || fail "$(last_errors)"
+  check_checkpoint || exit
   # dnode/config has the addresses of this cluster. A dnode writes it again from its environment and from the mnode.
   cp "$data"/dnode/dnode.@(json|info) files/dnode/ || exit
   # The mnode's files have the same hash. A restore logs in with it, to set the new cluster's password.
