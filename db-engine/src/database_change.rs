@@ -116,7 +116,7 @@ pub enum DatabaseCondition {
     HasQnode {
         address: String,
     },
-    NoQnode {
+    NoComputeRole {
         address: String,
     },
     HasSnode {
@@ -245,7 +245,7 @@ impl DatabaseCondition {
             | Self::NotVoter { address }
             | Self::NotLeader { address }
             | Self::HasQnode { address }
-            | Self::NoQnode { address }
+            | Self::NoComputeRole { address }
             | Self::NoPredecessor { address }
             | Self::HasSnode { address }
             | Self::NoSnode { address }
@@ -277,7 +277,9 @@ impl DatabaseCondition {
             Self::MemberRunning { .. } => "the database lists the member as running".to_owned(),
             Self::Voter { .. } => "the database lists the member's mnode as ready".to_owned(),
             Self::HasQnode { .. } => "the database lists the member's qnode".to_owned(),
-            Self::NoQnode { .. } => "the database no longer lists the member's qnode".to_owned(),
+            Self::NoComputeRole { .. } => {
+                "the database no longer lists it as a compute member".to_owned()
+            }
             Self::HasSnode { .. } => "the database lists the member's snode".to_owned(),
             Self::NoSnode { .. } => "the database no longer lists the member's snode".to_owned(),
             Self::ReadOnly { .. } => "the database lists the member as ReadOnly".to_owned(),
@@ -363,9 +365,9 @@ impl DatabaseCondition {
                     return pending(format!("{} has no qnode yet", host(address)));
                 }
             }
-            Self::NoQnode { address } => {
+            Self::NoComputeRole { address } => {
                 if topology.compute_members.contains(address) {
-                    return pending(format!("the qnode of {} is not dropped yet", host(address)));
+                    return pending(format!("{} is still a compute member", host(address)));
                 }
             }
             Self::HasSnode { address } => {

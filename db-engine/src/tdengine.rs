@@ -206,6 +206,7 @@ impl Bootstrap for Tdengine {
             .into_iter()
             .chain(unread)
             .chain(vgroup_counts::warnings(cluster, topology))
+            .chain(workload::query_policy_warning(cluster))
             .chain(streams::upgrade_warning(&cluster.version, topology))
             .chain(globals::endless_transaction_warning(topology))
             .collect()

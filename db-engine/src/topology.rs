@@ -181,6 +181,10 @@ pub struct StreamObjects {
     pub snodes: BTreeSet<String>,
     /// The statements that drop the streams and TSMAs that an upgrade cannot keep.
     pub drops: Vec<String>,
+    /// The names of the streams that compute no results, although nobody has paused them.
+    pub stopped: BTreeSet<String>,
+    /// The names of the streams that have a task on the snode.
+    pub on_snode: BTreeSet<String>,
 }
 
 fn is_zero(number: &u32) -> bool {

@@ -89,7 +89,7 @@ pub(super) fn before_removal(
             .to_owned(),
         member: Some(address.to_owned()),
         statement: Some(Statement { recipient: Recipient::Subject, ..Statement::change(text) }),
-        condition: DatabaseCondition::MemberRunning { address: address.to_owned() },
+        condition: DatabaseCondition::NoComputeRole { address: address.to_owned() },
     })
 }
 

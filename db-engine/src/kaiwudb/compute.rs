@@ -105,7 +105,7 @@ pub fn revert_constraints(
             "revert the zone configuration: `CONFIGURE ZONE` without `-{LOCALITY}`, and \
              {DEFAULT_SYSTEM_REPLICAS} replicas for system ranges"
         ),
-        reason: "the stack no longer has a compute pool".to_owned(),
+        reason: "the stack no longer has compute members".to_owned(),
         member: None,
         statement: Some(Statement::change(text)),
         condition: DatabaseCondition::NoPlacementConstraint,

@@ -9,7 +9,6 @@ use crate::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
 use crate::removal::{member_unavailable, require_listed};
 use crate::statement::Statement;
 use crate::tdengine::globals;
-use crate::topology::TopologyPart;
 
 /// Returns the statement that removes the member at `address`.
 ///
@@ -25,14 +24,7 @@ pub fn drain_statement(
     let member = require_listed(topology, address, "dnode")?;
     check_not_seed(cluster, address)?;
     check_not_busy(topology)?;
-    if let Some(error) = topology.unknown.get(&TopologyPart::Streams) {
-        return Err(Unsupported::new(
-            format!(
-                "an snode must be dropped before its dnode, but the snodes are unknown: {error}"
-            ),
-            "fix the cause of the failed query, then plan again",
-        ));
-    }
+    super::streams::check_removal(topology, address)?;
     if let Some((other, dnode)) =
         topology.members.iter().find(|(_, dnode)| dnode.state != MemberState::Running)
     {

@@ -179,6 +179,13 @@ pub const STREAMS: QuerySpec = QuerySpec {
     columns: &["stream_name"],
 };
 
+/// The query for the tasks of the streams. Recorded from 3.3.6.6.
+pub const STREAM_TASKS: QuerySpec = QuerySpec {
+    text: "SELECT stream_name, node_type, node_id, `level`, status FROM \
+           information_schema.ins_stream_tasks",
+    columns: &["stream_name", "node_type", "node_id", "level", "status"],
+};
+
 /// The query for the TSMAs (precomputed aggregates). Recorded from 3.3.6.6.
 pub const TSMAS: QuerySpec = QuerySpec {
     text: "SELECT tsma_name, db_name, stream_name FROM information_schema.ins_tsmas",

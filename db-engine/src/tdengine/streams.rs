@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::backup::sql;
 use super::releases::is_at_least;
-use super::shows::{SNODES, STREAMS, TSMAS};
+use super::shows::{SNODES, STREAM_TASKS, STREAMS, TSMAS};
 use crate::database_change::{DatabaseChange, DatabaseCondition};
 use crate::engine::{ResponseError, Topology, Unsupported, UpgradeError, host};
 use crate::rows::Rows;
@@ -22,6 +22,9 @@ const NEW_ENGINE: &str = "3.3.7.0";
 /// The first release that has `ins_tsmas`.
 const FIRST_WITH_TSMAS: &str = "3.3.0.0";
 
+/// The states of a task that does not run. The stream itself stays `ready` (recorded).
+const STOPPED_STATES: [&str; 2] = ["stop", "uninit"];
+
 /// The most statements that one refusal prints.
 const PRINTED_MAX: usize = 10;
 
@@ -29,12 +32,12 @@ const PRINTED_MAX: usize = 10;
 const CLEAN_UP: &str = "drop the result tables of all former streams, and delete \
                         /var/lib/taos/backup/checkpoint in every pod";
 
-/// Returns the queries for the snodes, and in the old engine for the streams and TSMAs.
+/// Returns the queries for the snodes, and in the old engine for the streams, TSMAs and tasks.
 pub(super) fn queries(version: &str) -> &'static [QuerySpec] {
     if is_at_least(version, NEW_ENGINE) {
         &[SNODES]
     } else if is_at_least(version, FIRST_WITH_TSMAS) {
-        &[SNODES, STREAMS, TSMAS]
+        &[SNODES, STREAMS, TSMAS, STREAM_TASKS]
     } else {
         &[SNODES, STREAMS]
     }
@@ -62,7 +65,60 @@ pub(super) fn read(version: &str, responses: &[Answer]) -> Result<StreamObjects,
     let snodes = Rows::new(SNODES, responses.first())?;
     let endpoints = snodes.strings("endpoint")?.into_iter();
     let snodes = endpoints.map(|endpoint| strip_port(endpoint).to_owned()).collect();
-    Ok(StreamObjects { snodes, drops })
+
+    let mut objects = StreamObjects { snodes, drops, ..StreamObjects::default() };
+    if let Some(tasks) = rows(3)? {
+        read_tasks(&tasks, &mut objects)?;
+    }
+    Ok(objects)
+}
+
+fn read_tasks(tasks: &Rows<'_>, objects: &mut StreamObjects) -> Result<(), ResponseError> {
+    let names = tasks.strings("stream_name")?;
+    let places = tasks.strings("node_type")?;
+    let states = tasks.strings("status")?;
+
+    for ((name, place), state) in names.into_iter().zip(places).zip(states) {
+        let is_on_snode = place == "snode";
+        if is_on_snode {
+            objects.on_snode.insert(name.to_owned());
+        }
+        // The task of a dropped snode keeps its last state.
+        if STOPPED_STATES.contains(&state) || is_on_snode && objects.snodes.is_empty() {
+            objects.stopped.insert(name.to_owned());
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the removal of the member at `address` stops no stream.
+///
+/// A task does not move to another snode. Neither a restart, `RESUME STREAM` nor `RESET STREAM`
+/// made such a stream compute again (recorded on 3.3.6.6).
+pub(super) fn check_removal(topology: &Topology, address: &str) -> Result<(), Unsupported> {
+    if let Some(error) = topology.unknown.get(&TopologyPart::Streams) {
+        return Err(Unsupported::new(
+            format!(
+                "an snode must be dropped before its dnode, but the snodes are unknown: {error}"
+            ),
+            "fix the cause of the failed query, then plan again",
+        ));
+    }
+    let Some(streams) = &topology.streams else { return Ok(()) };
+    if !streams.snodes.contains(address) || streams.on_snode.is_empty() {
+        return Ok(());
+    }
+
+    let names = streams.on_snode.iter().take(PRINTED_MAX).map(|name| sql::identifier(name));
+    Err(Unsupported::new(
+        format!(
+            "{} has the snode, and these streams would stop permanently without it: {}",
+            host(address),
+            Vec::from_iter(names).join(", ")
+        ),
+        "save their definitions from `SHOW STREAMS`, and drop them. Create them again after the \
+         next apply has created a new snode",
+    ))
 }
 
 /// Returns the change that gives a cluster without an snode one on the seed node, which no

@@ -129,9 +129,9 @@ fn env(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, EnvValue)> {
     let rpc_threads = pool.cpu_milli.div_ceil(1000).max(RPC_THREADS_MIN);
     settings.insert(RPC_THREADS, rpc_threads.to_string());
     if pool.role == Role::Compute {
-        // Run the queries from this member's taosAdapter on qnodes, except for the parts that must
-        // run next to the data.
-        settings.insert(QUERY_POLICY, "2".to_owned());
+        // Policies 2 and 3 use the qnodes. They did not lower the storage members' CPU time, and
+        // fail queries while any qnode is down (observed on 3.3.6.6).
+        settings.insert(QUERY_POLICY, "1".to_owned());
     }
 
     let reserved = |name: &str| RESERVED.iter().any(|&(reserved, _)| reserved == name);
@@ -165,6 +165,19 @@ pub(super) fn is_revised_variable(name: &str) -> bool {
     ["TAOS_DISABLE_KEEPER", "TAOS_DISABLE_EXPLORER"].contains(&name)
         || is_later_default(&setting)
         || globals::effect(&setting).is_some_and(globals::AlterEffect::is_alterable)
+}
+
+/// Warns about a policy that needs a qnode, in a cluster without one (recorded on 3.3.6.6).
+pub(super) fn query_policy_warning(cluster: &ClusterSpec) -> Option<String> {
+    let mut settings = cluster.settings.iter();
+    let (_, policy) = settings.find(|(name, _)| name.eq_ignore_ascii_case(QUERY_POLICY))?;
+    let needs_qnode = ["2", "3"].contains(&policy.as_str());
+    (needs_qnode && cluster.compute_members.is_empty()).then(|| {
+        format!(
+            "queries fail with `{QUERY_POLICY} = {policy}`, because the cluster has no compute \
+             member. Set it in the `settings` of a compute pool instead."
+        )
+    })
 }
 
 /// True for a default that earlier releases of tsinfra did not set, or did not let a stack change.

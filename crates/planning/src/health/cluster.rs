@@ -3,8 +3,9 @@
 
 use tsinfra_model::backup::parse_time;
 use tsinfra_model::diagnosis::pod_state::readiness_changed_at;
-use tsinfra_model::observed::DatabaseView;
+use tsinfra_model::diagnosis::replica::blocked_group;
 use tsinfra_model::observed::shutdown::Shutdown;
+use tsinfra_model::observed::{DatabaseView, Observed};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::wording::summarize_names;
 
@@ -64,7 +65,12 @@ pub fn partly_stopped(survey: &StackSurvey) -> Option<ResourceAddress> {
 
 /// Describes a problem in a responding database that Kubernetes does not show, as a sentence
 /// without its full stop.
-pub fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> {
+pub fn degraded(cluster: &ClusterModel<'_>, observed: &Observed, now: &str) -> Option<String> {
+    // A blocked group also looks out of sync, but its alert has the cause and the fix.
+    if blocked_group(observed, &cluster.database).is_some() {
+        return None;
+    }
+
     let topology = cluster.topology?;
     let address = &cluster.address;
     let changed = cluster

@@ -102,7 +102,9 @@ fn cluster_problems(
         }
     }
     found.extend(missing_voters(cluster));
-    found.extend(degraded(cluster, now).map(|why| HealthProblem::without_fix(None, why)));
+    found.extend(
+        degraded(cluster, &survey.observed, now).map(|why| HealthProblem::without_fix(None, why)),
+    );
     // These have no immediate fix, so all other problems come first.
     found.extend(cluster.members().filter_map(|member| deletion_problem(member, survey)));
     found

@@ -44,6 +44,7 @@ impl Concern {
 pub fn all(stack: &Stack, model: &Model<'_>, observed: &Observed) -> Vec<Concern> {
     let mut found = Vec::from_iter(model.pools().flat_map(|pool| of_pool(pool, observed)));
     found.extend(model.clusters.iter().filter_map(|cluster| of_replicas(cluster, observed)));
+    found.extend(model.clusters.iter().filter_map(of_streams));
     for (key, live) in observed.of_kind(Kind::PersistentVolume) {
         if let VolumeCondition::Deleting(deletion) = VolumeCondition::new(observed, key, live)
             && live.has_stack_labels(&stack.name, &stack.namespace, key)
@@ -138,6 +139,27 @@ pub fn of_blocked_group(cluster: &ClusterModel<'_>, observed: &Observed) -> Opti
         command: Fix::delete(&pod),
         object: pod,
         is_lasting: true,
+    })
+}
+
+/// The mnode checks the streams' tasks every four minutes, and stopped tasks took up to 305 seconds
+/// to run again (observed on TDengine 3.3.6.6).
+fn of_streams(cluster: &ClusterModel<'_>) -> Option<Concern> {
+    let stopped = &cluster.topology?.streams.as_ref()?.stopped;
+    let first = stopped.first()?;
+    let subject = match stopped.len() - 1 {
+        0 => format!("Stream {first:?} of {} computes", cluster.address),
+        others => format!("Stream {first:?} and {others} more of {} compute", cluster.address),
+    };
+
+    Some(Concern {
+        object: cluster.sets().next()?.clone(),
+        problem: format!("{subject} no results, because tasks are stopped"),
+        fix: "After a restart or a vgroup move, the tasks start again within six minutes. If they \
+              do not, apply the stack, drop the stream and create it again. Then run:"
+            .to_owned(),
+        command: Subcommand::Status.into(),
+        is_lasting: false,
     })
 }
 

@@ -32,7 +32,7 @@ impl TdengineCluster {
             TdengineChange::DropMnode(id) => self.drop_mnode(id, now_ms),
             TdengineChange::CreateQnode(id) => self.create_qnode(id, now_ms),
             TdengineChange::DropQnode(id) => {
-                self.qnodes.remove(&id).map(drop).ok_or(TdengineError::NoQnode)
+                self.qnodes.remove(&id).map(drop).ok_or(TdengineError::NoComputeRole)
             }
             TdengineChange::CreateSnode(id) => self.create_snode(id, now_ms),
             TdengineChange::DropSnode(id) => {

@@ -19,7 +19,7 @@ pub(super) enum TdengineError {
     MnodeExists = 928,
     NoMnode = 929,
     QnodeExists = 930,
-    NoQnode = 931,
+    NoComputeRole = 931,
     /// This error and the next come from the source code of 3.3.6.6.
     SnodeExists = 932,
     NoSnode = 933,
@@ -60,7 +60,7 @@ impl TdengineError {
             Self::MnodeExists => "Mnode already exists",
             Self::NoMnode => "Mnode not there",
             Self::QnodeExists => "Qnode already exists",
-            Self::NoQnode => "Qnode not there",
+            Self::NoComputeRole => "Qnode not there",
             Self::SnodeExists => "Snode can only be created 1",
             Self::NoSnode => "Snode not there",
             Self::LastMnode => "The replica of mnode cannot less than 1",

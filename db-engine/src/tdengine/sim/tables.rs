@@ -32,7 +32,7 @@ pub(super) fn table(
 }
 
 fn find(upper: &str) -> Option<(QuerySpec, TdengineRowsFn)> {
-    const ALL: [(QuerySpec, &str, TdengineRowsFn); 14] = [
+    const ALL: [(QuerySpec, &str, TdengineRowsFn); 15] = [
         (shows::CLUSTER, "SHOW CLUSTER", cluster_info),
         (shows::VERSION, "", version),
         (shows::DNODES, "SHOW DNODES", dnodes),
@@ -41,6 +41,7 @@ fn find(upper: &str) -> Option<(QuerySpec, TdengineRowsFn)> {
         (shows::SNODES, "SHOW SNODES", snodes),
         // Streams and TSMAs need tables, which are not simulated.
         (shows::STREAMS, "", |_, _, _| Vec::new()),
+        (shows::STREAM_TASKS, "", |_, _, _| Vec::new()),
         (shows::TSMAS, "", |_, _, _| Vec::new()),
         (shows::DATABASES, "", databases),
         (shows::TRANSACTIONS, "SHOW TRANSACTIONS", transactions),

@@ -88,7 +88,7 @@ pub fn of_statement(
         | DatabaseCondition::NotVoter { .. }
         | DatabaseCondition::ComputeExcluded
         | DatabaseCondition::HasQnode { .. }
-        | DatabaseCondition::NoQnode { .. }
+        | DatabaseCondition::NoComputeRole { .. }
         | DatabaseCondition::HasSnode { .. }
         | DatabaseCondition::NoSnode { .. }
         | DatabaseCondition::ReadOnly { .. }

@@ -70,6 +70,16 @@ impl<'a> ShrinkingPool<'a> {
         Self { cluster, desired, live, current_replicas, size }
     }
 
+    /// False if the pool is no control pool, or if the database lists no departing member as a
+    /// voter. A TDengine control pool can have more members than mnodes.
+    fn may_lose_voter(&self, input: &PlanInput<'_>) -> bool {
+        let mut departing = (self.desired.replicas()..self.current_replicas)
+            .map(|ordinal| members::address(input.stack, &self.desired.stateful_set.name, ordinal));
+        let has_voter =
+            |topology: &Topology| departing.any(|address| topology.voters.contains_key(&address));
+        self.desired.role == Role::Control && self.cluster.topology.is_none_or(has_voter)
+    }
+
     /// Returns the members to remove, highest ordinal first, or the reason to refuse. Ordinals
     /// above the StatefulSet's size are members that rejoined the database during the scale-in and
     /// hold no data.
@@ -80,7 +90,7 @@ impl<'a> ShrinkingPool<'a> {
         let can_remove_voters = self.cluster.engine.info().can_remove_voters;
         // The mnodes leave a replaced pool before its members do.
         let is_replaced = retired_pools::is_retired(self.desired);
-        if self.desired.role == Role::Control && !can_remove_voters && !is_replaced {
+        if self.may_lose_voter(input) && !can_remove_voters && !is_replaced {
             return Err(DepartureError::PermanentVoters);
         }
         let Some(topology) = self.cluster.topology else { return Err(DepartureError::Unreachable) };

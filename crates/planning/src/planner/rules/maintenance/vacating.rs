@@ -187,7 +187,10 @@ fn has_unfinished_rollout(input: &PlanInput<'_>, resident: &Resident<'_>) -> boo
 /// mnodes.
 pub fn is_voter(resident: &Resident<'_>) -> bool {
     let Resident { cluster, pool, member, .. } = *resident;
-    pool.role == Role::Control || pool.is_seed && member.ordinal < cluster.declared.voters
+    match cluster.declared.voters {
+        voters if voters > 0 && pool.is_seed => member.ordinal < voters,
+        _ => pool.role == Role::Control,
+    }
 }
 
 /// Refuses to re-create a voter, because the quorum would be smaller until the new member has
