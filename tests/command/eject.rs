@@ -69,19 +69,16 @@ fn eject_keeps_every_object_and_adopt_reverses_it() {
                 |it: &&Value| it["kind"] == "StatefulSet" && it["metadata"]["name"] == *key.name;
             let mut spec = all.iter().find(is_set).expect("a manifest")["spec"].clone();
             let env = &mut spec["template"]["spec"]["containers"][0]["env"];
-            let id = env
-                .as_array_mut()
-                .expect("variables")
-                .iter_mut()
-                .find(|it| it["name"] == "TSINFRA_CLUSTER_ID");
-            assert_eq!(id.is_some(), shipped == "tdengine");
-            if let Some(id) = id {
-                let state = before.of_kind(Kind::ConfigMap).next().expect("the state").1;
-                assert!(
-                    state["data"].as_object().expect("data").values().any(|it| *it == id["value"]),
-                    "{id}"
-                );
-                *env = set["spec"]["template"]["spec"]["containers"][0]["env"].clone();
+
+            // The state is deleted, so a manifest has the values that the pods read from it.
+            let state = before.of_kind(Kind::ConfigMap).next().expect("the state").1;
+            let original = &set["spec"]["template"]["spec"]["containers"][0]["env"];
+            for (at, variable) in original.as_array().expect("variables").iter().enumerate() {
+                if let Some(entry) = variable["valueFrom"]["configMapKeyRef"]["key"].as_str() {
+                    assert!(state["data"][entry].is_string(), "{entry}");
+                    assert_eq!(env[at]["value"], state["data"][entry], "{variable}");
+                    env[at] = variable.clone();
+                }
             }
             assert_eq!(spec, set["spec"], "{key}");
         }

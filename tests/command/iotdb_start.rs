@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::Path;
 use std::process::Command;
 
@@ -43,6 +44,7 @@ fn start(home: &Path, pool: &str, settings: &str, exit_code: i32) -> String {
     let workload = members::workload(&stack, cluster, &cluster.pools[pool]);
     let variables = workload.env.into_iter().map(|(name, value)| match value {
         EnvValue::Text(text) => (name, text),
+        EnvValue::ClusterId => (name, fs::read_to_string(home.join("state")).unwrap_or_default()),
         _ => (name, "demo-0".to_owned()),
     });
     // Kubernetes expands `$(NAME)` and `$$` in a command as it does in a variable.
@@ -50,10 +52,14 @@ fn start(home: &Path, pool: &str, settings: &str, exit_code: i32) -> String {
     let mut variables = environment(variables.chain([script]));
     let script = variables.remove("SCRIPT").expect("the script").replace("/iotdb/", "./");
     let script = script.replace("/dev/termination-log", "./termination-log");
+    let script = script.replace("cd /iotdb ", "cd . ");
+    // The script may kill its process group.
     let mut bash = Command::new("bash");
+    bash.process_group(0);
     bash.args(["-c", &script]).current_dir(home).env_clear().envs(variables);
     let output = bash.env("PATH", "/usr/bin:/bin").output().expect("bash runs");
-    assert_eq!(output.status.code(), Some(exit_code), "{output:?}");
+    let killed = output.status.signal().map(|signal| 128 + signal);
+    assert_eq!(output.status.code().or(killed), Some(exit_code), "{output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
 
@@ -99,5 +105,22 @@ fn an_async_data_node_writes_its_settings_and_records_only_unclean_stops() {
             fs::read_to_string(home.path().join(CONFIG)).unwrap().contains("\ncluster_name=demo\n")
         );
         assert_eq!(home.path().join("data/tsinfra/running").exists(), is_unclean);
+    }
+}
+
+#[test]
+fn data_node_of_another_cluster_exits() {
+    let register = "mkdir -p data/datanode/system; \
+                    echo cluster_id=second > data/datanode/system/system.properties";
+    let serve = "sleep 3; touch served";
+    for (recorded, exit_codes) in [("second", [0, 0]), ("first", [137, 1])] {
+        let home = image(&format!("{register}; {serve}"));
+        fs::write(home.path().join("state"), recorded).unwrap();
+
+        // The first start registers an empty volume, and the second finds the stored ID.
+        for exit_code in exit_codes {
+            start(home.path(), "data", SETTINGS, exit_code);
+            assert_eq!(home.path().join("served").exists(), exit_code == 0);
+        }
     }
 }

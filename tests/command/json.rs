@@ -36,7 +36,7 @@ fn steps_follow_their_dependencies() {
     let folder = folder();
     let output = run(folder.path(), &["plan", &stack("quickstart"), "--json"]);
     let plan: Value = serde_json::from_str(&out(&output)).expect("JSON");
-    assert_eq!(plan["format_version"], "1.18");
+    assert_eq!(plan["format_version"], "1.19");
     assert_eq!((&plan["applyable"], &plan["complete"]), (&Value::Bool(true), &Value::Bool(true)));
     let steps = plan["steps"].as_array().expect("steps");
     let ids: Vec<&str> = steps.iter().filter_map(|step| step["id"].as_str()).collect();

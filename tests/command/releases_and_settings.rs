@@ -99,8 +99,8 @@ fn ignored_and_misread_settings_are_reported() {
         ("tdengine", json!({ "statusInterval": 60 }), 1, "from 1 to 30"),
         ("tdengine", json!({ "charset": "UTF-9" }), 0, "`UTF-9` is not a common charset"),
         ("tdengine", json!({ "locale": "nope" }), 0, "`nope` is not the name of a locale"),
-        ("tdengine", json!({ "syncElectInterval": "abc" }), 4, "from 10 to 2880000"),
-        ("tdengine", json!({ "syncElectInterval": 5 }), 4, "from 10 to 2880000"),
+        ("tdengine", json!({ "syncElectInterval": "abc" }), 1, "from 10 to 2880000"),
+        ("tdengine", json!({ "syncElectInterval": 5 }), 1, "from 10 to 2880000"),
     ] {
         let mut site = Site::new(engine, if engine == "iotdb" { "2.0.12" } else { "3.3.6.13" });
         site.cluster()["pool"]["data"]["settings"] = setting;

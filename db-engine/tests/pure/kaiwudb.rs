@@ -324,5 +324,5 @@ fn replica_reduction_and_kind_change_are_refused() {
 #[test]
 fn health_query_casts_its_sums_to_64_bits() {
     let casts = TABLES.health.text.split("::").filter(|rest| rest.starts_with("INT"));
-    assert_eq!(Vec::from_iter(casts.map(|rest| &rest[..4])), ["INT8"; 3]);
+    assert_eq!(Vec::from_iter(casts.map(|rest| &rest[..4])), ["INT8"; 4]);
 }

@@ -100,8 +100,11 @@ fn ratis_leaders_are_balanced_only_if_they_take_the_writes() {
 }
 
 #[test]
-fn releases_with_several_configuration_files_start_with_the_plain_entrypoint() {
-    let plain = ["/usr/bin/dumb-init", "--", "/iotdb/sbin/entrypoint.sh", "datanode"];
-    assert_eq!(workload("1.3.2", Role::Mixed, &[]).command, plain);
-    assert_ne!(workload("1.3.3", Role::Mixed, &[]).command, plain);
+fn releases_with_several_configuration_files_leave_the_settings_to_the_entrypoint() {
+    let writes_settings = |version| {
+        let script = workload(version, Role::Mixed, &[]).command.pop().unwrap();
+        assert!(script.contains("/iotdb/sbin/entrypoint.sh datanode"), "{script}");
+        script.contains("iotdb-system.properties")
+    };
+    assert_eq!(["1.3.2", "1.3.3"].map(writes_settings), [false, true]);
 }

@@ -4,6 +4,7 @@ mod configured;
 mod emptied;
 mod dns_names;
 mod on_call;
+mod separate_pools;
 
 use std::collections::BTreeSet;
 

@@ -17,8 +17,12 @@ timeout() { shift; "$@"; }
 sleep() { SECONDS=$((SECONDS + 1)); command sleep 0.01; }
 pause() { [ ${#1} != 2 ] || { note dns-wait; return; }; note pause; sleep; tick; [ "$(count pause)" -lt 40 ] || exit 99; }
 listens() { [[ " $peers " = *" ${1%%.*} "* ]]; }
+getent() { :; }
 daemon() { note "$1 ${TAOS_FIRST_EP%%.*}"; echo $BASHPID > "$dir/$1"; exec sleep 20 > /dev/null 2>&1; }
-taosd() { daemon taosd; }
+taosd() {
+  [ "$1" = -C ] || { ulimit -Sn > "$dir/open-files"; daemon taosd; }
+  [[ $* = *=7d* ]] || echo 'env_cmd      fqdn                             127.0.0.9'
+}
 taosadapter() { daemon taosadapter; }
 taos() {
   if [ "$1" = --check ]; then [ -s "$dir/taosd" ] && echo '2: service ok'; return; fi
@@ -174,6 +178,60 @@ fn a_new_pod_of_an_existing_cluster_waits_once_for_dns_caches() {
     std::fs::write(alone.dir.join("dnode/dnode.json"), r#"{"dnodes":[{"fqdn":"td-0.test"}]}"#)
         .unwrap();
     assert_eq!(alone.start("").count("dns-wait"), 0);
+}
+
+#[test]
+fn invalid_setting_stops_the_container_before_taosd() {
+    let scenario = "export TAOS_LOG_KEEP_DAYS=7d TAOS_DEBUG_FLAG=131";
+    let run = Container::new("invalid", "td-0").start(scenario);
+    assert_eq!((run.code, run.count("taosd")), (Some(1), 0), "{}", run.calls);
+    assert!(run.output.contains("the value of TAOS_LOG_KEEP_DAYS: "), "{}", run.output);
+}
+
+#[test]
+fn member_of_another_cluster_gets_no_adapter() {
+    let file = r#"echo '{"clusterId":	"8"}' > "$dir/dnode/dnode.json""#;
+    let stored = Container::new("foreign-stored", "td-0");
+    assert_eq!(stored.start(&format!("TSINFRA_CLUSTER_ID=8; {file}")).code, Some(0));
+    let run = stored.start("TSINFRA_CLUSTER_ID=7");
+    assert_eq!((run.code, run.count("taos")), (Some(1), 0), "{}", run.calls);
+    assert!(run.output.contains("belongs to cluster 8, not to cluster 7"), "{}", run.output);
+
+    // A new member learns the ID only after taosd has started.
+    let scenario = format!(
+        r#"TSINFRA_CLUSTER_ID=7 peers=td-0
+        taosd() {{ [ "$1" != -C ] || return; {file}; daemon taosd; }}
+        answer() {{ case $1 in *ins_dnodes*) [ "$(count CREATE)" = 0 ] && table || table 4;; *) table;; esac; }}
+        trap 'kill "$server"' EXIT"#
+    );
+    let run = Container::new("foreign-new", "td-3").start(&scenario);
+    assert_eq!(
+        (run.code, run.count("taosd td"), run.count("taosadapter")),
+        (Some(1), 1, 0),
+        "{}",
+        run.calls
+    );
+}
+
+#[test]
+fn taosd_gets_the_hard_limit_of_open_files() {
+    let container = Container::new("open-files", "td-0");
+    container.start("ulimit -n 900; ulimit -Sn 256");
+    assert_eq!(std::fs::read_to_string(container.dir.join("open-files")).unwrap(), "900\n");
+}
+
+#[test]
+fn first_mnode_waits_for_the_names_of_all_dnodes() {
+    let missing = r#"getent() { [ $2 != td-3.test ] || [ "$(count pause)" -ge 4 ] || return 2; }"#;
+    let pauses = |test, pod, peers| {
+        let scenario = format!("peers={peers}; {missing}");
+        let run = Container::new(test, pod).with_mnodes(&[0, 1, 2]).start(&scenario);
+        run.calls.split_once("taosd").unwrap().0.matches("pause").count()
+    };
+    assert_eq!(pauses("names-first", "td-0", ""), 4);
+    // A rolling restart must not wait for a member that is down.
+    assert_eq!(pauses("names-second", "td-0", "td-1"), 0);
+    assert_eq!(pauses("names-no-mnode", "td-3", ""), 0);
 }
 
 #[test]

@@ -11,11 +11,16 @@ use super::moments::{STEADY, lines, spec, td, topology_at};
 /// A cluster with a stream, a TSMA and an snode, or after they were dropped. The table `failing` is
 /// unreadable.
 fn observe(version: &str, has_objects: bool, failing: &str) -> Topology {
+    observe_with_tasks(version, has_objects, failing, "tasks ready")
+}
+
+fn observe_with_tasks(version: &str, has_objects: bool, failing: &str, tasks: &str) -> Topology {
     let engine = driver(EngineKind::Tdengine);
     let topology = Topology { version: version.to_owned(), ..topology_at(STEADY) };
     let moment = if has_objects { "in use" } else { "prepared" };
     let recorded = lines(include_str!("../recorded/tdengine/streams.jsonl"));
     let answer = |statement: &Statement| {
+        let moment = if statement.text.ends_with("ins_stream_tasks") { tasks } else { moment };
         let line =
             recorded.iter().find(|line| line["moment"] == moment && line["sql"] == statement.text);
         match line.filter(|_| !statement.text.ends_with(failing)) {
@@ -39,6 +44,26 @@ fn old_streams_and_tsmas_refuse_the_upgrade() {
     assert!(refusal.help.contains(drops), "{}", refusal.help);
     assert_eq!(upgrade(&old, "3.3.6.14"), Ok(()));
     assert_eq!(upgrade(&observe("3.3.7.5", true, "none"), "3.3.8.8"), Ok(()));
+}
+
+#[test]
+fn stream_is_stopped_if_a_task_is_or_the_snode_is_gone() {
+    let stopped = |has_snode, tasks| {
+        let topology = observe_with_tasks("3.3.6.6", has_snode, "none", tasks);
+        Vec::from_iter(topology.streams.unwrap().stopped)
+    };
+    assert_eq!(stopped(true, "tasks ready"), [""; 0]);
+    assert_eq!(stopped(true, "tasks stopped"), ["agg"]);
+    assert_eq!(stopped(false, "tasks ready"), ["agg"]);
+}
+
+#[test]
+fn snode_with_a_task_is_not_removed() {
+    let mut topology = observe("3.3.6.6", true, "none");
+    topology.streams.as_mut().unwrap().snodes = [td(2)].into();
+    let refusal = db_engine::tdengine::decommission::drain_statement(&spec(), &topology, &td(2));
+    let refusal = refusal.unwrap_err().reason;
+    assert!(refusal.contains("would stop permanently without it: `agg`"), "{refusal}");
 }
 
 #[test]

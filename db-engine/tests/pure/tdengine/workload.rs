@@ -43,7 +43,7 @@ fn dnode_workload_matches_golden_file() {
 fn role_controls_storage_and_client_ports() {
     let mixed = lines(Role::Mixed);
     let more = |role| lines(role).difference(&mixed).cloned().collect::<Vec<_>>();
-    let computes = ["env: TAOS_QUERY_POLICY=2", "env: TAOS_SUPPORT_VNODES=0"];
+    let computes = ["env: TAOS_QUERY_POLICY=1", "env: TAOS_SUPPORT_VNODES=0"];
     assert_eq!(more(Role::Compute), computes);
     assert_eq!(more(Role::Storage), ["client ports: []"]);
     assert_eq!(more(Role::Control), ["client ports: []", "env: TAOS_SUPPORT_VNODES=0"]);
@@ -147,7 +147,7 @@ proptest! {
     }
 }
 
-/// Users can override only six of the settings that tsinfra writes.
+/// Users can override only seven of the settings that tsinfra writes.
 #[test]
 fn generated_settings_are_reserved() {
     let engine = driver(EngineKind::Tdengine);
@@ -157,11 +157,15 @@ fn generated_settings_are_reserved() {
         "crashReporting",
         "diskIDCheckEnabled",
         "monitorFqdn",
+        "numOfRpcThreads",
         "rpcQueueMemoryAllowed",
         "syncLogBufferMemoryAllowed",
     ];
     for role in [Role::Mixed, Role::Storage] {
-        for (variable, _) in workload(&spec(), &pool(role, &[])).env {
+        let mut env = workload(&spec(), &pool(role, &[])).env;
+        // No setting maps to this variable.
+        env.retain(|(variable, _)| variable != db_engine::workload::CLUSTER_ID_VARIABLE);
+        for (variable, _) in env {
             let name = setting_name(&variable).unwrap_or(variable);
             assert!(reserved(&name) != free.contains(&name.as_str()), "{name}");
         }

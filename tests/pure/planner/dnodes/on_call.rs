@@ -66,7 +66,8 @@ fn force_removal_precedes_database_creation() {
     let wanted = stack(&format!("{three}\n[cluster.power.database.events]\nreplica = 3\n"));
     let consents = ["Pod/tsdb/power-data-3".to_owned()];
     let plan = plan_for(&world, &wanted, PlanPurpose::Apply, &consents);
-    assert!(!plan.steps.keys().any(|id| id.0.starts_with("tell/")), "{:#?}", plan.steps.keys());
+    let statements = Vec::from_iter(plan.steps.keys().filter(|id| id.0.starts_with("tell/")));
+    assert_eq!(statements, [&StepId("tell/power/checkpoint/power-data-3".to_owned())]);
     assert!(run(&world, &plan).is_complete(&plan));
     apply_all(&world, &wanted);
     assert_settled(&world, &wanted);

@@ -337,9 +337,9 @@ fn removal_label_is_per_member_and_cleared_on_recovery() {
     assert_eq!(alive.steps.keys().collect::<Vec<_>>(), [&id(&format!("unmark/{}", claim()))]);
 }
 
-/// The force-removal waits for the new members, so only those that join the same pool count.
+/// The force-removal waits for the new members, which receive the failed member's replicas.
 #[test]
-fn new_members_of_other_pool_do_not_count() {
+fn new_members_of_other_pool_count() {
     let [before, _] = ONE_MORE.map(stack);
     let world = sandbox();
     apply_all(&world, &before);
@@ -347,14 +347,17 @@ fn new_members_of_other_pool_do_not_count() {
                 [cluster.history.pool.more]\nrole = \"mixed\"\nnodes = 1\n\
                 storage = { tier = \"cloud\", size = \"20Gi\" }\n";
     let [text, _] = ONE_MORE;
-    let wanted = stack(&(text.to_owned() + pool));
+    let spare =
+        "{ node = \"worker-4\", path = \"/mnt/iotdb/data\", capacity = \"200Gi\" },\n]\n\n[cluster";
+    let text = text.replacen("]\n\n[cluster", spare, 1);
+    let (unchanged, wanted) = (stack(&text), stack(&(text + pool)));
     delete_iotdb_host(&world, &wanted);
-    let plan = plan_with(&world, &wanted, PlanPurpose::Apply, &LOST, |_| ());
-    assert!(
-        rules(&plan).contains(&("replace", "cluster.history.pool.data")),
-        "{:?}",
-        plan.refusals
-    );
+    let refused = plan_with(&world, &unchanged, PlanPurpose::Apply, &LOST, |_| ());
+    assert!(rules(&refused).contains(&("replace", "cluster.history.pool.data")));
+
+    let plan = plan_for(&world, &wanted, PlanPurpose::Apply, &LOST.map(str::to_owned));
+    let outcome = run(&world, &plan);
+    assert!(outcome.is_complete(&plan), "{outcome:#?}");
 }
 
 /// A process that keeps running after force-removal, as behind a network partition, is no longer a member.
