@@ -256,9 +256,14 @@ fn check_types(
 ) {
     for (name, value) in settings {
         let path = [path, &[name]].concat();
-        let checked = driver(cluster.engine).check_setting_type(&cluster.version, name, value);
-        if let Err(InvalidSetting { help }) = checked
-            && findings.is_valid(&path)
+        let engine = driver(cluster.engine);
+        // `check_settings` has already reported such a value.
+        if !findings.is_valid(&path) || engine.check_setting_value(name, value).is_err() {
+            continue;
+        }
+
+        if let Err(InvalidSetting { help }) =
+            engine.check_setting_type(&cluster.version, name, value)
         {
             report_invalid_value(name, value, help.to_string(), &path, findings);
         }
