@@ -64,9 +64,7 @@ impl Run<'_> {
                 self.scale_out(pool, 2).await?;
                 self.scale_in(pool, 2).await
             }
-            // tsinfra refuses to scale in TDengine's control pool.
-            EngineKind::Tdengine => self.scale_out(pool, 1).await,
-            EngineKind::Kaiwudb(_) => {
+            EngineKind::Tdengine | EngineKind::Kaiwudb(_) => {
                 self.scale_out(pool, 1).await?;
                 self.scale_in(pool, 1).await
             }
