@@ -4,6 +4,7 @@ mod disasters;
 mod file_scripts;
 mod files;
 mod safety;
+mod separate_pools;
 
 use std::fs;
 use std::time::Duration;

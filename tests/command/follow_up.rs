@@ -54,6 +54,26 @@ fn the_estimate_matches_the_plans_that_run() {
     }
 }
 
+/// The simulation must know the existing qnodes, or its next plan creates them instead.
+#[test]
+fn the_estimate_has_the_moves_of_tdengine_with_a_compute_pool() {
+    let folder = folder();
+    let (dir, path) = (folder.path(), folder.path().join("stack.toml"));
+    succeed(dir, "init --engine tdengine --separate --disks csi --sandbox");
+    succeed(dir, "apply --auto-approve --sandbox");
+    succeed(dir, "load --databases 1 --groups 4 --size 1Gi --sandbox");
+
+    let mut stack: Value = toml::from_str(&fs::read_to_string(&path).unwrap()).unwrap();
+    let pools = stack["cluster"]["db"]["pool"].as_object_mut().unwrap();
+    let storage = pools.values_mut().find(|pool| pool["role"] == "storage").unwrap();
+    (storage["nodes"], storage["scale_out"]) = (4.into(), "migrate".into());
+    storage.as_object_mut().unwrap().remove("spread");
+    fs::write(&path, toml::to_string(&stack).unwrap()).unwrap();
+
+    let plan: Value = serde_json::from_str(&succeed(dir, "plan --json --sandbox")).unwrap();
+    assert!(plan["follow_up"]["estimate"]["total"]["bytes_moved"].as_u64() > Some(0), "{plan}");
+}
+
 #[test]
 fn text_html_and_saved_plans_mark_the_estimate() {
     let folder = folder();

@@ -99,6 +99,12 @@ fn ignored_and_misread_settings_are_reported() {
         ("tdengine", json!({ "statusInterval": 60 }), 1, "from 1 to 30"),
         ("tdengine", json!({ "charset": "UTF-9" }), 0, "`UTF-9` is not a common charset"),
         ("tdengine", json!({ "locale": "nope" }), 0, "`nope` is not the name of a locale"),
+        ("tdengine", json!({ "logKeepDays": "7d" }), 1, "use a whole number from"),
+        ("tdengine", json!({ "logKeepDays": "08" }), 1, "use a whole number from"),
+        ("tdengine", json!({ "numOfLogLines": "5m" }), 0, "TAOS_NUM_OF_LOG_LINES"),
+        ("tdengine", json!({ "minimalDataDirGB": 0 }), 1, "use a number from 0.001"),
+        ("tdengine", json!({ "minimalDataDirGB": "1G" }), 1, "without a unit"),
+        ("tdengine", json!({ "asyncLog": "yes" }), 4, "reads `yes` as false"),
         ("tdengine", json!({ "syncElectInterval": "abc" }), 1, "from 10 to 2880000"),
         ("tdengine", json!({ "syncElectInterval": 5 }), 1, "from 10 to 2880000"),
     ] {
@@ -106,6 +112,15 @@ fn ignored_and_misread_settings_are_reported() {
         site.cluster()["pool"]["data"]["settings"] = setting;
         site.run("plan --full", code, expected);
     }
+}
+
+#[test]
+fn ranges_of_tdengine_settings_apply_only_to_the_measured_release() {
+    let mut site = Site::new("tdengine", "3.3.7.5");
+    site.cluster()["pool"]["data"]["settings"] = json!({ "minimalDataDirGB": 0 });
+    site.run("validate", 0, "");
+    site.cluster()["pool"]["data"]["settings"] = json!({ "logKeepDays": "7d" });
+    site.run("validate", 1, "invalid value `7d`");
 }
 
 #[test]

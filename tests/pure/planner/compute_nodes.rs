@@ -111,6 +111,19 @@ fn regions_move_off_compute_nodes() {
     }
 }
 
+#[test]
+fn only_compute_members_restart_beside_a_read_only_storage_member() {
+    let (world, elastic) = (loaded(), stack(ELASTIC));
+    let observed = topology(&world, &elastic);
+    let mut storage = observed.members.iter().filter(|(_, member)| member.regions > 0);
+    let [read_only, peer] = [(); 2].map(|()| host(storage.next().unwrap().0));
+    send_statement(&world, &observed, read_only, "SET SYSTEM TO READONLY ON LOCAL");
+
+    let restart = |member| plan(&world, &Task::restart(&world, &elastic, Some(member)));
+    assert_eq!(restart(QUERY).refusals, []);
+    assert_ne!(restart(peer).refusals, []);
+}
+
 /// With a single replica, IoTDB does not remove a ReadOnly DataNode.
 #[test]
 fn single_replica_drain_sets_running_first() {

@@ -89,6 +89,15 @@ fn new_compute_members_never_receive_a_replica() {
 }
 
 #[test]
+fn empty_member_joins_while_the_only_mixed_member_is_down() {
+    let world = running(&pools(1, 3));
+    let seed = within(Kind::Pod, "power-seed-0");
+    world.modify_cluster(|cluster| cluster.crash(&seed, Duration::from_secs(86_400)));
+    lose_volume(&world, "power-query-0");
+    assert!(world.snapshot().is_serving(&within(Kind::Pod, "power-query-0")));
+}
+
+#[test]
 fn split_is_irreversible_and_reports_data_shares() {
     let world = running(&pools(1, 3));
     let text =

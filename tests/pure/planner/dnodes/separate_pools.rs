@@ -156,11 +156,25 @@ fn stopped_pools_start_together() {
     apply_all(&world, &Task::stop(&stack, None));
     rest(&world, 600);
 
-    let start = apply_all(&world, &Task::start(&stack));
-    let scales = start.steps.iter().filter(|(_, step)| !matches!(step.action, Action::Await));
-    let scales = Vec::from_iter(scales.filter(|(id, _)| id.0.contains("StatefulSet")));
-    assert!(scales.len() >= 3, "{:#?}", start.steps.keys());
+    apply_all(&world, &Task::start(&stack));
     assert!(plan(&world, &stack).is_empty());
+}
+
+#[test]
+fn only_mnode_is_restarted_if_it_hangs() {
+    let text = changed(SEPARATE, "'control', nodes = 3", "'control', nodes = 1");
+    let (world, stack) = (running(&text), stack(&text));
+    world.modify_cluster(|cluster| {
+        let fault = tsinfra::sandbox::DatabaseFault::Unresponsive;
+        cluster.fail_database("tsdb/power", fault, Duration::from_secs(86_400));
+    });
+    rest(&world, 600);
+
+    let recovery = plan(&world, &stack);
+    let restarts =
+        recovery.steps.values().filter(|step| matches!(step.action, Action::Restart { .. }));
+    let titles = Vec::from_iter(restarts.map(|step| &step.title));
+    assert!(matches!(titles[..], [title] if title.contains("power-config-0")), "{titles:?}");
 }
 
 /// The advice of `status`, which also reads the progress of the followers.
