@@ -109,13 +109,14 @@ impl Place<'_> {
         Ok(cluster.databases.get(database).ok_or("the sandbox has no such database")?.census())
     }
 
-    /// Lets the time between two polls pass.
-    pub(crate) async fn pause(self) -> Result<(), Error> {
+    /// Lets the time between two polls pass, and returns that time.
+    pub(crate) async fn pause(self) -> Result<Duration, Error> {
         if self.site.live().is_none() {
-            return self.simulate(|cluster| cluster.advance(SIMULATED_POLL_PAUSE));
+            self.simulate(|cluster| cluster.advance(SIMULATED_POLL_PAUSE))?;
+            return Ok(SIMULATED_POLL_PAUSE);
         }
         tokio::time::sleep(POLL_PAUSE).await;
-        Ok(())
+        Ok(POLL_PAUSE)
     }
 
     /// Repeats `check` until it succeeds. After the timeout, returns its last error.
@@ -124,15 +125,11 @@ impl Place<'_> {
         what: &str,
         check: impl AsyncFn() -> Result<T, Error>,
     ) -> Result<(), Error> {
-        let (started, mut simulated) = (Instant::now(), Duration::ZERO);
+        let (started, mut paused) = (Instant::now(), Duration::ZERO);
         loop {
-            self.pause().await?;
-            if self.site.live().is_none() {
-                simulated += SIMULATED_POLL_PAUSE;
-            }
-
+            paused += self.pause().await?;
             let Err(error) = check().await else { return Ok(()) };
-            if started.elapsed() + simulated > WAIT_TIMEOUT {
+            if started.elapsed().max(paused) > WAIT_TIMEOUT {
                 return Err(format!("timed out waiting for {what}: {error}").into());
             }
         }

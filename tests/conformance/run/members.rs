@@ -1,5 +1,7 @@
 //! The scenarios that add, remove, move and replace members.
 
+use std::time::Duration;
+
 use db_engine::cluster::EngineKind;
 use tsinfra::k8s::object::{Kind, ObjectKey};
 
@@ -9,6 +11,9 @@ use crate::layout::{KAIWUDB_SEED_POOL, STORAGE_POOL};
 
 /// The local nodes before this index have the first members that store data.
 const FIRST_SPARE_NODE: usize = 3;
+
+/// How long an empty member gets to become Ready. Some empty members never do.
+const EMPTY_START_TIMEOUT: Duration = Duration::from_secs(90);
 
 impl Run<'_> {
     pub(super) async fn scale_out(&mut self, pool: &'static str, count: u32) -> Result<(), Error> {
@@ -114,6 +119,7 @@ impl Run<'_> {
         self.deployment.reshape(|shape| shape.add_volumes(pool, vec![node; count]))?;
         self.deployment.tsinfra(APPLY).await?;
         self.delete_with_volume(key, &claim).await?;
+        self.let_empty_member_start(key).await?;
 
         // IoTDB and TDengine ignore zones when they rebuild replicas. The next apply corrects that.
         let consent = format!("--consent cluster.{}.same-zone", self.deployment.cluster().name);
@@ -149,6 +155,19 @@ impl Run<'_> {
             Ok(())
         };
         place.wait_for("a new volume", has_new_volume).await
+    }
+
+    /// A plan of `replace` becomes stale if the pod becomes Ready during the command.
+    async fn let_empty_member_start(&self, pod: &ObjectKey) -> Result<(), Error> {
+        let place = self.deployment.place;
+        let mut waited = Duration::ZERO;
+        while waited < EMPTY_START_TIMEOUT {
+            if place.get(pod).await?.is_some_and(|pod| pod.pod_state().passes_probe()) {
+                break;
+            }
+            waited += place.pause().await?;
+        }
+        Ok(())
     }
 
     async fn node_of_last_member(&self) -> Result<String, Error> {
