@@ -187,7 +187,7 @@ fn passes_on_test_nodes(arguments: &[&str], histories: &str) -> bool {
     script.args(arguments).status().expect("the script starts").success()
 }
 
-/// An exploration job has a timeout of 75 minutes, and each kill can cause a back-off of 5 minutes.
+/// An exploration job has a timeout of 75 minutes, so the scenarios run in groups.
 const SCENARIO_GROUPS: [&str; 3] = [
     "login,metrics,upgrade,restart,zones,vacate,stop-start,unattended,drill,restore-database,\
      restore-cluster",
