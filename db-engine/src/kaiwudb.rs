@@ -222,8 +222,9 @@ impl Bootstrap for Kaiwudb {
         }
     }
 
-    fn warnings(&self, cluster: &ClusterSpec, _: &Topology) -> Vec<String> {
-        settings::wal_level_warning(&cluster.settings).into_iter().collect()
+    fn warnings(&self, cluster: &ClusterSpec, topology: &Topology) -> Vec<String> {
+        let wal_level = settings::wal_level_warning(&cluster.settings);
+        wal_level.into_iter().chain(split::too_small_warning(cluster, topology)).collect()
     }
 
     fn pending_changes(

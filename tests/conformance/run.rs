@@ -284,6 +284,7 @@ impl Run<'_> {
         match self.deployment.client() {
             Some(client) => {
                 let bulk_rows = self.deployment.options.bulk_rows;
+                split::prepare(&client).await?;
                 samples::load(&client, bulk_rows).await?;
                 self.ledger.get_mut().write_first_rows(&client).await?;
 

@@ -8,7 +8,8 @@
 //! plan cannot know, and is rejected for time series.
 //!
 //! The sizes are KaiwuDB's estimates, not sizes on disk. A time-series row counts with its declared
-//! width: 13 MiB of files with a `VARCHAR(4000)` column counted as 556 MiB (recorded).
+//! width: 13 MiB of files with a `VARCHAR(4000)` column counted as 556 MiB (recorded). A new table
+//! inherits the width of the previous table if that has rows, so an estimate can also be far too low.
 
 use crate::cluster::ClusterSpec;
 use crate::database_change::{DatabaseChange, DatabaseCondition, SPLIT};
@@ -60,7 +61,7 @@ pub(super) fn pending_change(cluster: &ClusterSpec, topology: &Topology) -> Opti
     let stores = |address: &&String| !cluster.compute_members.contains(*address);
     let storage_nodes = topology.members.keys().filter(stores).count().max(1) as u64;
     let share = stored / storage_nodes;
-    let copy = stored / u64::from(topology.default_replicas.max(1));
+    let copy = copy_bytes(stored, topology);
     let wanted = (share / MIN_RANGES_PER_NODE).max(MIN_RANGE_BYTES);
     // A power of two, so that plans made a moment apart mostly name the same size.
     let wanted = 1 << wanted.ilog2();
@@ -85,6 +86,25 @@ pub(super) fn pending_change(cluster: &ClusterSpec, topology: &Topology) -> Opti
         statement: Some(Statement::change(text)),
         condition: DatabaseCondition::SplitSize { above: wanted },
     })
+}
+
+/// Explains why a scale-out of an existing cluster with `split` splits nothing, if the reason is
+/// the size of its data.
+pub(super) fn too_small_warning(cluster: &ClusterSpec, topology: &Topology) -> Option<String> {
+    let sizes = topology.group_sizes.filter(|_| is_scaling_out(cluster, topology))?;
+    let copy = copy_bytes(sizes.stored, topology);
+    (copy > 0 && copy <= MIN_RANGE_BYTES).then(|| {
+        format!(
+            "`scale_out = \"split\"` splits no range, because the database estimates its data at no \
+             more than {}. The new members still receive replicas.",
+            format_mib(MIN_RANGE_BYTES)
+        )
+    })
+}
+
+/// The size of one copy of all data.
+fn copy_bytes(stored: u64, topology: &Topology) -> u64 {
+    stored / u64::from(topology.default_replicas.max(1))
 }
 
 fn format_mib(bytes: u64) -> String {

@@ -28,8 +28,8 @@ const START_MS: u64 = 1_772_323_200_000;
 /// The length of IoTDB's time partitions.
 const WEEK_MS: u64 = 604_800_000;
 
-/// KWDB writes its memory to files once a minute.
-const SIZE_REPORT_WAIT: Duration = Duration::from_secs(70);
+/// KWDB's stores report their sizes every 10 seconds.
+const SIZE_REPORT_WAIT: Duration = Duration::from_secs(25);
 
 const COMMUNITY_REFUSAL: &str = "only the enterprise edition can split vgroups";
 
@@ -87,6 +87,15 @@ impl Run<'_> {
         }
         Ok(())
     }
+}
+
+/// Creates KWDB's table before any other table has rows. Its ranges would otherwise inherit the
+/// row width of the previous table, and stay too small for a split (observed on 3.2.1).
+pub(super) async fn prepare(client: &Client<'_>) -> Result<(), Error> {
+    if Fleet::of(client.cluster.engine) == Some(Fleet::Kaiwudb) {
+        client.run(&client.any_pod().await?, &Fleet::Kaiwudb.schema()).await?;
+    }
+    Ok(())
 }
 
 /// Checks that the table has as many rows as were written.

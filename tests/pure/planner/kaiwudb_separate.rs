@@ -98,6 +98,20 @@ fn empty_member_joins_while_the_only_mixed_member_is_down() {
 }
 
 #[test]
+fn split_of_little_data_is_explained() {
+    let world = sandbox();
+    apply_all(&world, &pools(1, 3));
+    let load = Load { databases: 1, groups: 2, bytes: 1 << 20, partitions: 1 };
+    world.modify_cluster(|cluster| cluster.load_database("tsdb/power", load)).unwrap();
+    rest(&world, 600);
+
+    let text =
+        pools_text(1, 4).replace("role = 'storage'", "role = 'storage', scale_out = 'split'");
+    let notes = plan(&world, &stack(&text)).notes;
+    assert!(notes.iter().any(|note| note.contains("splits no range")), "{notes:#?}");
+}
+
+#[test]
 fn split_is_irreversible_and_reports_data_shares() {
     let world = running(&pools(1, 3));
     let text =
