@@ -315,7 +315,7 @@ pub struct ClusterSpec {
     pub voters: u32,
     /// The addresses of the compute-only members.
     pub compute_members: Vec<String>,
-    /// The addresses of the members that store data.
+    /// The addresses of the storage and mixed members.
     pub storage_members: Vec<String>,
     /// The declared databases, by name.
     pub databases: BTreeMap<String, DatabaseSpec>,

@@ -181,7 +181,7 @@ pub struct StreamObjects {
     pub snodes: BTreeSet<String>,
     /// The statements that drop the streams and TSMAs that an upgrade cannot keep.
     pub drops: Vec<String>,
-    /// The names of the streams that compute no results, although nobody has paused them.
+    /// The names of the streams that are not paused, but compute no results.
     pub stopped: BTreeSet<String>,
     /// The names of the streams that have a task on the snode.
     pub on_snode: BTreeSet<String>,

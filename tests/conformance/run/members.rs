@@ -9,7 +9,7 @@ use super::{APPLY, Run};
 use crate::Error;
 use crate::layout::{KAIWUDB_SEED_POOL, STORAGE_POOL};
 
-/// The local nodes before this index have the first members that store data.
+/// The local nodes before this index have the first storage members.
 const FIRST_SPARE_NODE: usize = 3;
 
 /// How long an empty member gets to become Ready. Some empty members never do.

@@ -226,7 +226,8 @@ fn first_mnode_waits_for_the_names_of_all_dnodes() {
     let pauses = |test, pod, peers| {
         let scenario = format!("peers={peers}; {missing}");
         let run = Container::new(test, pod).with_mnodes(&[0, 1, 2]).start(&scenario);
-        run.calls.split_once("taosd").unwrap().0.matches("pause").count()
+        assert_eq!(run.count("taosd td"), 1, "{}", run.calls);
+        run.output.matches("waiting for the name of td-3.test").count()
     };
     assert_eq!(pauses("names-first", "td-0", ""), 4);
     // A rolling restart must not wait for a member that is down.

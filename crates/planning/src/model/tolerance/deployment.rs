@@ -143,6 +143,7 @@ impl<'a> Deployment<'a> {
                 .map(|why| why.to_string())
                 .or_else(|| unsettled.cloned())
                 .or(lagging)
+                .or_else(|| unresolved_name(database, topology?, &members))
                 .or_else(|| endangered_volume(observed, database)),
             unknown_zone: unknown_zone(observed, &members),
             members,
@@ -153,6 +154,22 @@ impl<'a> Deployment<'a> {
     pub fn down(&self) -> Vec<&'a str> {
         self.members.iter().filter(|member| !member.is_up).map(|member| member.name).collect()
     }
+}
+
+/// Describes why the next election may fail, if it needs the name of a member without a running pod.
+fn unresolved_name(
+    database: &DatabaseScope,
+    topology: &Topology,
+    members: &[DeployedMember<'_>],
+) -> Option<String> {
+    if !driver(database.engine).info().leader_needs_all_names {
+        return None;
+    }
+
+    let listed = BTreeSet::from_iter(topology.members.keys().map(|address| host(address)));
+    let missing =
+        members.iter().find(|member| member.node.is_none() && listed.contains(member.name))?;
+    Some(format!("a new leader can hang while the name of {} does not resolve", missing.name))
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -48,18 +48,23 @@ pub(super) fn turns<'a>(
         .map(|(position, pool)| PoolTurn {
             pool,
             position,
-            work: work_of(input, changes, pool),
+            work: work_of(input, changes, cluster, pool),
             orphans_pods: is_recreated(changes, pool),
         })
         .collect()
 }
 
-fn work_of(input: &PlanInput<'_>, changes: &Changes, pool: &PoolModel<'_>) -> PoolWork {
+fn work_of(
+    input: &PlanInput<'_>,
+    changes: &Changes,
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+) -> PoolWork {
     let set = &pool.stateful_set;
     match changes.get(set) {
         _ if members::shrinks(input, pool) => PoolWork::Shrink,
         _ if returns_members(pool) => PoolWork::Restore,
-        _ if is_needed_for_election(input, pool) => PoolWork::Restore,
+        _ if is_needed_for_election(input, cluster, pool) => PoolWork::Restore,
         _ if members::is_restart_requested(input, pool) => PoolWork::Update,
         None if members::is_rolled_out(input, pool) => PoolWork::Nothing,
         None => PoolWork::Resume,
@@ -73,13 +78,18 @@ fn work_of(input: &PlanInput<'_>, changes: &Changes, pool: &PoolModel<'_>) -> Po
     }
 }
 
-/// True if the plan creates a pool on data that a cluster has kept, and the leader of that cluster
-/// needs the names of the pool's pods.
-fn is_needed_for_election(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
-    pool.engine().info().leader_needs_all_names
+/// True if the plan creates a pool of a cluster that has kept its data, and the cluster's leader
+/// needs the names of the pool's pods. It lists those names even if the pool's volumes are gone.
+fn is_needed_for_election(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+) -> bool {
+    let is_retained = |pool: &PoolModel<'_>| pool.live.is_none() && has_kept_data(input, pool);
+    cluster.engine.info().leader_needs_all_names
         && pool.live.is_none()
         && pool.topology.is_none()
-        && has_kept_data(input, pool)
+        && cluster.pools.iter().any(is_retained)
 }
 
 pub(super) fn has_kept_data(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
