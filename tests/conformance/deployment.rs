@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
+use std::time::Duration;
 
 use db_engine::cluster::EngineKind;
 use serde_json::json;
@@ -17,6 +18,9 @@ use crate::client::Client;
 use crate::options::{EngineOptions, Options, Storage};
 use crate::site::Place;
 use crate::stacks::{self, REPOSITORY_SECRET, Shape};
+
+/// How long the test pauses in all for KaiwuDB's background moves.
+const MOVE_PATIENCE: Duration = Duration::from_secs(180);
 
 pub(crate) struct Deployment<'a> {
     pub(crate) options: &'a Options,
@@ -126,9 +130,31 @@ impl<'a> Deployment<'a> {
         self.place.wait_for("the replication", has_no_lag).await
     }
 
+    /// KaiwuDB keeps moving replicas to a new member after an apply. While a new replica catches
+    /// up, `status` cannot confirm the failure tolerance, and advises another check.
+    async fn check_status(&self) -> Result<(), Error> {
+        let line = "status --detailed-exitcode";
+        if !matches!(self.engine.kind, EngineKind::Kaiwudb(_)) {
+            return self.tsinfra(line).await.map(drop);
+        }
+
+        let mut waited = Duration::ZERO;
+        loop {
+            let Err(error) = self.quietly(line).await else { return Ok(()) };
+            let words = Vec::from_iter(error.to_string().split_whitespace().map(str::to_owned));
+            let text = words.join(" ");
+            let is_moving =
+                text.contains("tolerance is unknown") && text.contains("is catching up");
+            if !is_moving || waited >= MOVE_PATIENCE {
+                return Err(error);
+            }
+            waited += self.place.pause().await?;
+        }
+    }
+
     /// The cluster must be healthy, with nothing left to apply.
     pub(crate) async fn check_health(&self) -> Result<(), Error> {
-        self.tsinfra("status --detailed-exitcode").await?;
+        self.check_status().await?;
         self.tsinfra("plan --detailed-exitcode").await.map(drop)
     }
 
