@@ -70,11 +70,13 @@ fn eject_keeps_every_object_and_adopt_reverses_it() {
             let mut spec = all.iter().find(is_set).expect("a manifest")["spec"].clone();
             let env = &mut spec["template"]["spec"]["containers"][0]["env"];
 
-            // The state is deleted, so a manifest has the values that the pods read from it.
+            // TDengine needs its cluster ID without the state. The other pods start without their
+            // optional variables, so their manifests restart nothing.
             let state = before.of_kind(Kind::ConfigMap).next().expect("the state").1;
             let original = &set["spec"]["template"]["spec"]["containers"][0]["env"];
             for (at, variable) in original.as_array().expect("variables").iter().enumerate() {
-                if let Some(entry) = variable["valueFrom"]["configMapKeyRef"]["key"].as_str() {
+                let entry = variable["valueFrom"]["configMapKeyRef"]["key"].as_str();
+                if let Some(entry) = entry.filter(|_| shipped == "tdengine") {
                     assert!(state["data"][entry].is_string(), "{entry}");
                     assert_eq!(env[at]["value"], state["data"][entry], "{variable}");
                     env[at] = variable.clone();

@@ -1,12 +1,11 @@
 //! Converts a stack's live objects into plain manifests, for `tsinfra eject`.
 
-use db_engine::workload::{CLUSTER_ID_VARIABLE, PEERS_VARIABLE};
+use db_engine::drivers::driver;
 use serde_json::{Map, Value, json};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::views::main_env_mut;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::labels::is_tsinfra_label;
-use tsinfra_planning::desired::seed;
 use tsinfra_planning::survey::StackSurvey;
 
 /// The prefixes of the annotations that tsinfra, kubectl and the volume controller write.
@@ -34,15 +33,13 @@ pub fn plain(survey: &StackSurvey) -> Vec<Value> {
     let manifest = |(key, live): (&ObjectKey, &LiveObject)| {
         let mut manifest = without_server_fields(key, &live.value);
         if let Some((cluster, ..)) = desired.pool_of(key) {
-            // The pods read these values from the state, which the eject deletes.
+            let variable = driver(stack.clusters[cluster].engine).info().cluster_id_variable;
             let id = observed
                 .stored_cluster_id(cluster)
                 .or(observed.topology(cluster).map(|topology| &*topology.cluster_id));
-            if let Some(id) = id {
-                set_variable(&mut manifest, CLUSTER_ID_VARIABLE, id);
+            if let Some((variable, id)) = variable.zip(id) {
+                set_variable(&mut manifest, variable, id);
             }
-            let peers = seed::peer_addresses(stack, &stack.clusters[cluster]);
-            set_variable(&mut manifest, PEERS_VARIABLE, &peers.join(","));
         }
         manifest
     };
