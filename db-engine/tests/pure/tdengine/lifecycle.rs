@@ -222,12 +222,14 @@ fn taosd_gets_the_hard_limit_of_open_files() {
 
 #[test]
 fn first_mnode_waits_for_the_names_of_all_dnodes() {
-    let missing = r#"getent() { [ $2 != td-3.test ] || [ "$(count pause)" -ge 4 ] || return 2; }"#;
+    let missing = r#"getent() {
+      if [ $2 = td-3.test ] && [ "$(count pause)" -lt 4 ]; then note unresolved; return 2; fi
+    }"#;
     let pauses = |test, pod, peers| {
         let scenario = format!("peers={peers}; {missing}");
         let run = Container::new(test, pod).with_mnodes(&[0, 1, 2]).start(&scenario);
         assert_eq!(run.count("taosd td"), 1, "{}", run.calls);
-        run.output.matches("waiting for the name of td-3.test").count()
+        run.calls.split_once("taosd td").unwrap().0.matches("unresolved").count()
     };
     assert_eq!(pauses("names-first", "td-0", ""), 4);
     // A rolling restart must not wait for a member that is down.
