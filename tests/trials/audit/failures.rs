@@ -29,6 +29,10 @@ fn has_stuck_follower(world: &SimCluster) -> bool {
     groups.any(|group| group.replicas.values().any(|replica| !replica.is_complete))
 }
 
+fn is_tdengine(world: &SimCluster, cluster: &str) -> bool {
+    matches!(world.databases.get(&format!("{NAMESPACE}/{cluster}")), Some(Simulated::Tdengine(_)))
+}
+
 #[derive(Clone, Copy, Serialize, Deserialize)]
 enum FailureKind {
     CrashLoop,
@@ -40,6 +44,7 @@ enum FailureKind {
     ServiceDeleted,
     ClaimDeleted,
     StuckFollowers,
+    BlockedLeaders,
     Crash,
 }
 
@@ -67,6 +72,7 @@ impl Failure {
             ServiceDeleted,
             ClaimDeleted,
             StuckFollowers,
+            BlockedLeaders,
             Crash,
         ]);
         Some(Self { pod, kind })
@@ -125,7 +131,11 @@ impl Failure {
                 world.hold_back_followers(&pod, FollowerFault::Stuck);
                 format!("the followers on {pod} are stuck")
             }
-            StuckFollowers | Crash => {
+            BlockedLeaders if is_tdengine(world, &cluster) && !has_stuck_follower(world) => {
+                world.hold_back_followers(&pod, FollowerFault::Blocking);
+                format!("no follower takes the log of the leaders on {pod}")
+            }
+            StuckFollowers | BlockedLeaders | Crash => {
                 world.crash(&pod, Duration::from_secs(5));
                 format!("{pod} crashes once")
             }

@@ -1,8 +1,14 @@
 //! Trials of TDengine's backups of data directories.
 
-use tsinfra::stack::backup::BackupMethod;
+use std::error::Error;
 
-use super::rejections::admits_clients;
+use db_engine::backup::cluster_files::FileTask;
+use tsinfra::backup::request::{DataOperation, DataRequest, DataResponse};
+use tsinfra::sandbox::Sandbox;
+use tsinfra::stack::backup::BackupMethod;
+use tsinfra::world::World;
+
+use super::rejections::{admits_clients, reconcile};
 use super::slices::{RESTORE, back_up, loaded};
 use super::*;
 
@@ -60,4 +66,35 @@ fn restore_into_a_new_namespace_reads_the_backup_before_members_start() {
     let scene = TrialContext::new(&elsewhere(&source), &stack);
     assert_eq!(run(&scene, &stack, Command::Apply, None).end, Some(ReconcileEnd::Complete));
     assert!(admits_clients(&scene.sandbox) && has_rows_of(&scene.sandbox.snapshot(), &source));
+}
+
+/// A sandbox whose members crash on the restored files.
+struct WithUnreadableFiles(Sandbox);
+
+#[async_trait::async_trait(?Send)]
+impl World for WithUnreadableFiles {
+    tsinfra::delegate_world!(me => me.0; target, observe, preview, perform, save_inventory, delete_inventory, compare_and_swap, timestamp, wait_for_change, elapsed);
+
+    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, Box<dyn Error>> {
+        let response = self.0.access_data(request).await;
+        if let DataRequest::Operate(_, member, DataOperation::Files(FileTask::Start)) = request {
+            let day = Duration::from_secs(86_400);
+            self.0.modify_cluster(|cluster| cluster.crash(&member.pod, day));
+        }
+        response
+    }
+}
+
+#[test]
+fn crash_loop_on_restored_files_ends_the_restore_with_its_error() {
+    let stack = read("");
+    let source = back_up(&loaded(&stack), &stack);
+    let world = WithUnreadableFiles(Sandbox::from_snapshot(with_namespace(&source)));
+    let start = world.elapsed();
+
+    let (_, problems) = reconcile(&world, &read(RESTORE), Operation::Apply, &[]);
+    assert!(problems.concat().contains("CrashLoopBackOff"), "{problems:?}");
+    assert!(!admits_clients(&world.0));
+    // The timeout of the wait is 15 minutes.
+    assert!(world.elapsed() - start < Duration::from_secs(600));
 }

@@ -199,3 +199,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn followers_of_a_leader_that_never_restores_name_that_leader() {
+    let topology = topology_at("leader never restored");
+    let followers = topology.followers.as_deref().unwrap();
+
+    let waiting = followers.iter().filter(|follower| follower.waiting_leader.is_some());
+    let waiting = Vec::from_iter(waiting.map(|follower| {
+        (follower.group, follower.waiting_leader.clone(), follower.index, follower.leader_index)
+    }));
+    assert_eq!(waiting, vec![(8, Some(td(2)), 2120, 2186); 2]);
+    assert_eq!(followers.iter().filter(|follower| follower.group == 8).count(), 2);
+}
