@@ -177,6 +177,24 @@ fn only_mnode_is_restarted_if_it_hangs() {
     assert!(matches!(titles[..], [title] if title.contains("power-config-0")), "{titles:?}");
 }
 
+#[test]
+fn missing_pool_is_created_before_a_hung_leader_is_restarted() {
+    let (world, stack) = (running(SEPARATE), stack(SEPARATE));
+    let set = within(Kind::StatefulSet, "power-query");
+    world.modify_cluster(|cluster| {
+        cluster.delete(&set);
+        cluster.delete(&within(Kind::PersistentVolumeClaim, "data-power-query-0"));
+        cluster.delete(&within(Kind::PersistentVolumeClaim, "data-power-query-1"));
+        let fault = tsinfra::sandbox::DatabaseFault::Unresponsive;
+        cluster.fail_database("tsdb/power", fault, Duration::from_secs(86_400));
+    });
+    rest(&world, 600);
+
+    let change = plan(&world, &stack);
+    assert!(!change.steps.values().any(|step| matches!(step.action, Action::Restart { .. })));
+    assert!(change.changes.contains_key(&set), "{:#?}", change.refusals);
+}
+
 /// The advice of `status`, which also reads the progress of the followers.
 fn next_advice(world: &Sandbox, stack: &Stack) -> Option<Advice> {
     let survey = block_on(survey::observe_health(world, stack, &[])).unwrap();

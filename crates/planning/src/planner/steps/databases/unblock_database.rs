@@ -97,8 +97,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
     let planned = plan.steps.all().len();
     cluster.pools.iter().for_each(|pool| restore_members(input, plan, cluster, pool, &blockage));
     let sets = cluster.sets();
+    // A restarted leader would hang again on the names of a pool that has lost its StatefulSet.
+    let lacks_pool = cluster.pools.iter().any(|pool| pool.live.is_none() && pool.item.is_some());
     if plan.steps.all().len() == planned
         && topology.is_none()
+        && !lacks_pool
         && !is_restart_forced(input, cluster.name)
         && database::inventory_id(input, cluster.name).is_some()
         && input.observed.is_leader_hung(&cluster.database, sets)
