@@ -93,6 +93,10 @@ pub enum DatabaseCondition {
     /// No membership change or migration is running.
     #[serde(rename = "quiet")]
     Idle,
+    /// No query shows the change. Its step ends when the database accepts the statement, so no plan
+    /// stores this condition.
+    #[serde(skip)]
+    Unobservable,
     #[serde(rename = "listed")]
     MemberRunning {
         address: String,
@@ -255,6 +259,7 @@ impl DatabaseCondition {
                 members.iter().collect()
             }
             Self::Idle
+            | Self::Unobservable
             | Self::PasswordSet
             | Self::ComputeExcluded
             | Self::NoPlacementConstraint
@@ -274,6 +279,7 @@ impl DatabaseCondition {
     pub fn describe(&self) -> String {
         match self {
             Self::Idle => "no change is in progress and all replicas are in sync".to_owned(),
+            Self::Unobservable => "the database has accepted the statement".to_owned(),
             Self::MemberRunning { .. } => "the database lists the member as running".to_owned(),
             Self::Voter { .. } => "the database lists the member's mnode as ready".to_owned(),
             Self::HasQnode { .. } => "the database lists the member's qnode".to_owned(),
@@ -333,7 +339,7 @@ impl DatabaseCondition {
     /// The reason that the condition is not met yet.
     pub fn check(&self, topology: &Topology) -> Result<(), UnmetCondition> {
         match self {
-            Self::Idle => {}
+            Self::Idle | Self::Unobservable => {}
             Self::MemberRunning { address } => {
                 topology.running(address)?;
             }

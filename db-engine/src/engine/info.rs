@@ -97,10 +97,10 @@ pub struct EngineInfo {
     /// member rejoin. The value may be a list that begins with `seed_host`; while the seed is being
     /// replaced, the value is one other member's address.
     pub seed_variable: Option<&'static str>,
-    /// The environment variable for the cluster's ID, set once tsinfra's state records the ID. A
-    /// member with this variable and an empty volume does not bootstrap a cluster. It waits until
-    /// the database has dropped the member it replaces, then joins.
-    pub cluster_id_variable: Option<&'static str>,
+    /// The environment variable that keeps a member on an empty volume from bootstrapping a cluster.
+    /// The member waits until the database has dropped the member it replaces, then joins. The value
+    /// is the cluster's ID, set once tsinfra's state records the ID.
+    pub empty_member_wait_variable: Option<&'static str>,
     /// The start of the command-line argument that passes a member's zone, if the database places
     /// replicas by zone.
     pub zone_argument: Option<&'static str>,

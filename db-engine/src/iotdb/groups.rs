@@ -43,7 +43,7 @@ fn set_policy(title: &str, policy: &str, reason: &str) -> DatabaseChange {
         reason: reason.to_owned(),
         member: None,
         statement: Some(Statement::change(text)),
-        condition: DatabaseCondition::Idle,
+        condition: DatabaseCondition::Unobservable,
     }
 }
 

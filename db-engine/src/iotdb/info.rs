@@ -98,7 +98,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     bootstrap_statement: None,
     fixed_seed_variable: None,
     seed_variable: Some("cn_seed_config_node"),
-    cluster_id_variable: None,
+    empty_member_wait_variable: None,
     zone_argument: None,
     joins_through_seed_pool: false,
     can_remove_voters: true,

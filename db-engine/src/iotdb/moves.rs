@@ -125,7 +125,7 @@ fn limit_migration(settings: &BTreeMap<String, String>, limit: Option<u64>) -> D
         reason: reason.to_owned(),
         member: None,
         statement: Some(Statement::change(text)),
-        condition: DatabaseCondition::Idle,
+        condition: DatabaseCondition::Unobservable,
     }
 }
 

@@ -138,7 +138,7 @@ fn change(name: &str, title: String, member: Option<&str>, statement: Statement)
         reason: "a replica may be missing rows after an unclean stop".to_owned(),
         member: member.map(str::to_owned),
         statement: Some(Statement { recipient, ..statement }),
-        condition: DatabaseCondition::Idle,
+        condition: DatabaseCondition::Unobservable,
     }
 }
 

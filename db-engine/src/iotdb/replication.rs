@@ -131,7 +131,7 @@ impl Replication for Iotdb {
                 reason: reason.to_owned(),
                 member: member.map(str::to_owned),
                 statement: Some(statement),
-                condition: DatabaseCondition::Idle,
+                condition: DatabaseCondition::Unobservable,
             }
         };
         [

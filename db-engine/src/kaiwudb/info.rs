@@ -88,7 +88,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         }),
         fixed_seed_variable: None,
         seed_variable: None,
-        cluster_id_variable: None,
+        empty_member_wait_variable: None,
         zone_argument: Some("--locality=zone="),
         // Nodes join through the first members of the mixed pool.
         joins_through_seed_pool: true,

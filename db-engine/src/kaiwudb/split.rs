@@ -91,8 +91,11 @@ pub(super) fn pending_change(cluster: &ClusterSpec, topology: &Topology) -> Opti
 /// Explains why a scale-out of an existing cluster with `split` splits nothing, if the reason is
 /// the size of its data.
 pub(super) fn too_small_warning(cluster: &ClusterSpec, topology: &Topology) -> Option<String> {
-    let sizes = topology.group_sizes.filter(|_| is_scaling_out(cluster, topology))?;
-    let copy = copy_bytes(sizes.stored, topology);
+    if !is_scaling_out(cluster, topology) {
+        return None;
+    }
+
+    let copy = copy_bytes(topology.group_sizes?.stored, topology);
     (copy > 0 && copy <= MIN_RANGE_BYTES).then(|| {
         format!(
             "`scale_out = \"split\"` splits no range, because the database estimates its data at no \

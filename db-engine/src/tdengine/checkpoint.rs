@@ -68,6 +68,6 @@ pub(super) fn after_forced_removal(topology: &Topology, address: &str) -> Databa
             .to_owned(),
         member: Some(address.to_owned()),
         statement: Some(Statement::new(PADDING, Mode::Repeated { times })),
-        condition: DatabaseCondition::Idle,
+        condition: DatabaseCondition::Unobservable,
     }
 }

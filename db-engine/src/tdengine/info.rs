@@ -121,7 +121,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     bootstrap_statement: None,
     fixed_seed_variable: Some(workload::FIRST_ENDPOINT),
     seed_variable: None,
-    cluster_id_variable: Some(workload::CLUSTER_ID),
+    empty_member_wait_variable: Some(workload::CLUSTER_ID),
     zone_argument: None,
     joins_through_seed_pool: false,
     can_remove_voters: false,

@@ -276,6 +276,6 @@ fn trim(database: &str) -> DatabaseChange {
         reason: "the files would otherwise use disk space until TDengine's hourly check".to_owned(),
         member: None,
         statement: Some(Statement::change(text)),
-        condition: DatabaseCondition::Idle,
+        condition: DatabaseCondition::Unobservable,
     }
 }

@@ -1,7 +1,9 @@
 //! KaiwuDB with one mixed member, a compute pool and a storage pool.
 
 use db_engine::placement::replica_map::Load;
+use serde_json::json;
 use tsinfra::plan::effect::Reversibility;
+use tsinfra::plan::step::{StepId, StepName};
 
 use super::injected_faults::within;
 use super::kaiwudb_pools::replica_counts;
@@ -86,6 +88,28 @@ fn new_compute_members_never_receive_a_replica() {
         assert!(counts.iter().all(|count| *count == 0), "{counts:?}");
     }
     assert_eq!(replica_counts(&world, &wanted, "power-query-"), [0, 0]);
+}
+
+#[test]
+fn compute_member_with_an_existing_pvc_waits_for_its_exclusion() {
+    let world = running(&pools(0, 3));
+    let wanted = pools(1, 3);
+    let set = within(Kind::StatefulSet, "power-query");
+    // A manual scale-out leaves the PVC of a member that never joined.
+    let pod = within(Kind::Pod, "power-query-0");
+    world.modify_cluster(|cluster| cluster.crash(&pod, Duration::from_secs(100)));
+    for replicas in [1, 0] {
+        let patch = json!({ "spec": { "replicas": replicas } });
+        world.modify_cluster(|cluster| cluster.edit_as("kubectl", &set, &patch)).unwrap();
+        rest(&world, 60);
+    }
+    let claim = within(Kind::PersistentVolumeClaim, "data-power-query-0");
+    assert!(world.snapshot().get(&claim).is_some());
+
+    let change = plan(&world, &wanted);
+    let update = StepId::from(StepName::Update(&set));
+    let after = &change.steps[&update].after;
+    assert!(after.iter().any(|id| id.0.ends_with("compute/exclude")), "{after:?}");
 }
 
 #[test]

@@ -121,6 +121,11 @@ impl<'a> ClusterModel<'a> {
     pub fn storage_pools(&self) -> impl Iterator<Item = &PoolModel<'a>> {
         self.pools.iter().filter(|pool| pool.role.stores_data())
     }
+
+    /// The number of declared members that store data.
+    pub fn storage_member_count(&self) -> u32 {
+        self.storage_pools().map(|pool| pool.replicas()).sum()
+    }
 }
 
 impl Deref for ClusterModel<'_> {

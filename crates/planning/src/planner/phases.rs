@@ -10,7 +10,6 @@ pub mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::cluster::Role;
 use tsinfra_model::inventory::history::CommandKind;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::operation::Operation;
@@ -415,8 +414,7 @@ fn change_pools(
         if !lacks_members(pool) {
             after.insert(split_id(cluster.name));
         }
-        // A new compute member would receive replicas at once. One with data may be needed first.
-        if pool.role == Role::Compute && !pool_order::has_kept_data(input, pool) {
+        if members::awaits_exclusion(input, pool) {
             after.insert(exclusion_id(cluster.name));
         }
         if members::shrinks(input, pool) {

@@ -10,7 +10,6 @@ use crate::planner::draft::after_reconcile;
 use crate::planner::facts::membership::members::{self, EndpointOrder};
 use crate::planner::facts::membership::stage::{ClusterStage, returns_members};
 use crate::planner::facts::objects::differences::any_restarts_members;
-use crate::planner::facts::storage::retained_data::has_reserved_volume;
 use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
 
@@ -43,12 +42,13 @@ pub(super) fn turns<'a>(
     changes: &Changes,
     cluster: &'a ClusterModel<'a>,
 ) -> Vec<PoolTurn<'a>> {
+    let needs_all_names = election_needs_all_names(input, cluster);
     let pools = members::pools_in_change_order(input, cluster).into_iter().enumerate();
     pools
         .map(|(position, pool)| PoolTurn {
             pool,
             position,
-            work: work_of(input, changes, cluster, pool),
+            work: work_of(input, changes, pool, needs_all_names),
             orphans_pods: is_recreated(changes, pool),
         })
         .collect()
@@ -57,14 +57,14 @@ pub(super) fn turns<'a>(
 fn work_of(
     input: &PlanInput<'_>,
     changes: &Changes,
-    cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
+    needs_all_names: bool,
 ) -> PoolWork {
     let set = &pool.stateful_set;
     match changes.get(set) {
         _ if members::shrinks(input, pool) => PoolWork::Shrink,
         _ if returns_members(pool) => PoolWork::Restore,
-        _ if is_needed_for_election(input, cluster, pool) => PoolWork::Restore,
+        _ if needs_all_names && pool.live.is_none() => PoolWork::Restore,
         _ if members::is_restart_requested(input, pool) => PoolWork::Update,
         None if members::is_rolled_out(input, pool) => PoolWork::Nothing,
         None => PoolWork::Resume,
@@ -78,23 +78,13 @@ fn work_of(
     }
 }
 
-/// True if the plan creates a pool of a cluster that has kept its data, and the cluster's leader
-/// needs the names of the pool's pods. It lists those names even if the pool's volumes are gone.
-fn is_needed_for_election(
-    input: &PlanInput<'_>,
-    cluster: &ClusterModel<'_>,
-    pool: &PoolModel<'_>,
-) -> bool {
-    let is_retained = |pool: &PoolModel<'_>| pool.live.is_none() && has_kept_data(input, pool);
-    cluster.engine.info().leader_needs_all_names
-        && pool.live.is_none()
-        && pool.topology.is_none()
-        && cluster.pools.iter().any(is_retained)
-}
-
-pub(super) fn has_kept_data(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
-    let mut volumes = pool.members.iter().flat_map(|member| &member.storage);
-    volumes.any(|volume| volume.claim.is_some() || has_reserved_volume(input, &volume.key))
+/// True if the plan starts a cluster that has kept its data, and the cluster's leader needs the
+/// names of all pods. The leader lists those names even if a pool's volumes are gone.
+fn election_needs_all_names(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+    if !cluster.engine.info().leader_needs_all_names || cluster.topology.is_some() {
+        return false;
+    }
+    cluster.pools.iter().any(|pool| pool.live.is_none() && members::has_kept_data(input, pool))
 }
 
 impl PoolTurn<'_> {

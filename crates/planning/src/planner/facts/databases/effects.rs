@@ -23,6 +23,7 @@ use crate::desired::labels::quorum_domain;
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
+use crate::planner::facts::membership::members;
 use crate::planner::facts::membership::quorum::is_indispensable;
 use crate::planner::input::PlanInput;
 
@@ -66,7 +67,7 @@ pub fn of_statement(
         }
         // Only a cluster with more members than that can give its system data more replicas.
         DatabaseCondition::NoPlacementConstraint
-            if cluster.engine.info().system_replicas >= Some(storage_members(cluster)) =>
+            if cluster.engine.info().system_replicas >= Some(cluster.storage_member_count()) =>
         {
             Effect::HARMLESS
         }
@@ -82,6 +83,7 @@ pub fn of_statement(
         }
         DatabaseCondition::DurabilitySet { .. }
         | DatabaseCondition::Idle
+        | DatabaseCondition::Unobservable
         | DatabaseCondition::MemberRunning { .. }
         | DatabaseCondition::Voter { .. }
         | DatabaseCondition::NotLeader { .. }
@@ -102,10 +104,6 @@ pub fn of_statement(
     } else {
         effect
     }
-}
-
-fn storage_members(cluster: &ClusterModel<'_>) -> u32 {
-    cluster.storage_pools().map(|pool| pool.replicas()).sum()
 }
 
 /// Returns the effect of restarting the running member at `address`, with the release that it has.
@@ -191,7 +189,7 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
         || database::stored_id(input, cluster.name).is_some()
         || cluster.members().any(|member| member.claim_with_member_id().is_some());
     // The database moves replicas to a member that was down, and away from one that starts late.
-    let receives_replicas = has_data && starts_members && !starts_excluded(cluster, pool);
+    let receives_replicas = has_data && starts_members && !starts_excluded(input, cluster, pool);
     if cluster.engine.info().rebalances_automatically && receives_replicas {
         effect.moves = MovedData::UnknownAmount;
     }
@@ -206,7 +204,11 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
 }
 
 /// True for a compute pool that the database's zones exclude by the time that its members start.
-fn starts_excluded(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) -> bool {
+fn starts_excluded(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+) -> bool {
     let Some(topology) = cluster.topology else { return false };
     let compute_pools = cluster.pools.iter().filter(|pool| pool.role == Role::Compute);
     let mut entries =
@@ -217,7 +219,7 @@ fn starts_excluded(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) -> bool {
     } else {
         entries.next().is_none()
     };
-    pool.role == Role::Compute && is_excluded
+    is_excluded && members::awaits_exclusion(input, pool)
 }
 
 /// True if a pool adds storage members to a cluster that is smaller than any scale-in can leave it.

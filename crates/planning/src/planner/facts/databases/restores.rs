@@ -42,7 +42,7 @@ pub fn replica_counts(cluster: &ClusterModel<'_>) -> RestoredReplicas {
     let databases = cluster.declared.databases.iter();
     RestoredReplicas {
         declared: databases.map(|(name, database)| (name.clone(), database.replicas)).collect(),
-        storage_members: cluster.storage_pools().map(|pool| pool.replicas()).sum(),
+        storage_members: cluster.storage_member_count(),
     }
 }
 

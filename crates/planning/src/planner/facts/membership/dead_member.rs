@@ -89,9 +89,11 @@ impl<'a> DeadMember<'a> {
                 return Ok(ReplacementStatus::Starting);
             }
         }
+        let mut receiving_pools = Vec::new();
         let removal = match member {
             Some(member) => {
-                let removal = self.plan_removal(input, topology)?;
+                receiving_pools = self.receiving_pools(input, topology);
+                let removal = self.plan_removal(input, topology, &receiving_pools)?;
                 if !removal.has_consent {
                     return Err(ReplacementError::DataLoss(Box::new(removal)));
                 }
@@ -102,6 +104,7 @@ impl<'a> DeadMember<'a> {
         // A pod with new volumes joins as soon as the database drops its predecessor.
         Ok(ReplacementStatus::Lost(ReplacementWork {
             removal,
+            receiving_pools,
             claims,
             pod: pod.filter(|_| !has_new_volumes),
         }))
@@ -113,13 +116,14 @@ impl<'a> DeadMember<'a> {
         &self,
         input: &PlanInput<'_>,
         topology: &Topology,
+        receiving_pools: &[&'a PoolModel<'a>],
     ) -> Result<ForcedRemoval, ReplacementError> {
         if seed::needs_cluster_id(input, self.pool.cluster, &self.address)
             && !seed::empty_members_wait(input, self.pool)
         {
             return Err(ReplacementError::OldTemplate);
         }
-        let pools = std::iter::once(self.pool).chain(self.receiving_pools(input));
+        let pools = std::iter::once(self.pool).chain(receiving_pools.iter().copied());
         let expected = with_future_members(input, pools.map(|pool| pool.desired), topology);
         forced_removal(input, self.cluster.declared, &expected, &self.address)
             .map_err(ReplacementError::Engine)
@@ -127,8 +131,11 @@ impl<'a> DeadMember<'a> {
 
     /// Returns the other pools whose new members must take the failed member's replicas, because
     /// the cluster would be too small without them.
-    pub fn receiving_pools(&self, input: &PlanInput<'_>) -> Vec<&'a PoolModel<'a>> {
-        let Some(topology) = self.cluster.topology else { return Vec::new() };
+    fn receiving_pools(
+        &self,
+        input: &PlanInput<'_>,
+        topology: &Topology,
+    ) -> Vec<&'a PoolModel<'a>> {
         let expected = with_future_members(input, [self.pool.desired], topology);
         let removal = forced_removal(input, self.cluster.declared, &expected, &self.address);
         if !removal.is_err_and(|refusal| refusal.needs_member) {
@@ -149,7 +156,8 @@ impl<'a> DeadMember<'a> {
 
     /// Returns the reason why the member cannot be force-removed yet, if the database responded.
     pub fn removal_error(&self, input: &PlanInput<'_>) -> Option<ReplacementError> {
-        self.plan_removal(input, self.cluster.topology?).err()
+        let topology = self.cluster.topology?;
+        self.plan_removal(input, topology, &self.receiving_pools(input, topology)).err()
     }
 
     /// Returns whether an empty member joins without a statement from tsinfra, as ConfigNodes do.
@@ -282,6 +290,8 @@ pub struct ReplacementWork<'a> {
     /// The forced removal, the member's ID and its number of region replicas. `None` if the
     /// database no longer lists the member.
     pub removal: Option<(ForcedRemoval, i64, u64)>,
+    /// The other pools whose new members must take the failed member's replicas.
+    pub receiving_pools: Vec<&'a PoolModel<'a>>,
     /// The member's bound PVCs. The data PVC is last, because it identifies the member.
     pub claims: Vec<(ObjectKey, &'a LiveObject)>,
     /// The member's pod, if it exists and must be deleted.

@@ -46,15 +46,14 @@ impl<'a> ShrinkingPool<'a> {
         let live = input.observed.objects.get(&desired.stateful_set);
         match live {
             Some(live) if live.is_terminating() => return None,
-            None if !retired_pools::is_retired(desired) => return None,
+            None if !desired.is_retired => return None,
             Some(_) | None => {}
         }
 
         let current_replicas = orphans::pool_size(input, &desired.stateful_set);
         let shrinking = Self::with_replicas(input, cluster, desired, current_replicas);
         // All members of a retired pool must be decommissioned, regardless of its replica count.
-        let must_shrink =
-            current_replicas > desired.replicas() || retired_pools::is_retired(desired);
+        let must_shrink = current_replicas > desired.replicas() || desired.is_retired;
         must_shrink.then_some(shrinking)
     }
 
@@ -89,7 +88,7 @@ impl<'a> ShrinkingPool<'a> {
     ) -> Result<Vec<DepartingMember>, DepartureError> {
         let can_remove_voters = self.cluster.engine.info().can_remove_voters;
         // The mnodes leave a replaced pool before its members do.
-        let is_replaced = retired_pools::is_retired(self.desired);
+        let is_replaced = self.desired.is_retired;
         if self.may_lose_voter(input) && !can_remove_voters && !is_replaced {
             return Err(DepartureError::PermanentVoters);
         }
@@ -99,7 +98,7 @@ impl<'a> ShrinkingPool<'a> {
         for ordinal in self.listed_surplus_ordinals(input, &topology).into_iter().rev() {
             match self.stopped_member(input, &mut topology, ordinal) {
                 Ok(member) => departing_members.push(member),
-                Err(error) if retired_pools::is_retired(self.desired) => {
+                Err(error) if self.desired.is_retired => {
                     return Err(DepartureError::RetiredAndStopped(Box::new(error)));
                 }
                 Err(_) => {}
@@ -324,7 +323,7 @@ impl ShrinkingPool<'_> {
             let gone = decommissioning(input, pool);
             topology.members.retain(|address, _| !gone.contains(address));
         }
-        if !retired_pools::is_retired(self.desired) {
+        if !self.desired.is_retired {
             return topology;
         }
         // Pools that shrink or retire earlier have lost their surplus members by then.

@@ -21,6 +21,7 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::orphans;
 use crate::planner::facts::storage::expansion;
+use crate::planner::facts::storage::retained_data::has_reserved_volume;
 use crate::planner::input::PlanInput;
 
 pub const DOMAIN_CONTROL: &str = "control";
@@ -288,4 +289,18 @@ pub fn has_stopped_members(pool: &PoolModel<'_>) -> bool {
 /// True if a plan adopts orphaned pods of a cluster, or starts members that were scaled away.
 pub fn regains_members(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     cluster.pools.iter().any(|pool| has_stopped_members(pool) || orphans::has_any(input, pool))
+}
+
+/// True if a pool has a PVC, or a retained volume that one of its PVCs will bind.
+pub fn has_kept_data(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    let mut volumes = pool.members.iter().flat_map(|member| &member.storage);
+    volumes.any(|volume| volume.claim.is_some() || has_reserved_volume(input, &volume.key))
+}
+
+/// True if a pool's members start only after the statement that excludes them from storing data.
+/// They would otherwise receive replicas at once.
+pub fn awaits_exclusion(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    // A database that does not respond may need the data of these members before any statement.
+    let may_be_needed = pool.topology.is_none() && has_kept_data(input, pool);
+    pool.role == Role::Compute && !may_be_needed
 }

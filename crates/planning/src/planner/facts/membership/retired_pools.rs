@@ -20,11 +20,6 @@ use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 use crate::planner::timeouts::STOP_TIMEOUT_SECONDS_MIN;
 
-/// True if the stack no longer declares a pool.
-pub fn is_retired(pool: &DesiredPool) -> bool {
-    pool.is_retired
-}
-
 /// Returns a cluster's undeclared pools that still have a StatefulSet, PVCs or volumes, each with
 /// zero desired members.
 pub fn pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<DesiredPool> {
@@ -144,7 +139,7 @@ pub fn is_deferred(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
 pub fn ordinal_above(input: &PlanInput<'_>, pool: &DesiredPool, claim: &ObjectKey) -> Option<u32> {
     let replicas = match input.observed.objects.get(&pool.stateful_set) {
         Some(set) => u32::try_from(set.as_set().replicas()?).ok()?,
-        None if is_retired(pool) => 0,
+        None if pool.is_retired => 0,
         None => return None,
     };
     let is_in_pool = input.stack.names.set_of_claim(claim).as_ref() == Some(&pool.stateful_set);

@@ -47,7 +47,7 @@ pub fn can_rejoin_via_peer(input: &PlanInput<'_>, cluster: &Cluster, address: &s
 /// member, and never bootstraps a cluster. This needs the cluster ID variable in the live pod
 /// template, which templates from an older tsinfra lack.
 pub fn empty_members_wait(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
-    let variable = driver(pool.cluster.engine).info().cluster_id_variable;
+    let variable = driver(pool.cluster.engine).info().empty_member_wait_variable;
     let Some(variable) = variable else { return false };
     let has_variable = |pod: PodView<'_>| {
         pod.main_container().is_some_and(|container| container.variable(variable).is_some())
@@ -65,7 +65,7 @@ pub fn empty_members_wait(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
 /// True if the member at `address` is the seed node, and needs the cluster ID variable to avoid
 /// bootstrapping a second cluster.
 pub fn needs_cluster_id(input: &PlanInput<'_>, cluster: &Cluster, address: &str) -> bool {
-    driver(cluster.engine).info().cluster_id_variable.is_some()
+    driver(cluster.engine).info().empty_member_wait_variable.is_some()
         && members::spec(input.stack, cluster).seed_host == address
 }
 

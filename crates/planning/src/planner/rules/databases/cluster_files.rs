@@ -198,22 +198,7 @@ pub fn check_install(
             "declare those pools with their old roles. You can remove them after the restore",
         ));
     }
-    // The files fix the number of vgroups, so every plan after the restore would be refused.
-    let shapes = restores::found_backup(input, cluster.name).map(|contents| &contents.shapes);
-    for (name, shape) in shapes.into_iter().flatten() {
-        let declared = cluster.declared.databases.get(name).and_then(|database| database.groups);
-        if let Some(declared) = declared.filter(|declared| *declared != shape.region_groups) {
-            let actual = shape.region_groups;
-            found.note_for(
-                cluster.sets(),
-                format!(
-                    "Warning: the backup's data files give database `{name}` {}, but the stack \
-                     sets {declared}. Later plans are refused until you set `vgroups = {actual}`.",
-                    count(actual as usize, "vgroup")
-                ),
-            );
-        }
-    }
+    found.merge(warn_vgroup_counts(input, cluster));
 
     let mut pools = PoolAddresses::new();
     for pool in &cluster.pools {
@@ -236,6 +221,31 @@ pub fn check_install(
     let keeps_expired_rows =
         cluster.declared.restore.as_ref().is_some_and(|source| source.keeps_expired_rows);
     Ok(FileRestore::Install { cluster: recorded, pools, keeps_expired_rows })
+}
+
+/// The files fix the number of vgroups, so every plan after the restore would be refused. Only the
+/// backup's manifest has that number, and `apply` reads the manifest before it asks for approval.
+fn warn_vgroup_counts(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let Some(contents) = restores::found_backup(input, cluster.name) else { return found };
+
+    for (name, shape) in &contents.shapes {
+        let actual = shape.region_groups;
+        let declared = cluster.declared.databases.get(name).and_then(|database| database.groups);
+        if let Some(declared) = declared
+            && declared != actual
+        {
+            found.note_for(
+                cluster.sets(),
+                format!(
+                    "Warning: the backup's data files give database `{name}` {}, but the stack \
+                     sets {declared}. Later plans are refused until you set `vgroups = {actual}`.",
+                    count(actual as usize, "vgroup")
+                ),
+            );
+        }
+    }
+    found
 }
 
 /// Describes the temporary copy from which `cluster` reads one database.

@@ -7,7 +7,6 @@ use crate::desired::spread::layout::PoolLayout;
 use crate::desired::spread::layout::describe_stranded;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartureError;
-use crate::planner::facts::membership::retired_pools;
 use crate::planner::facts::objects::nodes;
 use crate::planner::findings::{RefusalDraft, consent_flags};
 use crate::planner::input::PlanInput;
@@ -24,13 +23,13 @@ pub fn refusal(
     let address = input.stack.pool_address(cluster, &pool.name);
     let keep_members =
         StackChange::SetNodes { pool: address.clone(), nodes: shrinking.current_replicas };
-    let cancel = if retired_pools::is_retired(pool) {
+    let cancel = if pool.is_retired {
         StackChange::RestorePool(address.clone())
     } else {
         keep_members.clone()
     };
     let mut cancel_help = cancel.to_string();
-    if retired_pools::is_retired(pool) {
+    if pool.is_retired {
         cancel_help += " (if you renamed the pool, add a [[moved]] block instead)";
     }
     match error {
@@ -118,7 +117,7 @@ fn with_stopped_members(
     let Some(last) = shrinking.listed_surplus_ordinals(input, topology).pop_last() else {
         return refusal;
     };
-    if retired_pools::is_retired(shrinking.desired) {
+    if shrinking.desired.is_retired {
         return refusal;
     }
     let pool = input.stack.pool_address(shrinking.cluster.name, &shrinking.desired.name);

@@ -205,7 +205,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, pool: &DesiredPo
         let address = input.stack.pool_address(cluster.name, &pool.name);
         let (current, wanted) =
             (count(shrinking.current_replicas as usize, "member"), pool.replicas());
-        let reason = if retired_pools::is_retired(pool) {
+        let reason = if pool.is_retired {
             format!(
                 "cannot remove this pool, which the stack no longer declares: {}",
                 refusal.reason

@@ -250,7 +250,8 @@ fn check_conflicts(
 /// The refusal for a pool whose size a controller has set. A HorizontalPodAutoscaler writes as
 /// `kube-controller-manager`, and that manager keeps the field after the autoscaler is deleted.
 fn autoscaled_pool(input: &PlanInput<'_>, pool: &PoolModel<'_>, manager: &str) -> RefusalDraft {
-    let (current, declared) = (pool.live_replicas(), pool.replicas());
+    let current = pool.live_replicas();
+    let declared = pool.replicas();
     let reason = format!(
         "field manager `{manager}` has set .spec.replicas to {current}, and the stack sets \
          {declared}. The usual cause is a HorizontalPodAutoscaler, which stops members without \

@@ -200,7 +200,7 @@ pub fn step(
     };
     let is_quick = matches!(
         change.condition,
-        DatabaseCondition::Idle
+        DatabaseCondition::Unobservable
             | DatabaseCondition::PasswordSet
             | DatabaseCondition::ComputeExcluded
             | DatabaseCondition::HasSnode { .. }
@@ -217,8 +217,7 @@ pub fn step(
         _ => effects::of_statement(input, cluster, &change.condition),
     };
     let until = match change.condition {
-        // No query shows such a change. An apply would skip a statement whose condition is met.
-        DatabaseCondition::Idle => Until::Accepted,
+        DatabaseCondition::Unobservable => Until::Accepted,
         fact => Until::Database { cluster: cluster.name.to_owned(), fact },
     };
     // If the restarted member becomes leader again, the next plan restarts it once more.

@@ -51,8 +51,6 @@ pub struct MemberReplacement<'a> {
     work: ReplacementWork<'a>,
     /// The PersistentVolumes that this plan creates and that the failed member's PVCs would bind.
     pub new_volumes: BTreeSet<ObjectKey>,
-    /// See [`DeadMember::receiving_pools`].
-    receiving_pools: Vec<&'a PoolModel<'a>>,
     seeds_from_peer: bool,
     pod_to_delete: Option<&'a LiveObject>,
 }
@@ -66,15 +64,14 @@ impl<'a> MemberReplacement<'a> {
         let is_seed =
             seeds_from_peer || needs_cluster_id(input, failed.pool.cluster, &failed.address);
         let pod_to_delete = work.pod.filter(|pod| must_delete(input, pod, is_seed));
-        let receiving_pools =
-            if work.removal.is_some() { failed.receiving_pools(input) } else { Vec::new() };
-        Some(Self { failed, work, new_volumes, receiving_pools, seeds_from_peer, pod_to_delete })
+        Some(Self { failed, work, new_volumes, seeds_from_peer, pod_to_delete })
     }
 
     /// True if `other` is the failed member's pool, and can recover only after `pool` has grown.
     pub fn needs(&self, pool: &PoolModel<'_>, other: &PoolModel<'_>) -> bool {
+        let mut receiving = self.work.receiving_pools.iter();
         other.stateful_set == self.failed.pool.stateful_set
-            && self.receiving_pools.iter().any(|growing| growing.stateful_set == pool.stateful_set)
+            && receiving.any(|growing| growing.stateful_set == pool.stateful_set)
     }
 
     /// The step IDs that regular pool planning must skip during a member replacement. The
@@ -114,15 +111,15 @@ impl<'a> MemberReplacement<'a> {
     fn removal_steps(&self, input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<StepId> {
         let Self { failed, work, .. } = self;
         let mut before = prerequisite_steps(input, plan, failed, &self.new_volumes);
-        for pool in &self.receiving_pools {
+        for pool in &work.receiving_pools {
             let grown = after_reconcile(&pool.stateful_set).into_iter().collect();
             before.insert(wait_for_new_members(plan, pool, grown));
         }
         before.extend(mark_claims(plan, work, "true", &BTreeSet::new()));
         let mut after = force_removal(input, plan, failed, work, before);
-        let DeadMember { cluster, pod, address, .. } = failed;
+        let DeadMember { cluster, address, .. } = failed;
         if let Some(finished) =
-            around_removal::finish_forced(plan, cluster, pod, address, after.clone())
+            around_removal::finish_forced(input, plan, cluster, address, after.clone())
         {
             after = [finished].into();
         }

@@ -171,7 +171,7 @@ pub fn drain(
     }
 
     let after = after.iter().chain(&removed).cloned().collect();
-    around_removal::finish_forced(plan, shrinking.cluster, &member.pod, &member.address, after)
+    around_removal::finish_forced(input, plan, shrinking.cluster, &member.address, after)
         .or(removed)
 }
 
@@ -229,8 +229,14 @@ fn decommission(
         ),
     };
     let preparation = removal.as_ref().map_or(&[][..], |removal| &removal.before);
-    let after =
-        around_removal::prepare(plan, shrinking.cluster, pod, preparation, &expects, after.clone());
+    let after = around_removal::prepare(
+        input,
+        plan,
+        shrinking.cluster,
+        preparation,
+        &expects,
+        after.clone(),
+    );
     let step_id = drain_id(pod);
     let because = if is_storing {
         format!("a {title} must be drained before it is removed")

@@ -103,7 +103,7 @@ fn remove_leftover_member(
             let holds = wording::replica_count(member.regions, terms_for_member(&member.kind));
             let pool =
                 ResourceAddress::Pool(cluster.address.name().to_owned(), desired.name.clone());
-            let (restore, restore_help) = if retired_pools::is_retired(desired) {
+            let (restore, restore_help) = if desired.is_retired {
                 (StackChange::RestorePool(pool), "add its pool back to the stack")
             } else {
                 (StackChange::SetNodes { pool, nodes: ordinal + 1 }, "increase `nodes`")
