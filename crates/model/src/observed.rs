@@ -478,6 +478,35 @@ impl Observed {
         self.of_kind(Kind::Node).next().is_some()
     }
 
+    pub fn nodes(&self) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
+        self.of_kind(Kind::Node)
+    }
+
+    pub fn volumes(&self) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
+        self.of_kind(Kind::PersistentVolume)
+    }
+
+    /// Returns the pods that belong to no pool, such as those of Jobs.
+    pub fn helper_pods(&self) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
+        self.of_kind(Kind::Pod).filter(|(_, pod)| {
+            pod.label(LABEL_JOB).is_some() || pod.label(object::LABEL_POOL).is_none()
+        })
+    }
+
+    /// True if a helper pod with this label is running.
+    pub fn is_helper_running(&self, label: &str, value: &str) -> bool {
+        let mut pods = self.helper_pods();
+        pods.any(|(_, pod)| pod.label(label) == Some(value) && pod.pod_state().passes_probe())
+    }
+
+    pub fn services(&self) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
+        self.of_kind(Kind::Service)
+    }
+
+    pub fn jobs(&self) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
+        self.of_kind(Kind::Job)
+    }
+
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
         object::of_kind(&self.objects, kind)
     }

@@ -17,7 +17,7 @@ use std::fmt::Write as _;
 use tsinfra_model::backup::parse_time;
 use tsinfra_model::diagnosis::affinity::node_of_volume;
 use tsinfra_model::diagnosis::pod::unbound_claim;
-use tsinfra_model::diagnosis::pod_state::{PodState, is_out_of_memory};
+use tsinfra_model::diagnosis::pod_state::is_out_of_memory;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::k8s::scheduling::zone_of_volume;
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
@@ -341,7 +341,7 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
     }
     match member.pod {
         Some(pod)
-            if pod.pod_state() == PodState::Unschedulable
+            if member.is_unschedulable()
                 && unbound_claim(&member.key, pod, &survey.observed).is_none() =>
         {
             let volumes = || member.volumes_for_scheduling().map(|volume| &*volume.value);
@@ -368,7 +368,7 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
             format!("{why}. The member ran out of memory. {}", memory_fix(pool)),
             Subcommand::Apply,
         ),
-        Some(pod) if pod.pod_state().has_crashed() => Advice::new(
+        Some(pod) if member.has_crashed() => Advice::new(
             &survey.stack,
             invocation,
             format!(
@@ -381,7 +381,7 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
             Advice::new(&survey.stack, invocation, format!("{why}."), Subcommand::Apply)
         }
         // The events show only the failed probe. A member on an empty volume logs why it waits.
-        Some(pod) if pod.as_pod().started_at().is_some() && !pod.pod_state().passes_probe() => {
+        Some(pod) if pod.as_pod().started_at().is_some() && !member.may_respond() => {
             let why = format!("{why}. To find the cause, read its log:");
             Advice::new(
                 &survey.stack,

@@ -166,7 +166,6 @@ fn desired_pool(stack: &Stack, cluster: &Cluster, pool: &Pool) -> DesiredPool {
         name: pool.name.clone(),
         role: pool.role,
         is_seed: cluster.bootstrap_pool().is_some_and(|seed| seed.name == pool.name),
-        is_retired: false,
         stateful_set,
         title: workload.title,
         addresses: members::addresses(stack, cluster, pool),

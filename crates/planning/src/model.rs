@@ -1,7 +1,11 @@
-//! Joins each cluster, pool and member of a stack with its live objects and its database's member
-//! list. The planner, `status` and unattended runs all read members through this model.
+//! Joins each cluster, pool and member with its live objects and its database's member list. The
+//! planner, `status` and unattended runs all read members through this model.
 
+pub mod ownership;
+pub mod stop_time;
+pub mod volume;
 pub mod member;
+pub mod roster;
 pub mod pool;
 pub mod cluster;
 pub mod upgrade;
@@ -10,10 +14,11 @@ pub mod retained;
 pub mod tolerance;
 pub mod concerns;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
-use db_engine::engine::host;
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::names;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::Stack;
 
@@ -21,37 +26,69 @@ use crate::desired::Desired;
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::{KeyedObject, Roster, RosterPool};
 
-/// The clusters, pools and members that the stack declares. `facts` finds undeclared ones, because
-/// that depends on ownership.
+/// The clusters that the stack declares, and the rosters of all clusters that exist.
 pub struct Model<'a> {
     /// The declared clusters, sorted by name.
     pub clusters: Vec<ClusterModel<'a>>,
-    /// For each StatefulSet, the index of its cluster in `clusters` and the index of its pool in
-    /// that cluster.
-    sets: BTreeMap<&'a ObjectKey, (usize, usize)>,
-    /// For each pod name, the pod's StatefulSet and ordinal.
-    pods: BTreeMap<&'a str, (&'a ObjectKey, usize)>,
+    /// The roster of each cluster that the stack declares or that has objects, by name.
+    rosters: BTreeMap<&'a str, Rc<Roster<'a>>>,
+    /// The pools of all rosters, by StatefulSet.
+    roster_pools: BTreeMap<ObjectKey, Rc<RosterPool<'a>>>,
 }
 
 impl<'a> Model<'a> {
     /// Combines a stack with its desired and observed objects. `desired` must have been built from
     /// `stack`.
     pub fn new(stack: &'a Stack, desired: &'a Desired, observed: &'a Observed) -> Self {
-        let join = |declared| ClusterModel::new(stack, desired, observed, declared);
-        let clusters: Vec<ClusterModel<'a>> = stack.clusters.values().filter_map(join).collect();
-        let (mut sets, mut pods) = (BTreeMap::new(), BTreeMap::new());
-        for (position, cluster) in clusters.iter().enumerate() {
-            for (index, pool) in cluster.pools.iter().enumerate() {
-                let set = &pool.desired.stateful_set;
-                sets.insert(set, (position, index));
-                let members = pool.members.iter().enumerate();
-                pods.extend(
-                    members.map(|(ordinal, member)| (host(member.address), (set, ordinal))),
-                );
+        let declared = stack.clusters.keys().map(String::as_str);
+        let names: BTreeSet<&str> = declared.chain(observed.objects.cluster_names()).collect();
+
+        let mut model =
+            Self { clusters: Vec::new(), rosters: BTreeMap::new(), roster_pools: BTreeMap::new() };
+        for name in names {
+            let roster = Rc::new(Roster::new(stack, desired, observed, name));
+            for pool in &roster.pools {
+                model.roster_pools.insert(pool.stateful_set.clone(), Rc::clone(pool));
             }
+            model.clusters.extend(ClusterModel::new(stack, desired, observed, Rc::clone(&roster)));
+            model.rosters.insert(name, roster);
         }
-        Self { clusters, sets, pods }
+        model
+    }
+
+    /// The rosters of the declared and the undeclared clusters, sorted by name.
+    pub fn rosters(&self) -> impl Iterator<Item = &Roster<'a>> {
+        self.rosters.values().map(Rc::as_ref)
+    }
+
+    pub fn roster(&self, cluster: &str) -> Option<&Roster<'a>> {
+        self.rosters.get(cluster).map(Rc::as_ref)
+    }
+
+    /// The pool of a StatefulSet, whether or not the stack declares the pool.
+    pub fn roster_pool(&self, set: &ObjectKey) -> Option<&RosterPool<'a>> {
+        self.roster_pools.get(set).map(Rc::as_ref)
+    }
+
+    /// The pods of the pool that has this StatefulSet.
+    pub fn pods_of<'s>(
+        &'s self,
+        set: &ObjectKey,
+    ) -> impl Iterator<Item = KeyedObject<'a>> + use<'s, 'a> {
+        self.roster_pool(set).into_iter().flat_map(RosterPool::pods)
+    }
+
+    /// The member that runs in a pod, whether or not the stack declares the member.
+    pub fn roster_member(&self, pod: &ObjectKey) -> Option<&MemberModel<'a>> {
+        let pool = self.roster_pool(&names::set_of_pod(pod)?)?;
+        pool.member(names::ordinal(pod)?).filter(|member| member.key == *pod)
+    }
+
+    /// The declared and the undeclared pools of all clusters, sorted by StatefulSet.
+    pub fn roster_pools(&self) -> impl Iterator<Item = &RosterPool<'a>> {
+        self.roster_pools.values().map(Rc::as_ref)
     }
 
     pub fn cluster(&self, name: &str) -> Option<&ClusterModel<'a>> {
@@ -63,21 +100,21 @@ impl<'a> Model<'a> {
         self.clusters.iter().flat_map(|cluster| &cluster.pools)
     }
 
+    /// The declared pool of a StatefulSet.
     pub fn pool(&self, set: &ObjectKey) -> Option<&PoolModel<'a>> {
-        let (cluster, pool) = self.sets.get(set)?;
-        self.clusters.get(*cluster)?.pools.get(*pool)
+        self.cluster_and_pool(set).map(|(_, pool)| pool)
     }
 
-    /// The member that runs in a pod, with its pool.
+    /// The declared member that runs in a pod, with its pool.
     pub fn member(&self, pod: &ObjectKey) -> Option<(&PoolModel<'a>, &MemberModel<'a>)> {
-        let (set, ordinal) = self.pods.get(pod.name.as_str())?;
-        let pool = self.pool(set)?;
-        Some((pool, pool.members.get(*ordinal).filter(|member| member.key == *pod)?))
+        let pool = self.pool(&names::set_of_pod(pod)?)?;
+        let member = pool.members.get(names::ordinal(pod)? as usize)?;
+        (member.key == *pod).then_some((pool, member))
     }
 
-    /// The pool that a StatefulSet runs, with its cluster.
+    /// The declared pool of a StatefulSet, with its cluster.
     pub fn cluster_and_pool(&self, set: &ObjectKey) -> Option<(&ClusterModel<'a>, &PoolModel<'a>)> {
-        let pool = self.pool(set)?;
-        Some((self.cluster(&pool.cluster.name)?, pool))
+        let cluster = self.cluster(self.roster_pool(set)?.cluster_name)?;
+        Some((cluster, cluster.pools.iter().find(|pool| pool.stateful_set == *set)?))
     }
 }

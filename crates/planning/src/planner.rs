@@ -6,10 +6,14 @@ pub mod input;
 pub mod findings;
 pub mod draft_steps;
 pub mod draft;
+#[expect(clippy::disallowed_methods, reason = "some facts are about objects of other owners")]
 pub mod facts;
+#[forbid(clippy::disallowed_methods)]
 pub mod rules;
 pub mod state;
+#[forbid(clippy::disallowed_methods)]
 pub mod steps;
+#[forbid(clippy::disallowed_methods)]
 pub mod phases;
 
 use facts::databases::versions::planned_upgrade;

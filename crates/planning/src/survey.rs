@@ -8,6 +8,7 @@ mod followers;
 pub mod member_name;
 pub mod metrics;
 pub mod names;
+mod node_list;
 pub mod placement;
 pub mod requested;
 pub mod takeover;
@@ -37,7 +38,6 @@ use crate::model::Model;
 use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::{field_managers, parts};
 use crate::planner::input::{PlanInput, Previewed};
-use crate::planner::rules::membership::capacity;
 use crate::planner::{self, state};
 use crate::survey::member_name::MemberNameError;
 
@@ -199,7 +199,7 @@ async fn observe_with_progress(
         more.logins = unverified_logins(&survey);
         more.users = users::scopes(stack, observed, operation);
         are_bound = scope::needs_nodes(stack, observed);
-        more.nodes = are_bound || capacity::needs_node_list(stack, operation, desired, observed);
+        more.nodes = are_bound || node_list::is_needed(stack, operation, desired, observed);
         more.nodes |= operation.vacated_node().is_some()
             || desired::pod::keepalive::needs_nodes(stack, observed);
     }

@@ -44,6 +44,11 @@ impl Objects {
         iter_entries(self.index().by_cluster.get(cluster))
     }
 
+    /// Returns the values of the cluster label on all objects, from any stack.
+    pub fn cluster_names(&self) -> impl Iterator<Item = &str> {
+        self.index().by_cluster.keys().map(String::as_str)
+    }
+
     /// Returns the volumes whose `claimRef` names this PVC, with any UID.
     pub fn volumes_for<'a>(
         &'a self,

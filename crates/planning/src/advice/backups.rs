@@ -5,7 +5,6 @@ use tsinfra_model::backup::job::LABEL_BACKUP;
 use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::backup::{format_time, scratch, unix_seconds};
 use tsinfra_model::inventory::RestoreRecord;
-use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::fix::{Fix, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
@@ -167,9 +166,7 @@ fn outdated(
 /// Returns when the copy of a drill was created, if it still exists and no Job restores into it.
 fn idle_drill_since(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> Option<i64> {
     let name = scratch::name(stack, &backup.name);
-    let is_restoring = observed
-        .of_kind(Kind::Pod)
-        .any(|(_, pod)| pod.label(LABEL_BACKUP) == Some(&name) && pod.pod_state().passes_probe());
+    let is_restoring = observed.is_helper_running(LABEL_BACKUP, &name);
     let created = scratch::leftovers(stack, observed, &backup.name)
         .filter_map(|live| live.metadata().created_at());
     created.map(unix_seconds).min().filter(|_| !is_restoring)

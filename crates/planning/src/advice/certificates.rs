@@ -1,7 +1,6 @@
 //! The findings of `status` about certificates that expire soon or are unusable.
 
 use jiff::{SignedDuration, Timestamp};
-use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::observed::certificates::served;
 use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::invocation::Invocation;
@@ -10,6 +9,7 @@ use tsinfra_model::wording::{capitalized, count};
 
 use super::Advice;
 use crate::desired::certificates::{self, mount};
+use crate::model::Model;
 use crate::survey::StackSurvey;
 
 /// How long before its expiry a certificate needs attention.
@@ -23,20 +23,22 @@ const LIFETIME_PARTS: i32 = 4;
 /// new certificate.
 pub(super) fn next(survey: &StackSurvey, invocation: &Invocation, now: &str) -> Option<Advice> {
     let now = now.parse().ok()?;
-    let (why, command) =
-        survey.stack.clusters.values().find_map(|cluster| problem(survey, cluster, now))?;
+    let model = survey.model();
+    let mut clusters = survey.stack.clusters.values();
+    let (why, command) = clusters.find_map(|cluster| problem(survey, &model, cluster, now))?;
     Some(Advice::new(&survey.stack, invocation, why, command))
 }
 
 fn problem(
     survey: &StackSurvey,
+    model: &Model<'_>,
     cluster: &Cluster,
     now: Timestamp,
 ) -> Option<(String, Subcommand)> {
     let StackSurvey { stack, observed, .. } = survey;
     let secret = mount::mounted_key(stack, cluster)?;
     let generated = certificates::key(stack, cluster).and_then(|key| observed.objects.get(&key));
-    let pods = observed.objects.of_cluster(&cluster.name).filter(|(key, _)| key.kind == Kind::Pod);
+    let pods = model.roster(&cluster.name)?.pods();
     let generated = generated.map(|live| &*live.value);
     let expiry = pods.filter_map(|(_, pod)| served::expiry(&pod.value, generated)).min()?;
     let supplied = match observed.supplied_certificates.get(&secret) {

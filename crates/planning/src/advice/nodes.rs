@@ -2,7 +2,6 @@
 
 use tsinfra_model::diagnosis::affinity::node_of_volume;
 use tsinfra_model::diagnosis::node::NodeCondition;
-use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::observed::LiveObject;
@@ -32,11 +31,11 @@ pub(super) fn next(
         return None;
     }
     let has_node = |zone: &&str| {
-        let nodes = survey.observed.of_kind(Kind::Node).map(|(_, node)| node);
+        let nodes = survey.observed.nodes().map(|(_, node)| node);
         let mut in_zone = nodes.filter(|node| node.label(LABEL_ZONE) == Some(zone));
         in_zone.any(|node| scheduling::accepts(pool.template(), &node.value))
     };
-    let has_nodes = survey.observed.of_kind(Kind::Node).next().is_some();
+    let has_nodes = survey.observed.nodes().next().is_some();
     let empty_zone = member.volume_zone().filter(|zone| has_nodes && !has_node(zone));
     let zone_note = empty_zone
         .map(|zone| format!(" The member's volume is in {zone}, which has no usable node."))
@@ -54,7 +53,7 @@ pub(super) fn next(
         };
         return Some(Advice::new(&survey.stack, invocation, why, command));
     }
-    if member.pod_state() != Some(PodState::Unschedulable) {
+    if !member.is_unschedulable() {
         return None;
     }
     let zone = empty_zone?;

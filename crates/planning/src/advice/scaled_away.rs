@@ -1,10 +1,8 @@
 //! Advises on a database that cannot start fully because the stack omits members that it still
 //! expects.
 
-use std::collections::BTreeSet;
-
 use db_engine::engine::host;
-use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_POOL, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::fix::{StackChange, Subcommand};
@@ -15,6 +13,11 @@ use super::Advice;
 use crate::desired::deferred::was_scaled_externally;
 use crate::health::cluster::{is_stopped, outage};
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberIntent;
+use crate::model::member::MemberModel;
+use crate::model::roster::RosterFilter;
+use crate::model::roster::RosterPool;
+use crate::model::volume::VolumeData;
 use crate::survey::StackSurvey;
 
 /// A pool can shrink only through a running database, so its members must first start again.
@@ -45,36 +48,30 @@ struct OmittedMember {
 
 /// Skips the pools without a StatefulSet, because a new one starts all members that have PVCs.
 fn omitted_member(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<OmittedMember> {
-    survey.observed.sets_of(cluster.name).find_map(|(set, live)| {
-        let last = last_stopped_member(survey, set)?;
-        let change = match cluster.pools.iter().find(|pool| pool.stateful_set == *set) {
-            Some(pool) if last >= pool.replicas() => {
-                StackChange::SetNodes { pool: pool.address.clone(), nodes: last + 1 }
+    cluster.roster.pools().find_map(|pool| {
+        let live = pool.live?;
+        let last = last_stopped_member(survey, pool)?;
+        let address = survey.stack.pool_address(cluster.name, &pool.name);
+
+        let change = match pool.declaration() {
+            Some(_) if last.intent == MemberIntent::Surplus => {
+                StackChange::SetNodes { pool: address, nodes: last.ordinal.saturating_add(1) }
             }
-            None if was_scaled_externally(live) => StackChange::RestorePool(
-                survey.stack.pool_address(cluster.name, live.label(LABEL_POOL)?),
-            ),
-            _ => return None,
+            None if was_scaled_externally(live) => StackChange::RestorePool(address),
+            Some(_) | None => return None,
         };
-        Some(OmittedMember { pod: names::pod(set, last).name, change })
+        Some(OmittedMember { pod: last.key.name.clone(), change })
     })
 }
 
 /// Returns a member of an undeclared pool that has only its PVCs left. A scale-in would have deleted
 /// them.
 fn omitted_pool(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<OmittedMember> {
-    let objects = survey.observed.objects.of_cluster(cluster.name);
-    let claims = objects.filter(|(key, _)| key.kind == Kind::PersistentVolumeClaim);
-    let mut pools = BTreeSet::from_iter(claims.filter_map(|(_, claim)| claim.label(LABEL_POOL)));
-    pools.retain(|name| cluster.pools.iter().all(|pool| pool.name != *name));
-    pools.into_iter().find_map(|pool| {
-        let set = survey.stack.stateful_set(cluster.name, pool);
-        if survey.observed.objects.contains_key(&set) {
-            return None;
-        }
+    let mut pools = cluster.roster.retired_pools().filter(|pool| pool.live.is_none());
+    pools.find_map(|pool| {
         Some(OmittedMember {
-            pod: names::pod(&set, last_stopped_member(survey, &set)?).name,
-            change: StackChange::RestorePool(survey.stack.pool_address(cluster.name, pool)),
+            pod: last_stopped_member(survey, pool)?.key.name.clone(),
+            change: StackChange::RestorePool(survey.stack.pool_address(cluster.name, &pool.name)),
         })
     })
 }
@@ -140,22 +137,25 @@ fn symptom(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<String> {
     // A TDengine member does not start until the names of all voters resolve.
     let is_omitted = |address: &String| {
         topology.is_unreachable(address)
-            && cluster.members().all(|member| member.address != address)
+            && cluster.members().all(|member| member.address != *address)
     };
     let waiting = cluster.members().find(|member| !member.has_ready_pod())?;
     topology.voters.keys().any(is_omitted).then(|| format!("{} is not ready", waiting.key.name))
 }
 
-/// Returns the highest ordinal that has or had a member's data, if that member has no pod.
-fn last_stopped_member(survey: &StackSurvey, set: &ObjectKey) -> Option<u32> {
-    let observed = &survey.observed;
-    let state = observed.inventory.as_ref()?;
-    let with_data = observed.claims_of(set).filter(|(key, claim)| {
-        claim.annotation(ANNOTATION_MEMBER).is_some()
-            && state.items.get(*key).is_some_and(|item| item.is_expected())
+/// Returns the last member that has or had data, if that member has no pod.
+fn last_stopped_member<'p, 'a>(
+    survey: &StackSurvey,
+    pool: &'p RosterPool<'a>,
+) -> Option<&'p MemberModel<'a>> {
+    let state = survey.observed.inventory.as_ref()?;
+
+    // The state no longer expects the PVCs of a member that tsinfra has drained.
+    let with_data = pool.all_members(RosterFilter::All).filter(|member| {
+        member.storage.iter().any(|volume| {
+            let is_expected = state.items.get(&volume.key).is_some_and(|item| item.is_expected());
+            volume.is_claim_lost || volume.data == VolumeData::Intact && is_expected
+        })
     });
-    let claims = with_data.map(|(key, _)| key).chain(observed.lost_claims_of(set));
-    let last = claims.filter_map(names::ordinal).max()?;
-    let has_pod = observed.objects.contains_key(&names::pod(set, last));
-    (!has_pod).then_some(last)
+    with_data.last().filter(|member| member.pod.is_none())
 }

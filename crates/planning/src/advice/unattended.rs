@@ -6,7 +6,7 @@ use tsinfra_model::backup::unix_seconds;
 use tsinfra_model::inventory::control::{Attention, Control};
 use tsinfra_model::inventory::history::History;
 use tsinfra_model::inventory::record::{ClusterRecord as _, UnreadableRecord};
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::Connection;
 use tsinfra_model::plan::fix::{KubectlCall, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
@@ -61,9 +61,7 @@ impl UnattendedStatus {
                 control.heartbeat.as_ref().map_or((installed, 0), |heartbeat| {
                     (heartbeat.at.max(installed), heartbeat.checked_after)
                 });
-            let is_running = observed.of_kind(Kind::Pod).any(|(_, pod)| {
-                pod.label(LABEL_UNATTENDED) == Some(name) && pod.pod_state().passes_probe()
-            });
+            let is_running = observed.is_helper_running(LABEL_UNATTENDED, name);
             let silent = now.saturating_sub(last).max(0).unsigned_abs();
             let schedules = stack.backups.values().flat_map(|backup| {
                 // A stopped cluster takes no backups. A drill needs only the repository.

@@ -71,9 +71,7 @@ fn failing_member(
         let why = why_pod_not_ready(&member.key, pod, observed)?.why;
         let (what, call) = match upgrade::started_version(pod) {
             None => ("events", KubectlCall::Describe(member.key.clone())),
-            Some(_) if pod.pod_state().has_crashed() => {
-                ("log", KubectlCall::PreviousLog(name.clone()))
-            }
+            Some(_) if member.has_crashed() => ("log", KubectlCall::PreviousLog(name.clone())),
             Some(_) => ("log", KubectlCall::Other(format!("logs {name}"))),
         };
         let command = call.render(&connection(stack), &stack.namespace);

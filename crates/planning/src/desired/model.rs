@@ -48,9 +48,6 @@ pub struct DesiredPool {
     /// True if the pool's first member bootstraps the cluster. Restarted without data, it would
     /// bootstrap a second cluster.
     pub is_seed: bool,
-    /// True if the stack no longer declares the pool. A declared compute pool can also have no
-    /// members, but it keeps its StatefulSet.
-    pub is_retired: bool,
     pub stateful_set: ObjectKey,
     /// The database's term for a member, such as `DataNode`.
     pub title: &'static str,
@@ -102,16 +99,6 @@ impl Desired {
 impl DesiredCluster {
     pub fn seed_pool(&self) -> Option<&DesiredPool> {
         self.pools.iter().find(|pool| pool.is_seed)
-    }
-
-    /// Returns the pools that share a quorum with `pool`, including `pool`. A cluster's control
-    /// pools form one group, and all its other pools form another.
-    pub fn quorum_peers<'a>(
-        &'a self,
-        pool: &DesiredPool,
-    ) -> impl Iterator<Item = &'a DesiredPool> + use<'a> {
-        let control = pool.role == Role::Control;
-        self.pools.iter().filter(move |peer| (peer.role == Role::Control) == control)
     }
 }
 

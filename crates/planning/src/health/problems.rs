@@ -67,9 +67,7 @@ fn cluster_problems(
     let mut members = Vec::from_iter(cluster.members());
     members.sort_by_key(|member| member.pod.is_none() && member.claims.is_empty());
     let mut found = Vec::from_iter(members.into_iter().filter_map(member_problem));
-    let exists = |pool: &PoolModel<'_>| {
-        pool.live.is_some() || observed.pods_of(&pool.stateful_set).next().is_some()
-    };
+    let exists = |pool: &PoolModel<'_>| pool.live.is_some() || pool.pods().next().is_some();
     if !cluster.pools.iter().any(exists)
         && let Some(first) = found.first_mut()
     {

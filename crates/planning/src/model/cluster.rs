@@ -1,10 +1,11 @@
 //! A cluster as declared, desired, stored in the state and reported by its database.
 
-use std::collections::BTreeMap;
 use std::ops::Deref;
+use std::rc::Rc;
 
+use db_engine::cluster::Role;
 use db_engine::drivers::driver;
-use db_engine::engine::{Engine, Outage, Topology, host};
+use db_engine::engine::{Engine, Outage, Topology};
 use tsinfra_model::inventory::ClusterState;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
@@ -12,8 +13,9 @@ use tsinfra_model::observed::{DatabaseView, Observed};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, Stack};
 
-use super::member::{MemberModel, labeled_pods};
+use super::member::MemberModel;
 use super::pool::PoolModel;
+use super::roster::{Roster, RosterPool};
 use crate::desired::seed::{DepartingSeed, departing_seed};
 use crate::desired::{Desired, DesiredCluster};
 
@@ -30,23 +32,28 @@ pub struct ClusterModel<'a> {
     pub topology: Option<&'a Topology>,
     /// Why the database is unreachable. Set only if a pod exists but gave no usable response.
     pub outage: Option<&'a Outage>,
-    /// The pools in start order.
+    /// All pools and members, including those that the stack does not declare.
+    pub roster: Rc<Roster<'a>>,
+    /// The declared pools in start order.
     pub pools: Vec<PoolModel<'a>>,
     /// Set while the seed pool migrates to a new pool.
     pub departing_seed: Option<DepartingSeed>,
-    observed: &'a Observed,
 }
 
 impl<'a> ClusterModel<'a> {
+    /// Returns `None` for a cluster that the stack does not declare.
     pub(super) fn new(
-        stack: &Stack,
+        stack: &'a Stack,
         all: &'a Desired,
         observed: &'a Observed,
-        declared: &'a Cluster,
+        roster: Rc<Roster<'a>>,
     ) -> Option<Self> {
-        let name = declared.name.as_str();
+        let name = roster.name;
+        let declared = stack.clusters.get(name)?;
         let desired = all.clusters.get(name)?;
-        let join = |pool| PoolModel::new(stack, all, observed, declared, pool);
+        let pools =
+            roster.pools.iter().filter_map(|pool| PoolModel::new(stack, all, declared, pool));
+
         Some(Self {
             name,
             address: stack.cluster_address(name),
@@ -59,9 +66,9 @@ impl<'a> ClusterModel<'a> {
                 Some(DatabaseView::Unreachable { why }) => Some(why),
                 _ => None,
             },
-            pools: desired.pools.iter().filter_map(join).collect(),
+            pools: pools.collect(),
             departing_seed: departing_seed(stack, observed, declared),
-            observed,
+            roster,
         })
     }
 
@@ -70,30 +77,25 @@ impl<'a> ClusterModel<'a> {
         self.pools.iter().flat_map(|pool| &pool.members)
     }
 
-    /// Every member that is declared, has a pod or is listed by the database, with its pool. The
-    /// members that no declared pool covers come last, sorted by name.
-    pub fn all_members(&self) -> Vec<(Option<&PoolModel<'a>>, MemberModel<'a>)> {
-        let named = |name| MemberModel::named(self.observed, &self.database, name);
-        let mut members = Vec::new();
-        for pool in &self.pools {
-            // A stray pod may have any ordinal, so only the existing pods are added.
-            let pods = self.observed.pods_of(&pool.stateful_set);
-            let mut surplus: Vec<_> = pods
-                .filter(|(key, _)| names::ordinal(key) >= Some(pool.replicas()))
-                .map(|(key, _)| named(&key.name))
-                .collect();
-            surplus.sort_by_key(|member| member.ordinal);
-            let all = pool.members.iter().cloned().chain(surplus);
-            members.extend(all.map(|member| (Some(pool), member)));
-        }
-        let listed = self.topology.into_iter().flat_map(|topology| topology.members.keys());
-        let known = labeled_pods(self.observed, &self.database).chain(listed);
-        let mut others: BTreeMap<&str, &String> = known.map(|name| (host(name), name)).collect();
-        for (_, member) in &members {
-            others.remove(member.key.name.as_str());
-        }
-        members.extend(others.into_values().map(|name| (None, named(name))));
-        members
+    /// The roster's entries for the declared pools, in start order.
+    pub fn declared_pools(&self) -> impl Iterator<Item = &RosterPool<'a>> + Clone {
+        self.pools.iter().map(Deref::deref)
+    }
+
+    /// The declared pool of the member with this address or pod name, even if the member is surplus.
+    pub fn pool_of(&self, address: &str) -> Option<&PoolModel<'a>> {
+        let (set, _) = names::split_address(address)?;
+        self.pools.iter().find(|pool| pool.stateful_set.name == set)
+    }
+
+    /// The declared pools that share a quorum with `pool`, including `pool`. A cluster's control
+    /// pools form one group, and all its other pools form another.
+    pub fn quorum_peers<'s>(
+        &'s self,
+        pool: &RosterPool<'_>,
+    ) -> impl Iterator<Item = &'s PoolModel<'a>> + use<'s, 'a> {
+        let is_control = pool.role == Role::Control;
+        self.pools.iter().filter(move |peer| (peer.role == Role::Control) == is_control)
     }
 
     /// The pools in the order of the stack, which sorts them by name.
@@ -109,12 +111,12 @@ impl<'a> ClusterModel<'a> {
 
     /// True if `address` is the database address of a member that the stack declares.
     pub fn declares(&self, address: &str) -> bool {
-        self.pools.iter().any(|pool| pool.addresses.contains(address))
+        self.pools.iter().any(|pool| pool.addresses().contains(address))
     }
 
     /// The pool that bootstraps the cluster.
     pub fn seed_pool(&self) -> Option<&PoolModel<'a>> {
-        self.pools.iter().find(|pool| pool.is_seed)
+        self.pools.iter().find(|pool| pool.is_seed())
     }
 
     /// The pools whose members store data, in start order.

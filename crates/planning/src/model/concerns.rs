@@ -17,8 +17,9 @@ use tsinfra_model::wording::{count, replica_count};
 
 use super::Model;
 use super::cluster::ClusterModel;
-use super::member::{MemberModel, VolumeModel};
+use super::member::MemberModel;
 use super::pool::PoolModel;
+use super::volume::VolumeModel;
 
 pub struct Concern {
     /// The object that has the problem.

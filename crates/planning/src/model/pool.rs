@@ -1,18 +1,17 @@
-//! A pool as declared, desired, observed and stored in the state.
+//! A pool that the stack declares, with its entry in the roster.
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
+use std::rc::Rc;
 
 use db_engine::cluster::VolumeContent;
 use db_engine::drivers::driver;
-use db_engine::engine::{DiskReserve, Engine, Topology};
-use tsinfra_model::inventory::InventoryItem;
+use db_engine::engine::{DiskReserve, Engine};
 use tsinfra_model::k8s::views::{PodView, StatefulSetView};
-use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
-use super::member::MemberModel;
+use super::roster::RosterPool;
 use crate::desired::{Desired, DesiredPool};
 
 pub struct PoolModel<'a> {
@@ -22,42 +21,26 @@ pub struct PoolModel<'a> {
     pub declared: &'a Pool,
     pub desired: &'a DesiredPool,
     pub manifest: &'a serde_json::Value,
-    pub live: Option<&'a LiveObject>,
-    /// The StatefulSet's entry in the state.
-    pub item: Option<&'a InventoryItem>,
-    /// The members and regions that the pool's database reported, or `None` if it did not respond.
-    pub topology: Option<&'a Topology>,
-    /// The desired members, by ordinal.
-    pub members: Vec<MemberModel<'a>>,
+    existing: Rc<RosterPool<'a>>,
 }
 
 impl<'a> PoolModel<'a> {
+    /// Returns `None` for a pool that the stack does not declare.
     pub(super) fn new(
         stack: &Stack,
         all: &'a Desired,
-        observed: &'a Observed,
         cluster: &'a Cluster,
-        desired: &'a DesiredPool,
+        existing: &Rc<RosterPool<'a>>,
     ) -> Option<Self> {
-        let set = &desired.stateful_set;
-        let join =
-            |ordinal| MemberModel::declared(stack, observed, &cluster.name, desired, ordinal);
+        let desired = existing.declaration()?;
         Some(Self {
             cluster,
             address: stack.pool_address(&cluster.name, &desired.name),
             declared: cluster.pools.get(&desired.name)?,
             desired,
-            manifest: &all.objects.get(set)?.manifest,
-            live: observed.objects.get(set),
-            item: observed.inventory.as_ref().and_then(|state| state.items.get(set)),
-            topology: observed.topology(&cluster.name),
-            members: (0..desired.replicas()).filter_map(join).collect(),
+            manifest: &all.objects.get(&desired.stateful_set)?.manifest,
+            existing: Rc::clone(existing),
         })
-    }
-
-    /// The replica count of the observed StatefulSet, or zero without one.
-    pub fn live_replicas(&self) -> i64 {
-        self.live.and_then(|live| live.as_set().replicas()).unwrap_or(0)
     }
 
     /// The addresses of the members whose ordinal is at least `first`.
@@ -86,10 +69,10 @@ impl<'a> PoolModel<'a> {
     }
 }
 
-impl Deref for PoolModel<'_> {
-    type Target = DesiredPool;
+impl<'a> Deref for PoolModel<'a> {
+    type Target = RosterPool<'a>;
 
-    fn deref(&self) -> &DesiredPool {
-        self.desired
+    fn deref(&self) -> &RosterPool<'a> {
+        &self.existing
     }
 }

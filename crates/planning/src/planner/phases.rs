@@ -179,7 +179,7 @@ fn change_settings_temporarily(
 /// Clears stalled replication before all steps that wait for replicas to catch up, which would
 /// otherwise time out. An apply and a repair clear a stall even if no step waits.
 fn clear_stall(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
-    let steps = replication::steps_of(input, plan, cluster).into_iter();
+    let steps = replication::steps_of(plan, cluster).into_iter();
     let waiting = steps.filter(|(_, step)| step.waits_for_replicas());
     let waiting: Vec<StepId> = waiting.map(|(id, _)| id.clone()).collect();
     // A backup alone copies every replica instead, and so changes nothing in the database.
@@ -244,7 +244,7 @@ fn change_cluster(
     let retired = if retired_pools::is_deferred(input, cluster) {
         Vec::new()
     } else {
-        retired_pools::pools(input, cluster)
+        cluster.roster.retired_pools().collect()
     };
     let retiring: Vec<ShrinkingPool<'_>> =
         retired.iter().filter_map(|pool| ShrinkingPool::new(input, cluster, pool)).collect();
@@ -278,7 +278,7 @@ fn change_cluster(
     // Once a StatefulSet has the new image, any re-created pod starts the new version.
     for prepared in prepare_upgrade::steps(input, plan, cluster) {
         for set in cluster.sets() {
-            let pods = input.observed.pods_of(set).map(|(pod, _)| delete_id(pod));
+            let pods = input.model.pods_of(set).map(|(pod, _)| delete_id(pod));
             let later = pods.chain(reconcile_ids(set)).chain([delete_id(set)]);
             plan.steps.order_after(later, [prepared.clone()]);
         }
@@ -421,7 +421,7 @@ fn change_pools(
             after.extend(waits::last_statements(plan, cluster.name));
         }
         // No pod may start with the previous certificates.
-        let secrets = pool.dependencies.iter().filter(|key| key.kind == Kind::Secret);
+        let secrets = pool.desired.dependencies.iter().filter(|key| key.kind == Kind::Secret);
         after.extend(secrets.flat_map(after_reconcile));
         let awaited = turns.iter().filter(|other| {
             turn.waits_for(other, cluster, stage)
@@ -461,11 +461,11 @@ fn bootstrap(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
 
     // New pools of a new or stopped cluster join through the seed pool. `--target` then includes
     // that pool.
-    let is_new = |set: &&ObjectKey| input.observed.claims_of(set).next().is_none();
     let is_stopped =
-        cluster.engine.info().joins_through_seed_pool && seed::seeds_are_stopped(input, cluster);
+        cluster.engine.info().joins_through_seed_pool && seed::seeds_are_stopped(cluster);
     if is_stopped || seed::bootstraps_at_first_start(input, cluster) {
-        let new = cluster.sets().filter(is_new).filter(|set| **set != seeds.stateful_set);
+        let new = cluster.pools.iter().filter(|pool| !pool.has_claims() && !pool.is_seed());
+        let new = new.map(|pool| &pool.stateful_set);
         plan.steps.order_after(new.map(create_id), [create_id(&seeds.stateful_set).if_planned()]);
     }
     let Some(done) = bootstrap_cluster::steps(input, plan, cluster, seeds) else { return };
@@ -497,7 +497,7 @@ fn prepare_directories(input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<
     // No member starts or restarts before all new directories of its cluster are prepared, so that
     // an unusable directory is found while there is nothing to undo.
     for cluster in &input.model.clusters {
-        let tiers = cluster.pools.iter().flat_map(|pool| &pool.tiers);
+        let tiers = cluster.pools.iter().flat_map(|pool| &pool.desired.tiers);
         let before = tiers.map(|tier| StepId::from(StepName::Directories(tier)).if_planned());
         let sets = cluster.pools.iter().flat_map(|pool| reconcile_ids(&pool.stateful_set));
         plan.steps.order_after(sets, before);

@@ -79,7 +79,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(storage::lost_claims::note_retained_volumes),
     Check::Pool(missing_volumes::check),
     Check::AfterFindings(kept_data::check),
-    Check::Cluster(kept_data::warn_lost_cluster),
+    Check::Cluster(|_, cluster| kept_data::warn_lost_cluster(cluster)),
     Check::Stack(kept_data::warn_dropped_clusters),
     Check::Stack(kept_data::report_deferred_scale_in),
     Check::Pool(terminating_claims::warn_terminating),
@@ -95,7 +95,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::AfterChanges(tiers::warn_shared_nodes),
     Check::Stack(membership::spread::warn_crowded),
     Check::AfterChanges(databases::replication::warn_always_async),
-    Check::Cluster(membership::zone_quorum::warn),
+    Check::Cluster(|_, cluster| membership::zone_quorum::warn(cluster)),
     Check::Cluster(membership::declared_layout::warn),
 ];
 

@@ -287,10 +287,11 @@ fn note_restores(plan: &mut Plan) {
 
 /// Records the settings that the plan sends to running members, as unconfirmed.
 fn note_online_settings(input: &PlanInput<'_>, plan: &Plan, inventory: &mut Inventory) {
-    for (name, cluster) in &input.desired.clusters {
+    for cluster in &input.model.clusters {
+        let name = cluster.name;
         let Some(entry) = inventory.clusters.get_mut(name) else { continue };
         for pool in &cluster.pools {
-            for (key, pod) in input.observed.pods_of(&pool.stateful_set) {
+            for (key, pod) in pool.pods() {
                 if plan.steps.contains_key(&StepName::SetOnline(name, &key.name).into()) {
                     let sent = online_settings::pending(input, pool, pod);
                     entry.online_settings.extend(sent.map(|settings| (key.name.clone(), settings)));
@@ -458,6 +459,10 @@ pub fn database_ids(observed: &Observed) -> BTreeMap<String, String> {
 
 /// Snapshots the live objects that a plan depends on: the stack's own objects, its namespace, the
 /// StorageClasses of its tiers and the volumes of its PVCs.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the executor compares this snapshot without a roster"
+)]
 pub fn objects(stack: &Stack, observed: &Observed) -> BTreeMap<ObjectKey, ObjectSnapshot> {
     let classes: BTreeSet<String> =
         stack.storage.values().map(|tier| stack.storage_class(tier)).collect();

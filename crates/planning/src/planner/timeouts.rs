@@ -1,5 +1,7 @@
 //! Timeouts for steps that start no member, and estimates that several kinds of steps share.
 
+pub use crate::model::stop_time::STOP_TIMEOUT_SECONDS_MIN;
+
 /// The timeout for a Kubernetes operation that starts no member.
 pub const API_TIMEOUT_SECONDS: u64 = 60;
 
@@ -9,8 +11,6 @@ pub const JOIN_TIMEOUT_SECONDS: u64 = 300;
 
 /// The timeout for a CSI driver to free a volume.
 pub const VOLUME_DELETE_TIMEOUT_SECONDS: u64 = 600;
-
-pub const STOP_TIMEOUT_SECONDS_MIN: u64 = 900;
 
 /// The timeout for a database to finish its running operations. After a timeout, the next apply
 /// waits again.

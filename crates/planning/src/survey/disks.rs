@@ -5,13 +5,14 @@ use tsinfra_model::observed::usage::VolumeMount;
 use tsinfra_model::world::{ReadError, World};
 
 use super::StackSurvey;
+use crate::model::roster::RosterFilter;
 
 /// Adds the usage of each running member's volumes, and the partition tables, to the observation.
 pub async fn read(world: &dyn World, survey: &mut StackSurvey) -> Result<(), ReadError> {
     let mut scope = ReadScope::default();
     for cluster in &survey.model().clusters {
         // A member that the stack no longer declares keeps filling its disk until it is drained.
-        let members = cluster.all_members().into_iter().map(|(_, member)| member);
+        let members = cluster.roster.members(RosterFilter::Current);
         for member in members.filter(|member| member.has_ready_pod()) {
             scope.mounts.extend(member.claims.iter().filter_map(|(claim, _)| {
                 Some(((*claim).clone(), VolumeMount::find(member.pod?, claim)?))

@@ -30,6 +30,7 @@ use tsinfra_planning::desired::{Desired, DesiredCluster, interference_warnings};
 use tsinfra_planning::model::cluster::ClusterModel;
 use tsinfra_planning::model::member::MemberModel;
 use tsinfra_planning::model::pool::PoolModel;
+use tsinfra_planning::model::roster::RosterFilter;
 use tsinfra_planning::model::tolerance::deployment::Deployment;
 use tsinfra_planning::model::{Model, upgrade};
 
@@ -117,8 +118,11 @@ fn member_rows(
     cluster: &ClusterModel<'_>,
     observed: &Observed,
 ) -> Vec<MemberRow> {
-    let (members, disks) = (cluster.all_members(), ClusterDisks::new(samples, observed, cluster));
-    members.iter().map(|(pool, member)| MemberRow::new(*pool, member, observed, &disks)).collect()
+    let disks = ClusterDisks::new(samples, observed, cluster);
+    let members = cluster.roster.members(RosterFilter::Current);
+    members
+        .map(|member| MemberRow::new(cluster.pool_of(&member.address), member, observed, &disks))
+        .collect()
 }
 
 /// Formats the phase and size of a member's PVCs. The phase of an additional PVC is shown only if

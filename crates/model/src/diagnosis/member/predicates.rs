@@ -31,6 +31,27 @@ impl<'a> Member<'a> {
         self.pod_state().is_some_and(PodState::serves)
     }
 
+    /// True if the pod passes its probe, even if it is stopping. Check this before treating a member
+    /// as failed.
+    pub fn may_respond(&self) -> bool {
+        self.pod_state().is_some_and(PodState::passes_probe)
+    }
+
+    pub fn has_crashed(&self) -> bool {
+        self.pod_state().is_some_and(PodState::has_crashed)
+    }
+
+    /// True if a member whose pod is not Ready yet already works for its database. `ready_voters`
+    /// counts the cluster's voters that have a Ready pod.
+    pub fn works_while_booting(&self, is_reachable: bool, ready_voters: usize) -> bool {
+        let is_active = self.listed.is_some_and(|(_, entry)| entry.is_active());
+        is_reachable && is_active || self.may_hold_quorum(ready_voters)
+    }
+
+    pub fn is_unschedulable(&self) -> bool {
+        self.pod_state() == Some(PodState::Unschedulable)
+    }
+
     /// True if Kubernetes and the database both report the member as fully working.
     pub fn is_healthy(&self) -> bool {
         self.condition().availability() == MemberAvailability::Available

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::k8s::object::ObjectKey;
+use crate::observed::LiveObject;
 
 /// A precondition that must hold just before a step acts.
 ///
@@ -162,6 +163,12 @@ pub enum Expect {
 }
 
 impl Expect {
+    /// The precondition that a pod stays unready, or `None` if it passes its probe now.
+    pub fn still_unready(key: &ObjectKey, pod: &LiveObject) -> Option<Self> {
+        let is_unready = !pod.pod_state().passes_probe();
+        is_unready.then(|| Self::NotReady { object: key.clone(), uid: pod.uid().to_owned() })
+    }
+
     pub fn object(&self) -> &ObjectKey {
         match self {
             Self::Absent { object }

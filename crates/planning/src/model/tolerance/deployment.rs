@@ -95,7 +95,8 @@ impl<'a> Deployment<'a> {
         }
         let damaged = unrepaired(observed, database);
         let deployed = |(name, address): (&&'a str, &&'a String)| {
-            let member = MemberModel::named(observed, database, address);
+            let member =
+                MemberModel::named(observed, &database.namespace, &database.cluster, address);
             let absent = DeployedMember {
                 name,
                 is_read_only: matches!(member.condition(), MemberCondition::ReadOnly { .. }),
@@ -219,7 +220,7 @@ fn is_up(member: &MemberModel<'_>) -> bool {
 /// Describes a PVC without which its running member cannot start again.
 fn endangered_volume(observed: &Observed, database: &DatabaseScope) -> Option<String> {
     labeled_pods(observed, database).find_map(|name| {
-        let member = MemberModel::named(observed, database, name);
+        let member = MemberModel::named(observed, &database.namespace, &database.cluster, name);
         let (claim, _) = member.claims.iter().find(|(key, live)| {
             !ClaimDiagnosis::new(observed, key, live).condition.admits_new_pods()
         })?;

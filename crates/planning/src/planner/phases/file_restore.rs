@@ -32,7 +32,7 @@ pub(super) fn steps(
             input,
             plan,
             pool,
-            pool.addresses.clone(),
+            pool.addresses().clone(),
             "the PVCs get the IDs of their members",
         );
         joined.after.insert(verified.clone());

@@ -144,6 +144,7 @@ pub(super) fn is_recreated(changes: &Changes, pool: &PoolModel<'_>) -> bool {
 
 /// Returns the steps for the Services, Secrets and volumes without which members cannot start.
 pub(super) fn prerequisites(pool: &PoolModel<'_>) -> Vec<StepId> {
-    let volumes = pool.tiers.iter().map(|tier| StepId::from(StepName::Volumes(tier)).if_planned());
-    pool.dependencies.iter().flat_map(after_reconcile).chain(volumes).collect()
+    let volumes =
+        pool.desired.tiers.iter().map(|tier| StepId::from(StepName::Volumes(tier)).if_planned());
+    pool.desired.dependencies.iter().flat_map(after_reconcile).chain(volumes).collect()
 }

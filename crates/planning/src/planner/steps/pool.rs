@@ -13,11 +13,12 @@ use tsinfra_model::plan::{Change, ChangeOperation};
 use super::stateful_set::Completion;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::draft::{PlanDraft, after_namespace, after_reconcile, create_id, update_id};
 use crate::planner::facts::databases::database;
 use crate::planner::facts::databases::effects;
 use crate::planner::facts::membership::departures::ShrinkingPool;
-use crate::planner::facts::membership::{durations, members, orphans, quorum};
+use crate::planner::facts::membership::{durations, members, quorum};
 use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
@@ -188,7 +189,9 @@ fn add_change_step(
     {
         return Some(recreate_set::steps(input, plan, pool, live, change, after, completion));
     }
-    let orphaned = orphans::for_stateful_set(input, key);
+    let orphaned = Vec::from_iter(
+        input.model.roster_pool(key).into_iter().flat_map(RosterPool::orphaned_pods),
+    );
     let first = orphaned.first().map(|(_, pod)| &*pod.value);
     let manifest = recreate_set::with_restart_annotation(first, object.manifest.clone());
     let because = change.reason.clone();
@@ -265,9 +268,9 @@ pub fn start_containers(
             add_change_step(input, plan, set, &change, after, synced, false).into_iter().collect();
     }
     // An edit may correct what has kept these pods from starting.
-    let outdated = input.observed.pods_of(set).filter(|(_, pod)| {
+    let outdated = pool.pods().filter(|(key, pod)| {
         !pod.is_terminating()
-            && !pod.pod_state().passes_probe()
+            && !members::may_respond(input, key)
             && members::has_old_template(input, pool, pod, changes_pods)
     });
     let after = restart_broken(

@@ -28,7 +28,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             continue;
         };
         let mut pods =
-            input.observed.of_kind(Kind::Pod).filter(|(_, pod)| pod.label(LABEL_JOB) == Some(name));
+            input.observed.helper_pods().filter(|(_, pod)| pod.label(LABEL_JOB) == Some(name));
         if pods.any(|(_, pod)| pod.as_pod().started_at().is_some()) {
             continue;
         }

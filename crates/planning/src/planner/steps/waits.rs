@@ -7,9 +7,9 @@ use db_engine::engine::host;
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 use tsinfra_model::wording::count;
 
-use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::draft::{PlanDraft, after_reconcile, join_id, ready_id, reconcile_ids};
 use crate::planner::facts::membership::durations::{self, move_seconds};
 use crate::planner::facts::membership::members;
@@ -21,7 +21,7 @@ pub const NEEDED_LATER: &str = "later steps depend on these members";
 /// Waits until the pool's StatefulSet has exactly `replicas` members, all ready.
 pub fn wait_rolled_out(
     plan: &mut PlanDraft,
-    pool: &DesiredPool,
+    pool: &RosterPool<'_>,
     replicas: u32,
     because: &str,
     after: BTreeSet<StepId>,
@@ -109,7 +109,7 @@ pub fn wait_joined(
     if pool.members.is_empty() {
         return;
     }
-    let step = joined_step(input, plan, pool, pool.addresses.clone(), because);
+    let step = joined_step(input, plan, pool, pool.addresses().clone(), because);
     add_join(plan, pool, step);
 }
 

@@ -1,15 +1,13 @@
 //! The identity and reachability of a cluster's database.
 
 use db_engine::cluster::Role;
-use tsinfra_model::k8s::object::{
-    ANNOTATION_DATABASE, Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey,
-};
+use tsinfra_model::k8s::object::{ANNOTATION_DATABASE, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::identity::other_cluster_id;
 use tsinfra_model::plan::step::Expect;
 
-use crate::desired::DesiredCluster;
 use crate::model::cluster::ClusterModel;
+use crate::model::roster::KeyedObject;
 use crate::planner::input::PlanInput;
 
 pub fn reported_id<'a>(observed: &'a Observed, cluster: &str) -> Option<&'a str> {
@@ -30,8 +28,7 @@ pub fn inventory_id<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str>
 /// Returns the cluster ID in the state or, if the state was lost, on the PVCs of the seed node.
 pub fn stored_id<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str> {
     inventory_id(input, cluster).or_else(|| {
-        let pool = input.desired.clusters.get(cluster)?.seed_pool()?;
-        let seed = input.observed.member(cluster, &pool.stateful_set, 0);
+        let seed = input.model.cluster(cluster)?.seed_pool()?.member(0)?;
         seed.claims.iter().find_map(|(_, claim)| claim.annotation(ANNOTATION_DATABASE))
     })
 }
@@ -45,27 +42,6 @@ pub fn has_cluster_id_mismatch(input: &PlanInput<'_>, cluster: &str) -> bool {
         .is_some_and(|(known, reported)| known != reported)
 }
 
-pub fn live_sets<'a>(
-    input: &PlanInput<'a>,
-) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
-    let stack = input.stack;
-    input
-        .observed
-        .of_kind(Kind::StatefulSet)
-        .filter(move |(_, live)| live.label(LABEL_STACK) == Some(&stack.name))
-}
-
-pub fn live_sets_of<'a>(
-    input: &PlanInput<'a>,
-    cluster: &str,
-) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
-    let stack = input.stack;
-    input
-        .observed
-        .sets_of(cluster)
-        .filter(move |(_, live)| live.label(LABEL_STACK) == Some(&stack.name))
-}
-
 /// Returns the database ID that a PVC is annotated with, if the ID shows that the PVC holds another
 /// database's data.
 pub fn foreign_cluster_id<'a>(input: &PlanInput<'_>, claim: &'a LiveObject) -> Option<&'a str> {
@@ -77,19 +53,15 @@ pub fn foreign_cluster_id<'a>(input: &PlanInput<'_>, claim: &'a LiveObject) -> O
 /// database that is only temporarily unresponsive therefore counts as queryable.
 pub fn is_queryable(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     reported_id(input.observed, cluster.name).is_some()
-        || serving_pods(input, cluster).any(|(_, pod)| {
+        || serving_pods(cluster).any(|(_, pod)| {
             pod.pod_state().passes_probe() || cluster.engine.info().responds_before_ready
         })
 }
 
 /// Returns the pods of all pools except control pools.
-fn serving_pods<'a>(
-    input: &PlanInput<'a>,
-    cluster: &'a DesiredCluster,
-) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
-    let observed = input.observed;
+fn serving_pods<'a>(cluster: &ClusterModel<'a>) -> impl Iterator<Item = KeyedObject<'a>> {
     let serving = cluster.pools.iter().filter(|pool| pool.role != Role::Control);
-    serving.flat_map(|pool| observed.pods_of(&pool.stateful_set))
+    serving.flat_map(|pool| pool.pods())
 }
 
 /// Returns the preconditions for restarting non-control pods while their database cannot be
@@ -104,5 +76,5 @@ pub fn expect_still_unready(input: &PlanInput<'_>, set: &ObjectKey) -> Vec<Expec
         object: key.clone(),
         uid: pod.uid().to_owned(),
     };
-    serving_pods(input, cluster).map(not_ready).collect()
+    serving_pods(cluster).map(not_ready).collect()
 }

@@ -187,7 +187,7 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
     }
     let has_data = cluster.topology.is_some()
         || database::stored_id(input, cluster.name).is_some()
-        || cluster.members().any(|member| member.claim_with_member_id().is_some());
+        || cluster.members().any(|member| member.has_intact_data());
     // The database moves replicas to a member that was down, and away from one that starts late.
     let receives_replicas = has_data && starts_members && !starts_excluded(input, cluster, pool);
     if cluster.engine.info().rebalances_automatically && receives_replicas {
@@ -232,7 +232,7 @@ fn is_first_scale_out(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) -> bool 
         cluster
             .pools
             .iter()
-            .any(|pool| !pool.role.stores_data() && pool.addresses.contains(address))
+            .any(|pool| !pool.role.stores_data() && pool.addresses().contains(address))
     };
     let current = topology.members.keys().filter(|address| !is_compute(address)).count();
     pool.role.stores_data()

@@ -17,9 +17,9 @@ use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::{Pool, TierKind};
 
-use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
 
@@ -121,12 +121,8 @@ fn number_sites<'a>(sites: &[Sites<'a>], at: usize) -> Vec<u32> {
 /// where its replicas were.
 fn listed_member_sites<'a>(input: &PlanInput<'a>, cluster: &str, address: &str) -> Sites<'a> {
     let pod = ObjectKey::namespaced(Kind::Pod, &input.stack.namespace, host(address));
-    let pool = names::set_of_pod(&pod)
-        .and_then(|set| input.desired.pool_of(&set))
-        .map(|(_, _, pool)| pool);
-    let member = pool.zip(names::ordinal(&pod));
-    let member =
-        member.map(|(pool, ordinal)| input.observed.member(cluster, &pool.stateful_set, ordinal));
+    let pool = names::set_of_pod(&pod).and_then(|set| input.model.pool(&set));
+    let member = pool.zip(names::ordinal(&pod)).and_then(|(pool, ordinal)| pool.member(ordinal));
     let node =
         node_of(input, &pod).filter(|_| !member.is_some_and(|member| member.has_lost_volumes()));
     let found = node.map(|node| on_node(input, node));
@@ -139,9 +135,8 @@ fn listed_member_sites<'a>(input: &PlanInput<'a>, cluster: &str, address: &str) 
         None => [Site::Unknown; 2],
     };
     let or_alone = |site| if site == Site::Unknown { Site::Alone } else { site };
-    let has_nodes = input.observed.of_kind(Kind::Node).next().is_some();
-    let has_zones =
-        || input.observed.of_kind(Kind::Node).any(|(_, node)| !zone_of(node).is_empty());
+    let has_nodes = input.observed.nodes().next().is_some();
+    let has_zones = || input.observed.nodes().any(|(_, node)| !zone_of(node).is_empty());
     let zone = match zone {
         Site::Unknown if has_nodes && has_zones() => Site::Alone,
         Site::Unknown if has_nodes => Site::Named(""),
@@ -160,7 +155,7 @@ fn add_joining<'a>(
     let mut waiting: Vec<(&PoolModel<'_>, Vec<&String>)> = Vec::new();
     for pool in cluster.storage_pools() {
         let mut unscheduled = Vec::new();
-        for address in &pool.addresses {
+        for address in pool.addresses() {
             if sites.contains_key(address) {
                 continue;
             }
@@ -180,7 +175,7 @@ fn add_joining<'a>(
     }
     let compute_members = cluster.pools.iter().filter(|pool| !pool.role.stores_data());
     let compute_members: BTreeSet<&String> =
-        compute_members.flat_map(|pool| &pool.addresses).collect();
+        compute_members.flat_map(|pool| pool.addresses()).collect();
     let storage_members = sites.iter().filter(|(address, _)| !compute_members.contains(*address));
     let occupied: BTreeSet<Site<'_>> = storage_members.map(|(_, [node, _])| *node).collect();
     for (pool, addresses) in &waiting {
@@ -221,7 +216,7 @@ fn nodes_excluded_by_spread<'a>(
             && constraint["whenUnsatisfiable"] == "DoNotSchedule"
     });
     let taken: BTreeSet<&str> = pool.members.iter().filter_map(|member| member.node).collect();
-    let free = input.observed.of_kind(Kind::Node).filter(|(key, node)| {
+    let free = input.observed.nodes().filter(|(key, node)| {
         !taken.contains(key.name.as_str()) && scheduling::accepts(pool.template(), &node.value)
     });
     (is_required && free.take(new).count() == new).then_some(taken)
@@ -241,7 +236,7 @@ fn nodes_for<'a>(
     };
     let named =
         volumes.into_iter().flatten().flat_map(|volume| observed.objects.nodes_named(&volume.node));
-    let all = observed.of_kind(Kind::Node).take_while(move |_| volumes.is_none());
+    let all = observed.nodes().take_while(move |_| volumes.is_none());
     named.chain(all).filter(move |(_, node)| {
         let mut required = pool.pod.node_selector.iter().chain(labels.into_iter().flatten());
         required.all(|(name, value)| node.label(name) == Some(value))
@@ -286,6 +281,6 @@ fn zone_of(node: &LiveObject) -> &str {
     node.label(LABEL_ZONE).unwrap_or_default()
 }
 
-fn declared<'a>(input: &PlanInput<'a>, cluster: &str, pool: &DesiredPool) -> Option<&'a Pool> {
+fn declared<'a>(input: &PlanInput<'a>, cluster: &str, pool: &RosterPool<'_>) -> Option<&'a Pool> {
     input.stack.clusters.get(cluster)?.pools.get(&pool.name)
 }

@@ -27,14 +27,16 @@ use tsinfra_model::plan::region_impact::RegionImpact;
 use tsinfra_model::plan::region_impact::leaders::LeaderCounts;
 use tsinfra_model::stack::Stack;
 
-use crate::desired::{Desired, DesiredCluster, DesiredPool, members};
+use crate::desired::DesiredPool;
+use crate::desired::{Desired, DesiredCluster, members};
 use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::future_groups::FutureGroups;
 use crate::planner::facts::databases::regions::moves::{schedule_sequentially, summarize_moves};
 use crate::planner::facts::databases::regions::shares::{PlannedMoves, balance_goal};
 use crate::planner::facts::membership::members::pool_bytes;
-use crate::planner::facts::membership::{residents, retired_pools};
+use crate::planner::facts::membership::residents;
 use crate::planner::input::PlanInput;
 
 /// How far a member's data may deviate from its fair share and still count as balanced, in
@@ -122,14 +124,12 @@ fn membership_changes(
     cluster: &ClusterModel<'_>,
     replica_map: &ReplicaMap,
 ) -> (Vec<NewMember>, BTreeSet<u32>) {
-    let retired = retired_pools::pools(input, cluster);
-    let pools =
-        || cluster.desired.pools.iter().chain(&retired).filter(|pool| pool.role.stores_data());
-    let wanted: BTreeSet<&String> = pools().flat_map(|pool| &pool.addresses).collect();
+    let pools = || cluster.roster.managed_pools().filter(|pool| pool.role.stores_data());
+    let wanted: BTreeSet<&String> = pools().flat_map(RosterPool::addresses).collect();
     let listed: BTreeSet<&String> = replica_map.members.iter().collect();
 
-    let joins = |pool: &DesiredPool| {
-        let new = pool.addresses.iter().filter(|address| !listed.contains(address)).cloned();
+    let joins = |pool: &RosterPool<'_>| {
+        let new = pool.addresses().iter().filter(|address| !listed.contains(address)).cloned();
         new.zip(std::iter::repeat(pool_bytes(input, pool))).collect::<Vec<NewMember>>()
     };
     let mut joining: Vec<NewMember> = pools().flat_map(joins).collect();
@@ -141,7 +141,7 @@ fn membership_changes(
         };
         pools().any(|pool| ordinal_in_set(&pool.stateful_set).is_some())
     };
-    let moved = residents::next_move(input).map(|resident| resident.member.address);
+    let moved = residents::next_move(input).map(|resident| &resident.member.address);
     let is_surplus = |address: &String| {
         !wanted.contains(address) && belongs_to_pool(address) || moved == Some(address)
     };
@@ -173,7 +173,7 @@ impl RegionContext<'_> {
         let mut layout = layout::build(self.input, self.replica_map, self.joining, self.locations);
         let compute_members = self.cluster.pools.iter().filter(|pool| !pool.role.stores_data());
         let compute_members: BTreeSet<&String> =
-            compute_members.flat_map(|pool| &pool.addresses).collect();
+            compute_members.flat_map(|pool| pool.addresses()).collect();
         let members = (0..)
             .zip(&self.replica_map.members)
             .filter(|(_, address)| compute_members.contains(address));

@@ -68,7 +68,7 @@ pub fn is_closed(service: &LiveObject) -> bool {
 
 /// True if the cluster has neither a StatefulSet nor a PVC.
 pub fn is_new(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
-    input.observed.sets_of(cluster.name).next().is_none()
+    !cluster.roster.has_stateful_sets()
         && cluster.sets().all(|set| input.observed.claims_of(set).next().is_none())
 }
 

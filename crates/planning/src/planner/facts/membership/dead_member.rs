@@ -14,7 +14,7 @@ use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
 use crate::planner::facts::membership::members::{regains_members, with_future_members};
-use crate::planner::facts::membership::{orphans, seed};
+use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::nodes::{
     PodNodeState, has_node_local_volumes, is_lost_with_node, is_volume_on_down_node, node_state,
 };
@@ -59,7 +59,7 @@ impl<'a> DeadMember<'a> {
         let is_force_removed =
             claims.iter().any(|(_, live)| live.label(LABEL_FORCE_REMOVED).is_some());
         let is_ready = pod.is_some_and(|pod| pod.pod_state().passes_probe());
-        let had_joined = self.member.claim_with_member_id().is_some();
+        let had_joined = self.member.has_intact_data();
         match member {
             Some(member) if is_ready && member.is_active() => {
                 return Ok(ReplacementStatus::Running);
@@ -124,7 +124,7 @@ impl<'a> DeadMember<'a> {
             return Err(ReplacementError::OldTemplate);
         }
         let pools = std::iter::once(self.pool).chain(receiving_pools.iter().copied());
-        let expected = with_future_members(input, pools.map(|pool| pool.desired), topology);
+        let expected = with_future_members(pools.map(|pool| &**pool), topology);
         forced_removal(input, self.cluster.declared, &expected, &self.address)
             .map_err(ReplacementError::Engine)
     }
@@ -136,15 +136,14 @@ impl<'a> DeadMember<'a> {
         input: &PlanInput<'_>,
         topology: &Topology,
     ) -> Vec<&'a PoolModel<'a>> {
-        let expected = with_future_members(input, [self.pool.desired], topology);
+        let expected = with_future_members([&**self.pool], topology);
         let removal = forced_removal(input, self.cluster.declared, &expected, &self.address);
         if !removal.is_err_and(|refusal| refusal.needs_member) {
             return Vec::new();
         }
 
         let growing = self.cluster.storage_pools().filter(|pool| {
-            pool.stateful_set != self.pool.stateful_set
-                && pool.replicas() > orphans::pool_size(input, &pool.stateful_set)
+            pool.stateful_set != self.pool.stateful_set && pool.replicas() > pool.live_size()
         });
         growing.collect()
     }
@@ -357,7 +356,7 @@ pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: 
     let only_grows = pool.live_replicas() <= i64::from(pool.replicas())
         && fields.iter().all(|path| path == ".spec.replicas" || is_size_field(path));
     let has_own_change = pool.role.stores_data() && !fields.is_empty();
-    only_grows && (has_own_change || regains_members(input, cluster))
+    only_grows && (has_own_change || regains_members(cluster))
 }
 
 /// The addresses of a pool's members whose nodes are down, or that wait for their replacement on
@@ -372,5 +371,5 @@ pub fn lost_members<'a>(
                 || is_skipped_by_scale_out(input, &pool.stateful_set, ordinal)
         })
     };
-    pool.addresses.iter().filter(is_lost)
+    pool.addresses().iter().filter(is_lost)
 }

@@ -71,7 +71,7 @@ pub fn is_partly_deleted(input: &PlanInput<'_>, cluster: &str) -> bool {
 /// Returns the members whose data was deleted, if the cluster's other members would start with
 /// their old data.
 pub fn missing_members<'a>(input: &PlanInput<'_>, cluster: &ClusterModel<'a>) -> Vec<&'a str> {
-    let mut claims = cluster.pools.iter().flat_map(|pool| claims::mounted(input, pool));
+    let mut claims = cluster.pools.iter().flat_map(|pool| pool.mounted_claims());
     if cluster.pools.iter().any(|pool| pool.live.is_some()) || claims.next().is_none() {
         return Vec::new();
     }

@@ -9,8 +9,10 @@ use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{Expect, Until};
 
-use crate::desired::{DesiredPool, members};
+use crate::desired::members;
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts;
 use crate::planner::facts::membership::members::{
     decommissioning, future_member, pools_in_change_order, retain_desired_voters,
@@ -19,14 +21,14 @@ use crate::planner::facts::membership::members::{
 use crate::planner::facts::membership::removal::{
     DepartingMember, DepartureError, ListedMember, Removal, pod_to_force_delete,
 };
-use crate::planner::facts::membership::{durations, forced_removal, orphans, retired_pools};
+use crate::planner::facts::membership::{durations, forced_removal};
 use crate::planner::facts::objects::nodes;
 use crate::planner::facts::storage::expansion;
 use crate::planner::input::PlanInput;
 
 pub struct ShrinkingPool<'a> {
     pub(crate) cluster: &'a ClusterModel<'a>,
-    pub desired: &'a DesiredPool,
+    pub pool: &'a RosterPool<'a>,
     /// The pool's StatefulSet, or `None` if it was deleted and its pods are orphaned.
     pub live: Option<&'a LiveObject>,
     pub current_replicas: u32,
@@ -41,42 +43,39 @@ impl<'a> ShrinkingPool<'a> {
     pub fn new(
         input: &PlanInput<'a>,
         cluster: &'a ClusterModel<'a>,
-        desired: &'a DesiredPool,
+        pool: &'a RosterPool<'a>,
     ) -> Option<Self> {
-        let live = input.observed.objects.get(&desired.stateful_set);
-        match live {
+        match pool.live {
             Some(live) if live.is_terminating() => return None,
-            None if !desired.is_retired => return None,
+            None if !pool.is_retired() => return None,
             Some(_) | None => {}
         }
 
-        let current_replicas = orphans::pool_size(input, &desired.stateful_set);
-        let shrinking = Self::with_replicas(input, cluster, desired, current_replicas);
         // All members of a retired pool must be decommissioned, regardless of its replica count.
-        let must_shrink = current_replicas > desired.replicas() || desired.is_retired;
-        must_shrink.then_some(shrinking)
+        let current_replicas = pool.live_size();
+        let must_shrink = current_replicas > pool.replicas() || pool.is_retired();
+        must_shrink.then(|| Self::with_replicas(input, cluster, pool, current_replicas))
     }
 
     /// Returns the scale-in of a pool, assuming that the pool now has `current_replicas` members.
     pub fn with_replicas(
         input: &PlanInput<'a>,
         cluster: &'a ClusterModel<'a>,
-        desired: &'a DesiredPool,
+        pool: &'a RosterPool<'a>,
         current_replicas: u32,
     ) -> Self {
-        let live = input.observed.objects.get(&desired.stateful_set);
-        let size = live.map_or(0, |live| expansion::data_bytes(input, &live.value));
-        Self { cluster, desired, live, current_replicas, size }
+        let size = pool.live.map_or(0, |live| expansion::data_bytes(input, &live.value));
+        Self { cluster, pool, live: pool.live, current_replicas, size }
     }
 
     /// False if the pool is no control pool, or if the database lists no departing member as a
     /// voter. A TDengine control pool can have more members than mnodes.
     fn may_lose_voter(&self, input: &PlanInput<'_>) -> bool {
-        let mut departing = (self.desired.replicas()..self.current_replicas)
-            .map(|ordinal| members::address(input.stack, &self.desired.stateful_set.name, ordinal));
+        let mut departing = (self.pool.replicas()..self.current_replicas)
+            .map(|ordinal| members::address(input.stack, &self.pool.stateful_set.name, ordinal));
         let has_voter =
             |topology: &Topology| departing.any(|address| topology.voters.contains_key(&address));
-        self.desired.role == Role::Control && self.cluster.topology.is_none_or(has_voter)
+        self.pool.role == Role::Control && self.cluster.topology.is_none_or(has_voter)
     }
 
     /// Returns the members to remove, highest ordinal first, or the reason to refuse. Ordinals
@@ -88,7 +87,7 @@ impl<'a> ShrinkingPool<'a> {
     ) -> Result<Vec<DepartingMember>, DepartureError> {
         let can_remove_voters = self.cluster.engine.info().can_remove_voters;
         // The mnodes leave a replaced pool before its members do.
-        let is_replaced = self.desired.is_retired;
+        let is_replaced = self.pool.is_retired();
         if self.may_lose_voter(input) && !can_remove_voters && !is_replaced {
             return Err(DepartureError::PermanentVoters);
         }
@@ -98,14 +97,14 @@ impl<'a> ShrinkingPool<'a> {
         for ordinal in self.listed_surplus_ordinals(input, &topology).into_iter().rev() {
             match self.stopped_member(input, &mut topology, ordinal) {
                 Ok(member) => departing_members.push(member),
-                Err(error) if self.desired.is_retired => {
+                Err(error) if self.pool.is_retired() => {
                     return Err(DepartureError::RetiredAndStopped(Box::new(error)));
                 }
                 Err(_) => {}
             }
         }
         let mut members = Vec::new();
-        let ordinals = (self.desired.replicas()..self.current_replicas).rev();
+        let ordinals = (self.pool.replicas()..self.current_replicas).rev();
         // Remove lost members first, because no member can be drained while another is down.
         let (lost, others): (Vec<u32>, Vec<u32>) =
             ordinals.partition(|ordinal| self.is_lost(input, *ordinal));
@@ -121,25 +120,23 @@ impl<'a> ShrinkingPool<'a> {
     /// declared it lost, or it was decommissioned before a member with a higher ordinal.
     fn is_lost(&self, input: &PlanInput<'_>, ordinal: u32) -> bool {
         let pod = self.pod(ordinal);
-        let was_decommissioned_early = || {
-            let member =
-                input.observed.member(self.cluster.name, &self.desired.stateful_set, ordinal);
-            let is_unlisted = member.has_topology && member.listed.is_none();
-            is_unlisted
-                && member.claim_with_member_id().is_some()
-                && ordinal + 1 < self.current_replicas
-        };
-        !facts::membership::members::is_ready(input, &pod)
-            && (input.is_declared_lost(&pod)
-                || nodes::is_lost_with_node(input, self.desired, ordinal)
-                || was_decommissioned_early())
+        if facts::membership::members::may_respond(input, &pod) {
+            return false;
+        }
+
+        let has_left = self.pool.member(ordinal).is_some_and(MemberModel::has_left);
+        let was_decommissioned_early = has_left && ordinal + 1 < self.current_replicas;
+
+        input.is_declared_lost(&pod)
+            || nodes::is_lost_with_node(input, self.pool, ordinal)
+            || was_decommissioned_early
     }
 
     /// Returns whether the database lists all current members, so that the remaining members will
     /// become Ready.
     pub fn lists_all_members(&self, input: &PlanInput<'_>) -> bool {
         let Some(topology) = self.cluster.topology else { return false };
-        let set = &self.desired.stateful_set.name;
+        let set = &self.pool.stateful_set.name;
         let addresses =
             (0..self.current_replicas).map(|ordinal| members::address(input.stack, set, ordinal));
         addresses.into_iter().all(|address| topology.members.contains_key(&address))
@@ -152,7 +149,7 @@ impl<'a> ShrinkingPool<'a> {
         input: &PlanInput<'_>,
         topology: &Topology,
     ) -> BTreeSet<u32> {
-        let set = &self.desired.stateful_set;
+        let set = &self.pool.stateful_set;
         let ordinals = topology.members.keys().filter_map(|address| {
             let ordinal =
                 names::ordinal_of(address).filter(|ordinal| *ordinal >= self.current_replicas)?;
@@ -171,7 +168,7 @@ impl<'a> ShrinkingPool<'a> {
         ordinal: u32,
     ) -> Result<DepartingMember, DepartureError> {
         let pod = self.pod(ordinal);
-        let address = members::address(input.stack, &self.desired.stateful_set.name, ordinal);
+        let address = members::address(input.stack, &self.pool.stateful_set.name, ordinal);
         let is_running = topology.members.get(&address).is_some_and(|entry| entry.is_active());
         if is_running || input.observed.objects.contains_key(&pod) {
             return Err(DepartureError::StoppedEarly(pod));
@@ -186,7 +183,7 @@ impl<'a> ShrinkingPool<'a> {
         topology: &mut Topology,
         ordinal: u32,
     ) -> Result<DepartingMember, DepartureError> {
-        let address = members::address(input.stack, &self.desired.stateful_set.name, ordinal);
+        let address = members::address(input.stack, &self.pool.stateful_set.name, ordinal);
         let (pod, is_lost) = (self.pod(ordinal), self.is_lost(input, ordinal));
         let listed = match topology.members.get(&address) {
             None => None,
@@ -222,7 +219,7 @@ impl<'a> ShrinkingPool<'a> {
                 let before = engine.before_removal(&spec, topology, address);
                 return Ok(Removal { statement, before, forced: None });
             }
-            Err(unsupported) if facts::membership::members::is_ready(input, pod) => {
+            Err(unsupported) if facts::membership::members::may_respond(input, pod) => {
                 return Err(DepartureError::Engine(unsupported));
             }
             Err(unsupported) => unsupported,
@@ -243,7 +240,7 @@ impl<'a> ShrinkingPool<'a> {
     }
 
     pub(crate) fn pod(&self, ordinal: u32) -> ObjectKey {
-        names::pod(&self.desired.stateful_set, ordinal)
+        names::pod(&self.pool.stateful_set, ordinal)
     }
 
     /// Returns the timeout in seconds for draining one member. It is based on the stored data if
@@ -263,9 +260,9 @@ impl<'a> ShrinkingPool<'a> {
         departing: &DepartingMember,
         will_be_ready: bool,
     ) -> Until {
-        let (object, ordinal) = (self.desired.stateful_set.clone(), departing.ordinal);
+        let (object, ordinal) = (self.pool.stateful_set.clone(), departing.ordinal);
         let others_are_lost =
-            (self.desired.replicas()..ordinal).any(|lower| self.is_lost(input, lower));
+            (self.pool.replicas()..ordinal).any(|lower| self.is_lost(input, lower));
         if pod_to_force_delete(input, departing).is_some() {
             Until::ControllerSynced { object }
         } else if will_be_ready && !others_are_lost {
@@ -307,8 +304,8 @@ impl ShrinkingPool<'_> {
         input: &PlanInput<'_>,
         topology: &Topology,
     ) -> Topology {
-        let (cluster, pools) = (self.cluster, &self.cluster.desired.pools);
-        let mut topology = with_future_members(input, pools, topology);
+        let cluster = self.cluster;
+        let mut topology = with_future_members(cluster.declared_pools(), topology);
         if topology.blocked_removals.is_empty() {
             // The plan waits for these operations to finish.
             topology.busy.clear();
@@ -318,18 +315,17 @@ impl ShrinkingPool<'_> {
         // Pools that shrink earlier have lost their decommissioned members by then.
         let pools = pools_in_change_order(input, cluster);
         let earlier =
-            pools.into_iter().take_while(|pool| pool.stateful_set != self.desired.stateful_set);
+            pools.into_iter().take_while(|pool| pool.stateful_set != self.pool.stateful_set);
         for pool in earlier {
             let gone = decommissioning(input, pool);
             topology.members.retain(|address, _| !gone.contains(address));
         }
-        if !self.desired.is_retired {
+        if !self.pool.is_retired() {
             return topology;
         }
         // Pools that shrink or retire earlier have lost their surplus members by then.
-        let retired = retired_pools::pools(input, cluster);
-        let earlier = retired.iter().filter(|pool| pool.name < self.desired.name);
-        for pool in cluster.desired.pools.iter().chain(earlier) {
+        let earlier = cluster.roster.retired_pools().filter(|pool| pool.name < self.pool.name);
+        for pool in cluster.declared_pools().chain(earlier) {
             let stays = |address: &String| {
                 let pool_ordinal = names::ordinal_of(address).filter(|ordinal| {
                     *address == members::address(input.stack, &pool.stateful_set.name, *ordinal)
@@ -343,7 +339,7 @@ impl ShrinkingPool<'_> {
                 if member.is_being_created() {
                     topology.members.insert(member.address.clone(), future_member(pool));
                 } else if member.is_joining()
-                    && let Some(entry) = topology.members.get_mut(member.address)
+                    && let Some(entry) = topology.members.get_mut(&member.address)
                     && !entry.is_reachable()
                 {
                     entry.assume_running();
@@ -361,10 +357,10 @@ impl ShrinkingPool<'_> {
         topology: &mut Topology,
         mut regions: u64,
     ) {
-        let set = &self.desired.stateful_set.name;
+        let set = &self.pool.stateful_set.name;
         let is_departing = |address: &str| {
             let pool_ordinal =
-                names::ordinal_of(address).filter(|ordinal| *ordinal >= self.desired.replicas());
+                names::ordinal_of(address).filter(|ordinal| *ordinal >= self.pool.replicas());
             pool_ordinal
                 .is_some_and(|ordinal| members::address(input.stack, set, ordinal) == address)
         };

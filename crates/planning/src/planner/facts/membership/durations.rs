@@ -4,19 +4,15 @@ use db_engine::drivers::driver;
 use db_engine::simulated::ProcessKind;
 use tsinfra_model::observed::LiveObject;
 
-use crate::desired::DesiredPool;
+use crate::model::roster::RosterPool;
 use crate::planner::input::PlanInput;
-use crate::planner::timeouts::{DRAIN_BYTES_PER_SECOND, STOP_TIMEOUT_SECONDS_MIN};
+use crate::planner::timeouts::DRAIN_BYTES_PER_SECOND;
 
 const DRAIN_SECONDS_MIN: u64 = 1800;
 
 /// The fixed time to move one replica, in seconds. In a recorded run, IoTDB took 25 seconds to move
 /// two nearly empty replicas.
 const REPLICA_SECONDS: u64 = 13;
-
-/// The seconds that a pod may take to stop beyond its grace period, because some nodes report the
-/// stop late.
-const STOP_MARGIN_SECONDS: u64 = 300;
 
 /// Returns the timeout in seconds for draining a full PVC of `size` bytes.
 pub fn drain_seconds(size: u64) -> u64 {
@@ -61,13 +57,8 @@ pub fn stored_data_drain_seconds(input: &PlanInput<'_>, cluster: &str) -> Option
 }
 
 /// Returns the timeout in seconds for all members of a pool to become Ready, one at a time.
-pub fn ready_seconds(pool: &DesiredPool) -> u64 {
+pub fn ready_seconds(pool: &RosterPool<'_>) -> u64 {
     pool.ready_within_seconds * u64::from(pool.replicas().max(1))
-}
-
-pub fn stop_seconds(set: &LiveObject) -> u64 {
-    let grace = set.as_set().template().grace_seconds().unwrap_or(0);
-    (grace.unsigned_abs() + STOP_MARGIN_SECONDS).max(STOP_TIMEOUT_SECONDS_MIN)
 }
 
 /// Returns the seconds for which the last members of a StatefulSet keep running if their whole

@@ -73,7 +73,6 @@ pub fn is_data_loss_consent(input: &PlanInput<'_>, consent: &str) -> bool {
 /// True if the database can force-remove the member at `address`, once the plan's new members run.
 pub fn is_removable(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, address: &str) -> bool {
     let Some(topology) = cluster.topology else { return false };
-    let pools = cluster.pools.iter().map(|pool| pool.desired);
-    let expected = with_future_members(input, pools, topology);
+    let expected = with_future_members(cluster.declared_pools(), topology);
     forced_removal(input, cluster.declared, &expected, address).is_ok()
 }

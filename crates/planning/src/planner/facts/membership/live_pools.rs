@@ -6,7 +6,6 @@ use tsinfra_model::observed::{LiveObject, Member};
 
 use crate::desired::members;
 use crate::model::cluster::ClusterModel;
-use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::members::is_control;
 use crate::planner::facts::objects::nodes::{self, PodNodeState};
 use crate::planner::input::PlanInput;
@@ -34,7 +33,7 @@ impl<'a> LivePool<'a> {
                 .collect();
             Self { cluster, key, live, replicas, members, is_control: is_control(live) }
         };
-        let pools = database::live_sets_of(input, cluster.name).map(pool);
+        let pools = cluster.roster.stateful_sets().map(pool);
         pools.filter(|pool| !pool.members.is_empty()).collect()
     }
 

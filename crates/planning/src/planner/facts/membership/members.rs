@@ -15,9 +15,10 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::Cluster;
 
 use crate::desired::deferred;
-use crate::desired::{DesiredCluster, DesiredPool, members};
+use crate::desired::{DesiredCluster, members};
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::orphans;
 use crate::planner::facts::storage::expansion;
@@ -27,24 +28,23 @@ use crate::planner::input::PlanInput;
 pub const DOMAIN_CONTROL: &str = "control";
 
 /// Returns a placeholder for a future member of a pool. It has no ID yet.
-pub fn future_member(pool: &DesiredPool) -> TopologyMember {
+pub fn future_member(pool: &RosterPool<'_>) -> TopologyMember {
     TopologyMember::expected(pool.title, pool.role.stores_data().then_some(u64::MAX))
 }
 
 /// Returns the topology at the start of a scale-in. By then, every member that the plan creates, or
 /// restores with its StatefulSet, is running.
 pub fn with_future_members<'a>(
-    input: &PlanInput<'_>,
-    pools: impl IntoIterator<Item = &'a DesiredPool>,
+    pools: impl IntoIterator<Item = &'a RosterPool<'a>>,
     topology: &Topology,
 ) -> Topology {
     let mut topology = topology.clone();
     for pool in pools {
-        let current = orphans::pool_size(input, &pool.stateful_set);
+        let current = pool.live_size();
         let is_created = |address: &&String| {
             names::ordinal_of(address).is_some_and(|ordinal| ordinal >= current)
         };
-        for address in pool.addresses.iter().filter(is_created) {
+        for address in pool.addresses().iter().filter(is_created) {
             let new = future_member(pool);
             let member = topology.members.entry(address.clone()).or_insert(new);
             member.assume_running();
@@ -53,15 +53,16 @@ pub fn with_future_members<'a>(
     topology
 }
 
-pub fn is_ready(input: &PlanInput<'_>, pod: &ObjectKey) -> bool {
+/// See [`tsinfra_model::observed::Member::may_respond`].
+pub fn may_respond(input: &PlanInput<'_>, pod: &ObjectKey) -> bool {
     input.observed.objects.get(pod).is_some_and(|pod| pod.pod_state().passes_probe())
 }
 
 /// Returns whether all members of a pool exist and are Ready, and none needs a restart.
-pub fn is_rolled_out(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+pub fn is_rolled_out(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> bool {
     let (live, replicas) =
         (input.observed.objects.get(&pool.stateful_set), i64::from(pool.replicas()));
-    let mut pods = input.observed.pods_of(&pool.stateful_set);
+    let mut pods = pool.pods();
     !is_restart_requested(input, pool)
         && !pods.any(|(_, pod)| online_settings::has_removed(input, pool, pod))
         && live.is_some_and(|live| {
@@ -70,32 +71,32 @@ pub fn is_rolled_out(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
         })
 }
 
-pub fn is_rolling(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+pub fn is_rolling(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> bool {
     input.observed.objects.get(&pool.stateful_set).is_some_and(LiveObject::is_rolling)
         && !has_only_pending_restarts(input, pool)
 }
 
 /// Returns whether some pods of a pool have a pending restart, and all other pods are up to date.
-fn has_only_pending_restarts(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
-    let pods = || input.observed.pods_of(&pool.stateful_set).map(|(_, pod)| pod);
+fn has_only_pending_restarts(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> bool {
+    let pods = || pool.pods().map(|(_, pod)| pod);
     pods().any(|pod| input.desired.is_pending_restart(&pool.stateful_set, pod))
         && !pods().any(|pod| has_old_template(input, pool, pod, false))
 }
 
 /// True if `tsinfra restart` names a pod of the pool, or if a pod must move to restore `spread`.
-pub fn is_restart_requested(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+pub fn is_restart_requested(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> bool {
     let restarts = |pod: &LiveObject| {
         input.operation.restarts(pod.uid()) || input.desired.pods_to_move.contains(pod.uid())
     };
     (input.operation.is_restart() || !input.desired.pods_to_move.is_empty())
-        && input.observed.pods_of(&pool.stateful_set).any(|(_, pod)| restarts(pod))
+        && pool.pods().any(|(_, pod)| restarts(pod))
 }
 
 /// True if `current` members of a pool are a majority of the metadata quorum. Always true for a
 /// pool without voters.
 pub fn is_majority(pool: &PoolModel<'_>, current: i64) -> bool {
     let voters = if pool.cluster.voters > 0 { pool.cluster.voters } else { pool.replicas() };
-    !pool.is_seed || 2 * current > i64::from(voters)
+    !pool.is_seed() || 2 * current > i64::from(voters)
 }
 
 /// True if a pool's desired StatefulSet is unchanged since the last apply, so that any difference
@@ -158,7 +159,7 @@ pub fn retain_desired_voters(cluster: &DesiredCluster, voters: u32, topology: &m
 
 /// Returns the pod key for a member's address. `pool` is any pool of the member's cluster, and
 /// supplies the namespace.
-pub fn pod_at(pool: &DesiredPool, address: &str) -> ObjectKey {
+pub fn pod_at(pool: &RosterPool<'_>, address: &str) -> ObjectKey {
     ObjectKey { name: host(address).to_owned(), ..names::pod(&pool.stateful_set, 0) }
 }
 
@@ -169,7 +170,7 @@ pub fn pod_at(pool: &DesiredPool, address: &str) -> ObjectKey {
 /// with the desired template. This spares a pod that a reverted change never reached.
 pub fn has_old_template(
     input: &PlanInput<'_>,
-    pool: &DesiredPool,
+    pool: &RosterPool<'_>,
     pod: &LiveObject,
     changes: bool,
 ) -> bool {
@@ -197,7 +198,7 @@ pub fn has_old_template(
 }
 
 /// True if a pool has more members than desired and the engine supports removing the extra members.
-pub fn shrinks(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+pub fn shrinks(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> bool {
     let live = input.observed.objects.get(&pool.stateful_set);
     let current = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
     let engine =
@@ -272,7 +273,7 @@ pub fn is_control(live: &LiveObject) -> bool {
 }
 
 /// Returns the desired data volume size of a pool's members, in bytes.
-pub fn pool_bytes(input: &PlanInput<'_>, pool: &DesiredPool) -> u64 {
+pub fn pool_bytes(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> u64 {
     let set = input.desired.objects.get(&pool.stateful_set);
     set.map_or(0, |set| expansion::data_bytes(input, &set.manifest))
 }
@@ -287,8 +288,8 @@ pub fn has_stopped_members(pool: &PoolModel<'_>) -> bool {
 }
 
 /// True if a plan adopts orphaned pods of a cluster, or starts members that were scaled away.
-pub fn regains_members(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
-    cluster.pools.iter().any(|pool| has_stopped_members(pool) || orphans::has_any(input, pool))
+pub fn regains_members(cluster: &ClusterModel<'_>) -> bool {
+    cluster.pools.iter().any(|pool| has_stopped_members(pool) || pool.has_orphans())
 }
 
 /// True if a pool has a PVC, or a retained volume that one of its PVCs will bind.

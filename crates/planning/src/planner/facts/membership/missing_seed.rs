@@ -10,7 +10,7 @@ use crate::planner::facts::membership::members::is_control;
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::missing_volumes::is_bound;
-use crate::planner::facts::storage::{claims, retained_data};
+use crate::planner::facts::storage::retained_data;
 use crate::planner::input::PlanInput;
 
 pub fn has_other_voters(input: &PlanInput<'_>, cluster: &str, except: Option<&ObjectKey>) -> bool {
@@ -25,11 +25,11 @@ pub fn has_other_voters(input: &PlanInput<'_>, cluster: &str, except: Option<&Ob
 /// have data.
 pub fn missing_seed_claim<'a>(
     input: &PlanInput<'a>,
-    cluster: &ClusterModel<'_>,
+    cluster: &ClusterModel<'a>,
 ) -> Option<(ObjectKey, Vec<&'a str>)> {
     let bootstraps_automatically = cluster.engine.info().bootstrap_statement.is_none();
     let pool =
-        cluster.pools.iter().find(|pool| pool.is_seed).filter(|_| bootstraps_automatically)?;
+        cluster.pools.iter().find(|pool| pool.is_seed()).filter(|_| bootstraps_automatically)?;
     let first = pool.members.first()?;
     let (data, scheduled) = (first.storage.first()?, first.node.is_some());
     let claim = data.key.clone();
@@ -46,7 +46,7 @@ pub fn missing_seed_claim<'a>(
     {
         return None;
     }
-    let others = cluster.pools.iter().flat_map(|pool| claims::mounted(input, pool));
+    let others = cluster.pools.iter().flat_map(|pool| pool.mounted_claims());
     let kept = others.filter(|(key, live)| **key != claim && is_kept(live));
     let kept: Vec<&str> = kept.map(|(key, _)| key.name.as_str()).collect();
     (!kept.is_empty()).then_some((claim, kept))

@@ -8,41 +8,41 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 
-use crate::desired::{DesiredCluster, DesiredPool};
+use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::membership::stage::ClusterStage;
 use crate::planner::input::PlanInput;
 
 /// Returns the pods that the database does not report as running, in a pool and in the pools that
 /// share its quorum. `None` if the database did not respond.
-pub fn not_running(
-    input: &PlanInput<'_>,
-    cluster: &ClusterModel<'_>,
-    pool: &DesiredPool,
-) -> Option<BTreeSet<String>> {
+pub fn not_running(cluster: &ClusterModel<'_>, pool: &RosterPool<'_>) -> Option<BTreeSet<String>> {
     let topology = cluster.topology?;
     let is_down = |address: &&String| {
         topology.members.get(*address).is_some_and(|member| !member.is_active())
     };
-    let addresses = cluster.quorum_peers(pool).flat_map(|peer| &peer.addresses);
+    let addresses = cluster.quorum_peers(pool).flat_map(|peer| peer.addresses());
     let declared = addresses.filter(is_down).map(|address| host(address).to_owned());
-    Some(declared.chain(failed_surplus_peers(input, cluster, pool)).collect())
+    Some(declared.chain(failed_surplus_peers(cluster, pool)).collect())
 }
 
 /// True if no member is Ready in a pool or in the pools that share its quorum. A restart then
 /// causes no additional downtime, and may fix the members. The same holds if expired certificates
 /// have taken the database down.
-pub fn is_domain_down(input: &PlanInput<'_>, cluster: &DesiredCluster, pool: &DesiredPool) -> bool {
+pub fn is_domain_down(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    pool: &RosterPool<'_>,
+) -> bool {
     if is_down_after_expiry(input, &cluster.database.cluster) {
         return true;
     }
-    let peers = cluster.quorum_peers(pool);
-    let sets =
-        peers.filter_map(|peer| Some((peer, input.observed.objects.get(&peer.stateful_set)?)));
-    sets.into_iter().all(|(peer, live)| {
-        let replicas = live.as_set().replicas().unwrap_or(0);
-        i64::try_from(not_ready(input, peer, live).len()).is_ok_and(|down| down >= replicas)
+
+    cluster.quorum_peers(pool).all(|peer| {
+        let Some(live) = peer.live else { return true };
+        let down = not_ready(input, peer, live).len();
+        i64::try_from(down).is_ok_and(|down| down >= peer.live_replicas())
     })
 }
 
@@ -67,7 +67,11 @@ pub fn ready_before_restart(input: &PlanInput<'_>, set: &ObjectKey) -> Vec<Objec
 }
 
 /// Returns the names of a pool's pods that are missing or not Ready.
-pub fn not_ready(input: &PlanInput<'_>, pool: &DesiredPool, live: &LiveObject) -> BTreeSet<String> {
+pub fn not_ready(
+    input: &PlanInput<'_>,
+    pool: &RosterPool<'_>,
+    live: &LiveObject,
+) -> BTreeSet<String> {
     let replicas = live.as_set().replicas().unwrap_or(0);
     let pods = (0..u32::try_from(replicas).unwrap_or(0))
         .map(|ordinal| names::pod(&pool.stateful_set, ordinal));
@@ -79,7 +83,7 @@ pub fn not_ready(input: &PlanInput<'_>, pool: &DesiredPool, live: &LiveObject) -
 
 /// True if all pods in `down` belong to `pool`. A rolling restart of the pool begins with its pods
 /// that are down.
-pub fn all_in_pool(pool: &DesiredPool, down: &BTreeSet<String>) -> bool {
+pub fn all_in_pool(pool: &RosterPool<'_>, down: &BTreeSet<String>) -> bool {
     down.iter().all(|pod| names::ordinal_in(&pool.stateful_set, pod).is_some())
 }
 
@@ -87,7 +91,7 @@ pub fn all_in_pool(pool: &DesiredPool, down: &BTreeSet<String>) -> bool {
 /// clients, or the other voters have no majority.
 pub fn is_indispensable(
     cluster: &ClusterModel<'_>,
-    pool: &DesiredPool,
+    pool: &RosterPool<'_>,
     topology: &Topology,
     address: &str,
 ) -> bool {
@@ -99,15 +103,10 @@ pub fn is_indispensable(
 }
 
 /// Returns the failed members that a scale-in of another pool in the same quorum has yet to remove.
-fn failed_surplus_peers(
-    input: &PlanInput<'_>,
-    cluster: &ClusterModel<'_>,
-    pool: &DesiredPool,
-) -> Vec<String> {
+fn failed_surplus_peers(cluster: &ClusterModel<'_>, pool: &RosterPool<'_>) -> Vec<String> {
     let Some(topology) = cluster.topology else { return Vec::new() };
     let mut failed = Vec::new();
     for peer in cluster.quorum_peers(pool).filter(|peer| peer.stateful_set != pool.stateful_set) {
-        let Some(peer) = input.model.pool(&peer.stateful_set) else { continue };
         for ordinal in peer.replicas()..u32::try_from(peer.live_replicas()).unwrap_or(0) {
             let pod = names::pod(&peer.stateful_set, ordinal).name;
             if topology.on_host(&pod).is_some_and(|(_, member)| !member.is_reachable()) {

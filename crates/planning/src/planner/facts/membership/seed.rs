@@ -55,9 +55,7 @@ pub fn empty_members_wait(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     let is_current = match pool.live {
         Some(live) => has_variable(live.as_set().template()),
         // The pods are orphaned, or the plan creates them from the current template.
-        None => {
-            input.observed.pods_of(&pool.stateful_set).all(|(_, pod)| has_variable(pod.as_pod()))
-        }
+        None => pool.pods().all(|(_, pod)| has_variable(pod.as_pod())),
     };
     is_current && input.observed.stored_cluster_id(&pool.cluster.name).is_some()
 }
@@ -95,12 +93,9 @@ pub fn bootstraps_at_first_start(input: &PlanInput<'_>, cluster: &ClusterModel<'
 
 /// True if the pool that bootstrapped a cluster still has its data but has no pods. New members
 /// report that they are uninitialized until that pool runs again.
-pub fn seeds_are_stopped(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
-    let has_data = |pool: &&PoolModel<'_>| {
-        pool.members.iter().any(|member| member.claim_with_member_id().is_some())
-    };
+pub fn seeds_are_stopped(cluster: &ClusterModel<'_>) -> bool {
+    let has_data =
+        |pool: &&PoolModel<'_>| pool.members.iter().any(|member| member.has_intact_data());
     let pool = cluster.seed_pool().filter(has_data);
-    pool.is_some_and(|pool| {
-        input.observed.pods_of(&pool.stateful_set).all(|(_, pod)| pod.is_terminating())
-    })
+    pool.is_some_and(|pool| pool.pods().all(|(_, pod)| pod.is_terminating()))
 }

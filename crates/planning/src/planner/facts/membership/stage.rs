@@ -3,7 +3,7 @@
 use db_engine::cluster::Role;
 
 use super::forced_removal::is_removable;
-use super::{members, orphans};
+use super::members;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::versions::needs_full_restart;
@@ -25,7 +25,7 @@ impl ClusterStage {
     pub fn of(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Self {
         if needs_full_restart(input, cluster.name) {
             Self::FullRestart
-        } else if cluster.pools.iter().any(|pool| needs_restoring(input, pool))
+        } else if cluster.pools.iter().any(|pool| needs_restoring(pool))
             || removes_lost_member(input, cluster)
         {
             Self::Restore
@@ -58,16 +58,15 @@ pub fn returns_members(pool: &PoolModel<'_>) -> bool {
 fn has_data_beyond_its_size(pool: &PoolModel<'_>) -> bool {
     let mut beyond =
         pool.members.iter().filter(|member| i64::from(member.ordinal) >= pool.live_replicas());
-    beyond.any(|member| member.claim_with_member_id().is_some())
+    beyond.any(|member| member.has_intact_data())
 }
 
-fn needs_restoring(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
-    if lacks_members(pool) || orphans::has_any(input, pool) {
+fn needs_restoring(pool: &PoolModel<'_>) -> bool {
+    if lacks_members(pool) || pool.has_orphans() {
         return true;
     }
     // Without a member list, only the PVCs show that a pool is not new.
-    let is_needed =
-        pool.role == Role::Control || input.observed.claims_of(&pool.stateful_set).next().is_some();
+    let is_needed = pool.role == Role::Control || pool.has_claims();
     pool.topology.is_none() && pool.live.is_none() && is_needed
 }
 

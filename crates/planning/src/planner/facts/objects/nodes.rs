@@ -4,13 +4,12 @@ use db_engine::cluster::Role;
 use serde_json::Value;
 use tsinfra_model::diagnosis::affinity::{node_of_claim, node_of_volume};
 use tsinfra_model::diagnosis::node::NodeCondition;
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::names;
+use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::Tier;
 
-use crate::desired::DesiredPool;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 
@@ -34,7 +33,7 @@ pub fn node_state(input: &PlanInput<'_>, pod: &LiveObject) -> PodNodeState {
 
 /// Returns whether a node is `NotReady` or deleted. False if no nodes were observed.
 fn is_node_down(input: &PlanInput<'_>, node_name: &str) -> bool {
-    let has_nodes = input.observed.of_kind(Kind::Node).next().is_some();
+    let has_nodes = input.observed.nodes().next().is_some();
     has_nodes
         && input
             .observed
@@ -58,16 +57,19 @@ pub fn is_volume_on_down_node(input: &PlanInput<'_>, volume: &Value) -> bool {
 
 /// Returns whether a member is lost with the node of its pod or of one of its volumes. A member
 /// whose volumes are not tied to a node is not lost, because it can start on another node.
-pub fn is_lost_with_node(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32) -> bool {
-    let claims = claims::for_member(input, &pool.stateful_set, ordinal);
-    if claims.iter().any(|(claim, _)| is_claim_on_down_node(input, claim)) {
+pub fn is_lost_with_node(input: &PlanInput<'_>, pool: &RosterPool<'_>, ordinal: u32) -> bool {
+    let Some(member) = pool.member(ordinal) else { return false };
+    let claims = || member.claims.iter().map(|(claim, _)| *claim);
+    if claims().any(|claim| is_claim_on_down_node(input, claim)) {
         return true;
     }
-    let is_bound = |claim| node_of_claim(input.observed, claim).is_some();
-    let pod = input.observed.objects.get(&names::pod(&pool.stateful_set, ordinal));
-    pod.is_some_and(|pod| node_state(input, pod) == PodNodeState::Down)
-        && (claims.iter().any(|(claim, _)| is_bound(claim))
-            || input.model.pool(&pool.stateful_set).is_none_or(|pool| has_local_tier(input, pool)))
+    if !member.pod.is_some_and(|pod| node_state(input, pod) == PodNodeState::Down) {
+        return false;
+    }
+
+    // The pod's node is down. The data is lost with it only if a volume cannot move.
+    claims().any(|claim| node_of_claim(input.observed, claim).is_some())
+        || input.model.pool(&pool.stateful_set).is_none_or(|pool| has_local_tier(input, pool))
 }
 
 /// True if a pool's data volumes are tied to nodes. A pool's other volumes are tied to nodes
@@ -81,7 +83,7 @@ pub fn has_node_local_volumes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bo
 /// Returns whether a control pool has a running majority, and its other members are down only
 /// because of failed nodes or lost volumes. Waiting would not restore those members, and nothing
 /// else needs them.
-pub fn has_quorum_despite_losses(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+pub fn has_quorum_despite_losses(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> bool {
     let members = input.model.pool(&pool.stateful_set).into_iter().flat_map(|pool| &pool.members);
     let (ready, down): (Vec<_>, Vec<_>) = members.partition(|member| member.has_ready_pod());
     pool.role == Role::Control

@@ -5,28 +5,9 @@ use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Stack;
 
 use crate::desired::protection;
+pub use crate::model::ownership::is_managed;
+use crate::model::roster::{KeyedObject, Roster};
 use crate::planner::input::PlanInput;
-
-/// Returns whether the stack owns a live object, according to the state or else the object's
-/// labels.
-pub fn is_managed(stack: &Stack, observed: &Observed, key: &ObjectKey, live: &LiveObject) -> bool {
-    let item = observed.inventory.as_ref().and_then(|inventory| inventory.items.get(key));
-    match item.filter(|item| !item.uid.is_empty() && item.uid == live.uid()) {
-        Some(item) => !item.released,
-        None => {
-            live.has_stack_labels(&stack.name, &stack.namespace, key)
-                && !belongs_to_foreign_set(stack, observed, key)
-        }
-    }
-}
-
-/// True if a PVC belongs to an existing StatefulSet that the stack does not own. The PVC's labels
-/// are unreliable then: after `tsinfra forget`, a StatefulSet keeps creating PVCs with the stack's
-/// labels.
-fn belongs_to_foreign_set(stack: &Stack, observed: &Observed, key: &ObjectKey) -> bool {
-    let Some(set) = stack.names.set_of_claim(key) else { return false };
-    observed.objects.get(&set).is_some_and(|live| !is_managed(stack, observed, &set, live))
-}
 
 /// True if the stack owns a live object, or if the object still has the stack's labels, as it may
 /// after `tsinfra forget`.
@@ -80,10 +61,8 @@ pub fn remaining_clusters<'a>(input: &PlanInput<'a>) -> impl Iterator<Item = &'a
 pub fn pods_of_cluster<'a>(
     input: &PlanInput<'a>,
     cluster: &str,
-) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> {
-    let stack = &input.stack.name;
-    let all = input.observed.objects.of_cluster(cluster);
-    all.filter(move |(key, pod)| key.kind == Kind::Pod && pod.label(LABEL_STACK) == Some(stack))
+) -> impl Iterator<Item = KeyedObject<'a>> + use<'a> {
+    input.model.roster(cluster).into_iter().flat_map(Roster::pods)
 }
 
 /// Returns the objects for `tsinfra forget` to release: those that the stack owns, and those left

@@ -6,40 +6,7 @@ use tsinfra_model::plan::actions::volume::{held_claim_uid, is_held};
 use tsinfra_model::stack::Reclaim;
 use tsinfra_model::stack::quantity::Quantity;
 
-use crate::desired::DesiredPool;
 use crate::planner::input::PlanInput;
-
-pub fn for_pool<'a>(
-    input: &PlanInput<'a>,
-    set: &ObjectKey,
-) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
-    input.observed.claims_of(set).collect()
-}
-
-pub fn for_member<'a>(
-    input: &PlanInput<'a>,
-    set: &ObjectKey,
-    ordinal: u32,
-) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
-    let claims = input.stack.names.claims(set, ordinal);
-    claims.iter().filter_map(|claim| input.observed.objects.get_key_value(claim)).collect()
-}
-
-/// Returns the existing PVCs of a declared pool that its members mount.
-pub fn mounted<'a>(
-    input: &PlanInput<'a>,
-    pool: &DesiredPool,
-) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
-    let mut claims = for_pool(input, &pool.stateful_set);
-    claims.retain(|(key, _)| {
-        input
-            .stack
-            .names
-            .content_of_claim(key)
-            .is_some_and(|content| pool.claims.contains(&content))
-    });
-    claims.into_iter()
-}
 
 pub enum DeletionEffect<'a> {
     /// The data and the PVC are kept, for the given reason.

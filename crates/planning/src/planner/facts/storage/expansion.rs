@@ -11,9 +11,8 @@ use tsinfra_model::plan::FieldChange;
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::plan::step::{StepId, StepName};
 
-use crate::desired::DesiredPool;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::objects::{nodes, ownership};
-use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 
 /// The field path of the storage request of a PVC or PVC template.
@@ -52,7 +51,7 @@ impl ClaimExpansion<'_> {
 }
 
 /// Returns the PVCs of a pool whose request or capacity is below the desired size.
-pub fn expansions<'a>(input: &PlanInput<'a>, pool: &DesiredPool) -> Vec<ClaimExpansion<'a>> {
+pub fn expansions<'a>(input: &PlanInput<'a>, pool: &RosterPool<'a>) -> Vec<ClaimExpansion<'a>> {
     let mut claims = Vec::from_iter(claim_sizes(input, pool).filter(ClaimExpansion::is_undersized));
     // A restart must not wait for an expansion, because the expansion may be waiting for it.
     claims.retain(|claim| !input.operation.is_restart() || claim.changes_request());
@@ -64,12 +63,11 @@ pub fn expansions<'a>(input: &PlanInput<'a>, pool: &DesiredPool) -> Vec<ClaimExp
 /// Returns the PVCs of a pool's desired members, each with its desired size.
 pub fn claim_sizes<'a>(
     input: &PlanInput<'a>,
-    pool: &DesiredPool,
-) -> impl Iterator<Item = ClaimExpansion<'a>> + use<'a> {
+    pool: &RosterPool<'a>,
+) -> impl Iterator<Item = ClaimExpansion<'a>> {
     let (stack, observed, members) = (input.stack, input.observed, pool.replicas());
     let set = input.desired.objects.get(&pool.stateful_set).map(|object| &object.manifest);
-    claims::for_pool(input, &pool.stateful_set)
-        .into_iter()
+    pool.claims()
         .filter(move |(key, _)| names::ordinal(key).is_some_and(|ordinal| ordinal < members))
         .filter(move |(key, live)| ownership::is_managed(stack, observed, key, live))
         .filter_map(move |(key, live)| {
@@ -103,7 +101,7 @@ pub fn fields(claim: &ClaimExpansion<'_>) -> Vec<FieldChange> {
 }
 
 /// Returns whether a PVC's pod exists, as well as the StatefulSet that would re-create the pod.
-pub fn has_member(input: &PlanInput<'_>, pool: &DesiredPool, claim: &ObjectKey) -> bool {
+pub fn has_member(input: &PlanInput<'_>, pool: &RosterPool<'_>, claim: &ObjectKey) -> bool {
     let pod = names::ordinal(claim).map(|ordinal| names::pod(&pool.stateful_set, ordinal));
     let pod = pod.and_then(|pod| input.observed.objects.get(&pod));
     input.observed.objects.contains_key(&pool.stateful_set)

@@ -11,7 +11,6 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{Pool, Recycle, Storage, Tier};
 
-use crate::desired::DesiredPool;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::{dead_member, missing_seed};
 use crate::planner::facts::storage::free_volumes::tier_volumes::TierVolumes;
@@ -83,7 +82,7 @@ fn sizes<'a>(
         let tier_storage = pool.declared.storage().filter(|(_, storage)| storage.tier == tier.name);
         tier_storage.flat_map(move |(content, storage)| {
             (0..pool.replicas()).map(move |ordinal| {
-                (pool.names.claim(&pool.stateful_set, content, ordinal), storage.size)
+                (pool.desired.names.claim(&pool.stateful_set, content, ordinal), storage.size)
             })
         })
     })
@@ -115,7 +114,7 @@ pub fn local_storage<'a>(
 /// If the member has kept other volumes, only volumes on the same node count.
 pub fn awaited_volumes(
     input: &PlanInput<'_>,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
     ordinal: u32,
 ) -> BTreeSet<ObjectKey> {
     let incomplete = IncompleteMember::detect(input, pool, ordinal).filter(|incomplete| {
@@ -131,11 +130,11 @@ pub fn awaited_volumes(
 /// Returns the volumes in a pool's tiers that the plan creates or recycles.
 pub fn planned_volumes<'a>(
     input: &PlanInput<'a>,
-    pool: &'a DesiredPool,
+    pool: &PoolModel<'a>,
 ) -> Vec<(&'a ObjectKey, &'a Value)> {
     let recycled: BTreeSet<&ObjectKey> =
         recycled(input).into_iter().map(|(volume, _)| volume).collect();
-    let volumes = pool.tiers.iter().flat_map(|tier| input.desired.volumes_of(tier));
+    let volumes = pool.desired.tiers.iter().flat_map(|tier| input.desired.volumes_of(tier));
     let planned = volumes.filter(|(volume, _)| {
         !input.observed.objects.contains_key(volume) || recycled.contains(volume)
     });

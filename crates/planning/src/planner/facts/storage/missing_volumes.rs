@@ -10,7 +10,7 @@ use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_FORCE_REMOVED, O
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 
-use crate::desired::DesiredPool;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::membership::dead_member;
 use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::seed;
@@ -32,7 +32,7 @@ pub fn is_recreated(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
 }
 
 fn incomplete_member(input: &PlanInput<'_>, claim: &ObjectKey) -> Option<IncompleteMember> {
-    let (_, _, pool) = input.desired.pool_of(&input.stack.names.set_of_claim(claim)?)?;
+    let pool = input.model.pool(&input.stack.names.set_of_claim(claim)?)?;
     IncompleteMember::detect(input, pool, names::ordinal(claim)?)
 }
 
@@ -57,7 +57,11 @@ pub struct IncompleteMember {
 }
 
 impl IncompleteMember {
-    pub(crate) fn detect(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32) -> Option<Self> {
+    pub(crate) fn detect(
+        input: &PlanInput<'_>,
+        pool: &RosterPool<'_>,
+        ordinal: u32,
+    ) -> Option<Self> {
         let pod = names::pod(&pool.stateful_set, ordinal);
         let live_pod = input.observed.objects.get(&pod);
         let has_member_id = |live: &LiveObject| live.annotation(ANNOTATION_MEMBER).is_some();
@@ -95,7 +99,7 @@ impl IncompleteMember {
         }
         let required = match live_pod {
             Some(live) => mounted(live, pool),
-            None => pool.claims.iter().copied().collect(),
+            None => pool.contents().iter().copied().collect(),
         };
         let is_required = |claim: &ObjectKey| {
             input
@@ -195,8 +199,8 @@ impl IncompleteMember {
 }
 
 /// Returns the kinds of content for which a member's pod mounts a PVC.
-pub fn mounted(pod: &LiveObject, pool: &DesiredPool) -> BTreeSet<VolumeContent> {
-    let DesiredPool { stateful_set: set, names, .. } = pool;
+pub fn mounted(pod: &LiveObject, pool: &RosterPool<'_>) -> BTreeSet<VolumeContent> {
+    let RosterPool { stateful_set: set, names, .. } = pool;
     let content = |name: &str| {
         let claim =
             ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.to_owned(), ..set.clone() };
@@ -223,6 +227,6 @@ fn is_foreign(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     live.is_some_and(|live| !ownership::is_managed(input.stack, input.observed, claim, live))
 }
 
-pub fn has_stateful_set(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+pub fn has_stateful_set(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> bool {
     input.observed.objects.contains_key(&pool.stateful_set)
 }

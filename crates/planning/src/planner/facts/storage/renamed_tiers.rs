@@ -39,7 +39,7 @@ fn is_same_storage(
         let all = volumes.into_iter().filter_map(preparation::directory);
         all.map(|directory| (directory.node, directory.path)).collect::<Vec<_>>()
     };
-    let existing = input.observed.of_kind(Kind::PersistentVolume);
+    let existing = input.observed.volumes();
     let existing = existing.filter(|(_, live)| live.label(LABEL_TIER) == Some(old_tier));
     let existing = directories(existing.map(|(_, live)| &*live.value).collect());
     let wanted_volumes = input.desired.volumes_of(new_tier);

@@ -7,9 +7,9 @@ use tsinfra_model::k8s::object::{Kind, LABEL_TIER, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 
-use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::membership::deleted_members;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::recycling;
@@ -18,7 +18,7 @@ use crate::planner::input::PlanInput;
 /// Returns whether a member of an unreachable database has lost a PVC, but not its data: the state
 /// lists the PVC, and its volume still exists. The state does not list the PVCs of a drained
 /// member.
-pub fn has_leftover_data(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32) -> bool {
+pub fn has_leftover_data(input: &PlanInput<'_>, pool: &RosterPool<'_>, ordinal: u32) -> bool {
     let cluster = input.desired.pool_of(&pool.stateful_set).map(|(cluster, _, _)| cluster);
     if cluster.is_some_and(|cluster| input.observed.topology(cluster).is_some())
         || cluster.is_some_and(|cluster| deleted_members::is_partly_deleted(input, cluster))
@@ -102,9 +102,7 @@ pub fn has_reserved_volume(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
 /// Returns the members that have lost their data while their cluster was stopped, if the others are
 /// no majority. In an engine whose members all vote, such a cluster never starts.
 pub fn lost_majority<'a>(input: &PlanInput<'a>, cluster: &ClusterModel<'_>) -> Vec<&'a str> {
-    let is_running = |pool: &PoolModel<'_>| {
-        pool.live.is_some() || input.observed.pods_of(&pool.stateful_set).next().is_some()
-    };
+    let is_running = |pool: &PoolModel<'_>| pool.live.is_some() || pool.pods().next().is_some();
     if cluster.engine.info().bootstrap_statement.is_none() || cluster.pools.iter().any(is_running) {
         return Vec::new();
     }

@@ -15,8 +15,8 @@ use tsinfra_model::k8s::views::ClaimView;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::volume::held_claim_uid;
 
-use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
 
@@ -60,7 +60,7 @@ pub fn volumes<'a>(input: &PlanInput<'a>) -> Vec<StrandedVolume<'a>> {
     if listed.is_some_and(BTreeSet::is_empty) {
         return Vec::new();
     }
-    let stranded = observed.of_kind(Kind::PersistentVolume).filter_map(|(key, live)| {
+    let stranded = observed.volumes().filter_map(|(key, live)| {
         let volume = StrandedVolume { key, live, claim: live.claim_ref()? };
         let set = input.stack.names.set_of_claim(&volume.claim)?;
         let is_deleted = live.is_terminating()
@@ -139,7 +139,7 @@ impl<'a> StrandedCluster<'a> {
         all: Vec<StrandedVolume<'a>>,
     ) -> Option<Self> {
         let exists = |claim: &ObjectKey| input.observed.objects.contains_key(claim);
-        let existing = model.sets().flat_map(|set| input.observed.claims_of(set));
+        let existing = model.pools.iter().flat_map(|pool| pool.claims());
         let are_rebound: Vec<bool> =
             existing.map(|(_, claim)| claim.annotation(ANNOTATION_REBOUND).is_some()).collect();
         let has_set = ownership::owned_by_cluster(input, model.name)
@@ -154,7 +154,7 @@ impl<'a> StrandedCluster<'a> {
         all.iter().for_each(|volume| {
             by_claim.entry(volume.claim.clone()).or_default().push(volume.clone())
         });
-        let declared = model.desired.pools.iter().flat_map(|pool| {
+        let declared = model.pools.iter().flat_map(|pool| {
             (0..pool.replicas())
                 .flat_map(move |ordinal| pool.claims_of(ordinal).map(move |claim| (pool, claim)))
         });
@@ -223,7 +223,7 @@ fn pick<'a>(
 
 fn has_declared_class(
     input: &PlanInput<'_>,
-    pool: &DesiredPool,
+    pool: &RosterPool<'_>,
     volume: &StrandedVolume<'_>,
 ) -> bool {
     let set = input.desired.objects.get(&pool.stateful_set);

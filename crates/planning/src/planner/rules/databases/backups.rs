@@ -14,7 +14,6 @@ use tsinfra_model::stack::BackupSpec;
 use tsinfra_model::wording::approximate_duration;
 
 use crate::model::cluster::ClusterModel;
-use crate::model::member::MemberModel;
 use crate::planner::facts::databases::versions::planned_upgrade;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
@@ -54,7 +53,6 @@ pub struct StorageMembers {
 }
 
 pub(super) fn storage_members(
-    input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
 ) -> Result<StorageMembers, BackupObstacle> {
     let topology = cluster.topology.ok_or(BackupObstacle::Unresponsive)?;
@@ -62,11 +60,11 @@ pub(super) fn storage_members(
     for (address, member) in &topology.members {
         // The stack may have removed a member that still holds data.
         if member.regions > 0
-            || cluster.storage_pools().any(|pool| pool.addresses.contains(address))
+            || cluster.storage_pools().any(|pool| pool.addresses().contains(address))
         {
             let name = host(address).to_owned();
-            let condition =
-                MemberModel::named(input.observed, &cluster.database, address).condition();
+            let Some(listed) = cluster.roster.member(address) else { continue };
+            let condition = listed.condition();
             match condition.availability() {
                 MemberAvailability::Available => members.running.push(name),
                 MemberAvailability::Limited => {
@@ -96,7 +94,7 @@ fn exporting_members(
     if sets.any(|(key, live)| !ownership::is_managed(input.stack, input.observed, key, live)) {
         return Err(BackupObstacle::NotManaged);
     }
-    let mut members = storage_members(input, cluster)?;
+    let mut members = storage_members(cluster)?;
     for member in cluster.members() {
         let name = &member.key.name;
         let blocks_job = member.claims.iter().any(|(key, live)| {
@@ -203,8 +201,8 @@ fn safety_backup_members(
 
 /// True if the members run different images, and the database cannot list its databases until the
 /// upgrade has finished.
-fn is_upgrade_blocking_backup(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
-    let pods = cluster.pools.iter().flat_map(|pool| input.observed.pods_of(&pool.stateful_set));
+fn is_upgrade_blocking_backup(cluster: &ClusterModel<'_>) -> bool {
+    let pods = cluster.pools.iter().flat_map(|pool| pool.pods());
     let images: BTreeSet<&str> =
         pods.filter_map(|(_, pod)| pod.as_pod().main_container()?.image()).collect();
     let topology = cluster.topology;
@@ -253,7 +251,7 @@ fn exemption_of_resumed_upgrade(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
 ) -> Option<String> {
-    if is_upgrade_blocking_backup(input, cluster) {
+    if is_upgrade_blocking_backup(cluster) {
         return Some(
             "the members that still run the old version cannot list the databases".to_owned(),
         );

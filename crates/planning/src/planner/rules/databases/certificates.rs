@@ -24,7 +24,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let Some(key) = cluster.engine.info().insecure_key else { return found };
     let Some(has_tls) = is_tls_enabled(cluster) else { return found };
     // The fix must stop all members, because any that kept running would reject the restarted ones.
-    let all = input.observed.sets_of(cluster.name);
+    let all = cluster.roster.stateful_sets();
     let sets: Vec<&str> = all.map(|(key, _)| key.name.as_str()).collect();
     let secret = desired::key(input.stack, cluster.declared);
     let address = &cluster.address;
@@ -106,8 +106,8 @@ pub fn report_renewal(input: &PlanInput<'_>) -> Findings {
                 ),
             );
         } else if let Some(expiry) = input.observed.expiring.get(&key) {
-            let has_expired = ownership::pods_of_cluster(input, cluster.name)
-                .any(|(pod, _)| input.observed.expired.contains(pod));
+            let has_expired =
+                cluster.roster.pods().any(|(pod, _)| input.observed.expired.contains(pod));
             let verb = if has_expired { "expired" } else { "expire" };
             found.note(format!(
                 "The certificates in {key} {verb} at {expiry}. This plan renews the certificates \

@@ -10,6 +10,7 @@ use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::certificates::{self, mount};
 use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
@@ -18,7 +19,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     if mount::is_mutual(cluster.declared) {
         return found;
     }
-    let pods = cluster.sets().flat_map(|set| input.observed.pods_of(set));
+    let pods = cluster.declared_pools().flat_map(RosterPool::pods);
     let pods = pods.filter(|(_, pod)| cluster.database.has_query_port(&pod.value));
     let served: Vec<_> = pods.map(|(_, pod)| ServedCertificate::of(&pod.value)).collect();
     if let Some(secret) = mount::mounted_key(input.stack, cluster.declared) {
@@ -140,7 +141,7 @@ fn check_settings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings
     for name in names.filter(|name| engine.is_unsupported_tls_setting(name)) {
         let Err(unsupported) = engine.check_tls(&declared.version) else { continue };
         let variable = engine.setting_variable(name);
-        let sets = input.observed.sets_of(cluster.name);
+        let sets = cluster.roster.stateful_sets();
         let templates: Vec<_> =
             sets.filter_map(|(_, set)| certificates::template(&set.value)).collect();
         let mut containers =

@@ -16,7 +16,6 @@ use tsinfra_model::wording::{bytes, count, summarize_names};
 use crate::desired::members;
 use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::{database, restores, versions};
-use crate::planner::facts::membership::retired_pools;
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
@@ -104,7 +103,7 @@ fn listed_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> PoolAddres
         cluster.topology.is_some_and(|topology| topology.members.contains_key(address))
     };
     let mut pools = PoolAddresses::new();
-    for pool in cluster.desired.pools.iter().chain(&retired_pools::pools(input, cluster)) {
+    for pool in cluster.roster.managed_pools() {
         let addresses =
             (0..).map(|ordinal| members::address(input.stack, &pool.stateful_set.name, ordinal));
         let name = input.stack.pool_address(cluster.name, &pool.name).name().to_owned();

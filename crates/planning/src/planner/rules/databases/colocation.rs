@@ -140,7 +140,6 @@ impl<'a> Colocation<'a> {
             return (true, found);
         };
         self.note(
-            input,
             &mut found,
             format!("{skipped} because of the {reason}. To resolve this, {help}."),
         );
@@ -164,7 +163,7 @@ impl<'a> Colocation<'a> {
         );
         if given == consents.len() {
             let cluster = &self.cluster.address;
-            self.note(input, found, format!("Warning: {cluster} is at {reason}."));
+            self.note(found, format!("Warning: {cluster} is at {reason}."));
             return Ok(());
         }
         let help = format!("{fix}, or accept the risk with {}", consent_flags(&consents));
@@ -189,8 +188,8 @@ impl<'a> Colocation<'a> {
     }
 
     /// Adds a note that stays in any partial plan that includes the cluster's StatefulSets.
-    fn note(&self, input: &PlanInput<'_>, found: &mut Findings, text: String) {
-        let live = input.observed.sets_of(self.cluster.name).map(|(set, _)| set);
+    fn note(&self, found: &mut Findings, text: String) {
+        let live = self.cluster.roster.stateful_sets().map(|(set, _)| set);
         found.note_for(self.cluster.sets().chain(live), text);
     }
 }

@@ -13,8 +13,9 @@ use tsinfra_model::stack::Cluster;
 use tsinfra_model::stack::nearest::nearest;
 use tsinfra_model::wording::summarize_names;
 
-use crate::desired::{DesiredPool, members, secret_settings};
+use crate::desired::{members, secret_settings};
 use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::members::{future_member, is_rolling, with_future_members};
@@ -41,7 +42,7 @@ pub fn defer_unsafe_changes(
     let mut found = Findings::default();
     // A restarting member configures its own role.
     let restarts = |address: &String| {
-        let mut pools = cluster.pools.iter().filter(|pool| pool.addresses.contains(address));
+        let mut pools = cluster.pools.iter().filter(|pool| pool.addresses().contains(address));
         pools.any(|pool| is_restarting(input, planned, pool))
     };
     changes.retain(
@@ -64,7 +65,7 @@ pub fn defer_unsafe_changes(
     let removes_voter =
         |change: &DatabaseChange| matches!(change.condition, DatabaseCondition::NotVoter { .. });
     let is_declared =
-        |address: &String| cluster.pools.iter().any(|pool| pool.addresses.contains(address));
+        |address: &String| cluster.pools.iter().any(|pool| pool.addresses().contains(address));
     let is_lost = |(address, member): &(&String, &TopologyMember)| {
         !member.is_reachable() && !is_declared(address)
     };
@@ -105,7 +106,7 @@ pub fn defer_unsafe_changes(
 }
 
 /// Whether this plan or an unfinished rollout restarts a pool's members.
-fn is_restarting(input: &PlanInput<'_>, planned: &Changes, pool: &DesiredPool) -> bool {
+fn is_restarting(input: &PlanInput<'_>, planned: &Changes, pool: &RosterPool<'_>) -> bool {
     let change = planned.get(&pool.stateful_set);
     change.is_some_and(|change| any_restarts_members(input, &pool.stateful_set, &change.fields))
         || is_rolling(input, pool)
@@ -120,7 +121,7 @@ pub fn expected_topology(
     seeds: &[String],
 ) -> Option<Topology> {
     let mut topology = match cluster.topology {
-        Some(topology) => with_future_members(input, &cluster.desired.pools, topology),
+        Some(topology) => with_future_members(cluster.declared_pools(), topology),
         // The state of an existing database is unknown while it is unreachable. A database with no
         // remaining objects counts as new.
         _ if database::inventory_id(input, cluster.name).is_some()
@@ -131,7 +132,7 @@ pub fn expected_topology(
         _ => {
             let engine = cluster.engine;
             let new = seeds.first().map(|first| engine.initial_topology(first)).unwrap_or_default();
-            with_future_members(input, &cluster.desired.pools, &new)
+            with_future_members(cluster.declared_pools(), &new)
         }
     };
     // The snodes that an upgrade drops are created again after the restart.
@@ -145,7 +146,7 @@ pub fn expected_topology(
             facts::membership::members::max_regions(cluster.declared, &pool.name),
             is_restarting(input, planned, pool),
         );
-        for address in &pool.addresses {
+        for address in pool.addresses() {
             let member =
                 topology.members.entry(address.clone()).or_insert_with(|| future_member(pool));
             if member.id < 0 || restarts || !member.is_active() {

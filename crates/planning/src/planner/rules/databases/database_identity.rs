@@ -7,7 +7,6 @@ use tsinfra_model::plan::identity;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::planner::facts::databases::database;
-use crate::planner::facts::storage::claims;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
@@ -26,7 +25,8 @@ const SUSPECT_DATABASE_HELP: &str = "do not delete any PVC. The state has no clu
 /// would load foreign data.
 pub fn check(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
-    for (name, cluster) in &input.desired.clusters {
+    for cluster in &input.model.clusters {
+        let name = cluster.name;
         let Some(known) = database::known_id(input, name) else { continue };
         if database::has_cluster_id_mismatch(input, name) {
             // The responding database is the wrong one, not the PVCs.
@@ -34,7 +34,7 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
         }
         let is_database_suspect = database::stored_id(input, name).is_some_and(|id| id != known);
         for pool in &cluster.pools {
-            for (claim, live) in claims::for_pool(input, &pool.stateful_set) {
+            for (claim, live) in pool.claims() {
                 refuse_foreign_claim(&mut found, claim, live, known, is_database_suspect);
             }
         }

@@ -21,7 +21,7 @@ fn services(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let others = input
         .observed
-        .of_kind(Kind::Service)
+        .services()
         .filter(|(_, live)| live.label(LABEL_STACK) != Some(&input.stack.name));
     for (key, live) in others {
         let Some(selector) =
@@ -51,7 +51,7 @@ fn volumes(input: &PlanInput<'_>) -> Findings {
         let TierKind::CsiClass { class } = &tier.kind else { continue };
         let live =
             input.observed.objects.get(&ObjectKey::cluster_scoped(Kind::StorageClass, class));
-        let has_spare = input.observed.of_kind(Kind::PersistentVolume).any(|(_, volume)| {
+        let has_spare = input.observed.volumes().any(|(_, volume)| {
             volume.as_volume().class_name() == Some(class) && volume.claim_ref().is_none()
         });
         if has_spare

@@ -179,7 +179,7 @@ pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
             .pools
             .iter()
             .filter(|pool| pool.role != Role::Control && !restarts(&pool.stateful_set));
-        let pods = serving.flat_map(|pool| input.observed.pods_of(&pool.stateful_set));
+        let pods = serving.flat_map(|pool| pool.pods());
         let longest: Option<u64> = pods.map(|(_, pod)| seconds(&pod.value)).max();
         if let Some(longest) = longest.filter(|longest| *longest > cache.short_seconds) {
             let address = &cluster.address;

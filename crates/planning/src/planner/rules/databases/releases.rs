@@ -21,7 +21,7 @@ pub fn check(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     for cluster in &input.model.clusters {
         refuse_unusable(input, &mut found, cluster);
         let newer = newer_than_table(input, changes, cluster);
-        for warning in newer.into_iter().chain(variable_warnings(input, cluster)) {
+        for warning in newer.into_iter().chain(variable_warnings(cluster)) {
             found.note(format!("Warning: {}: {warning}", cluster.address));
         }
     }
@@ -90,7 +90,7 @@ fn newer_than_table(
 
 /// Warns about risky environment variable changes. Compares with running pods, so a warning remains
 /// until the pods restart.
-fn variable_warnings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<String> {
+fn variable_warnings(cluster: &ClusterModel<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
     for pool in &cluster.pools {
         let container = pool.template().main_container();
@@ -98,7 +98,7 @@ fn variable_warnings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<S
             let Some(warning) = cluster.engine.variable_change_warning(name, value) else {
                 continue;
             };
-            let mut pods = input.observed.pods_of(&pool.stateful_set);
+            let mut pods = pool.pods();
             if pods.any(|(_, pod)| variable(&pod.value, name).is_some_and(|old| old != value)) {
                 warnings.push(warning);
             }

@@ -32,7 +32,7 @@ pub fn check(
             let size = pool_bytes(input, pool).max(actual.unwrap_or(0));
             let free = usable_bytes(size)
                 .saturating_sub(used.get(member.address.as_str()).copied().unwrap_or(0));
-            let limit = total(growths.iter().map(|growth| growth.limit_of(member.address)));
+            let limit = total(growths.iter().map(|growth| growth.limit_of(&member.address)));
             is_short |= free < limit;
             room = total([room, free.min(limit)]);
         }

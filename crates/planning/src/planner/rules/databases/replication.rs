@@ -72,11 +72,10 @@ pub fn warn_always_async(input: &PlanInput<'_>, changes: &Changes) -> Findings {
 
 /// The steps of a cluster, including those for pools that the stack no longer declares.
 pub fn steps_of<'a>(
-    input: &PlanInput<'_>,
     plan: &'a PlanDraft,
     cluster: &ClusterModel<'_>,
 ) -> Vec<(&'a StepId, &'a Step)> {
-    let live = input.observed.sets_of(cluster.name).map(|(set, _)| set);
+    let live = cluster.roster.stateful_sets().map(|(set, _)| set);
     let sets = live.chain(cluster.sets()).map(|set| set.name.as_str());
     plan.steps.about(sets.chain([cluster.name]))
 }
@@ -116,7 +115,7 @@ fn unmetered_note(
     let pods = lag(input.observed, &cluster.database)?.unmetered;
 
     let is_affected = !pods.is_empty()
-        && steps_of(input, plan, cluster).iter().any(|(_, step)| step.waits_for_replicas());
+        && steps_of(plan, cluster).iter().any(|(_, step)| step.waits_for_replicas());
     is_affected.then(|| {
         format!(
             "tsinfra cannot read the replication lag of {}. Steps that depend on those members \
@@ -138,7 +137,7 @@ fn check_unclean_stops(
 ) -> Option<String> {
     let damaged = unrepaired(input.observed, &cluster.database);
     let topology = cluster.topology.filter(|_| !damaged.is_empty())?;
-    let steps = steps_of(input, draft, cluster);
+    let steps = steps_of(draft, cluster);
     let catch_ups = steps.iter().filter_map(|(_, step)| step.catch_up_before());
     let sources: BTreeSet<&str> = catch_ups
         .flat_map(|catch_up| catch_up.copy_sources(topology))

@@ -13,6 +13,7 @@ use tsinfra_model::stack::{Cluster, DatabaseRestore, RestorePurpose, RestoreSour
 use tsinfra_model::wording::{approximate_duration, bytes, escape_untrusted, summarize_names};
 
 use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::databases::restores::{
     self, ClusterRestore, cluster_restore, is_recorded, skip_consent,
 };
@@ -71,8 +72,8 @@ pub fn check_key(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings 
             );
         }
         ClusterRestore::None if has_key => {
-            let mut claims = cluster.sets().flat_map(|set| input.observed.claims_of(set));
-            if input.observed.sets_of(cluster.name).next().is_none()
+            let mut claims = cluster.declared_pools().flat_map(RosterPool::claims);
+            if !cluster.roster.has_stateful_sets()
                 && claims.all(|(_, claim)| claim.is_terminating())
             {
                 let reason =
@@ -166,7 +167,7 @@ pub fn check_database<'a>(
     part: &'a DatabaseRestore,
 ) -> Checked<RestoreRequest<'a>> {
     let mut found = Findings::default();
-    let request = loaders(input, cluster, part).and_then(|loaders| {
+    let request = loaders(cluster, part).and_then(|loaders| {
         let target = target(input, &mut found, cluster, part)?;
         let mut request = RestoreRequest {
             source: source.clone(),
@@ -412,7 +413,6 @@ const NEW_CLUSTER_HELP: &str = "restore the backup into a new cluster with the `
 
 /// Returns the members that can load one database.
 fn loaders(
-    input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
     part: &DatabaseRestore,
 ) -> Result<Vec<String>, RefusalDraft> {
@@ -434,8 +434,8 @@ fn loaders(
             .check_rename(&part.database, &part.target)
             .map_err(|error| RefusalDraft::new(error.to_string(), help))?;
     }
-    let members = storage_members(input, cluster)
-        .map_err(|why| RefusalDraft::new(why.to_string(), SEE_STATUS))?;
+    let members =
+        storage_members(cluster).map_err(|why| RefusalDraft::new(why.to_string(), SEE_STATUS))?;
     if let Some(pod) = members.down.first() {
         return Err(RefusalDraft::new(format!("{pod} is not running"), SEE_STATUS));
     }
@@ -443,7 +443,7 @@ fn loaders(
         return Err(RefusalDraft::new(format!("{pod} is read-only"), SEE_STATUS));
     }
     let is_declared = |pod: &String| {
-        cluster.pools.iter().flat_map(|pool| &pool.addresses).any(|address| host(address) == *pod)
+        cluster.pools.iter().flat_map(|pool| pool.addresses()).any(|address| host(address) == *pod)
     };
     let mut running = members.running;
     running.sort_by_key(|pod| !is_declared(pod));

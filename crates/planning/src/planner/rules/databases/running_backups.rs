@@ -17,7 +17,7 @@ pub fn warn(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
         if members.is_empty() {
             continue;
         }
-        let steps = steps_of(input, draft, cluster);
+        let steps = steps_of(draft, cluster);
         members.retain(|pod| {
             steps.iter().any(|(_, step)| {
                 step.has_effect(StepEffect::StopsDatabase)

@@ -9,8 +9,8 @@ use tsinfra_model::plan::{Change, FieldChange};
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::wording::count;
 
-use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::members::{has_old_template, online_settings};
 use crate::planner::facts::objects::differences::{is_in_template, restarts_members};
@@ -71,7 +71,7 @@ fn effects(
             let effect = effects.entry(setting.to_owned()).or_default();
             effect.is_online |= online_settings::is_field(input, set, field);
             if restarts_members(input, set, field) {
-                let pods = input.observed.pods_of(set);
+                let pods = pool.pods();
                 effect.restarts +=
                     pods.filter(|(_, pod)| has_old_template(input, pool, pod, true)).count();
             }
@@ -96,7 +96,7 @@ fn effects(
 /// fields.
 fn changed_settings<'a>(
     declared: &'a Cluster,
-    pool: &DesiredPool,
+    pool: &RosterPool<'_>,
     change: &'a Change,
 ) -> BTreeMap<&'a str, &'a FieldChange> {
     let engine = driver(declared.engine);

@@ -31,7 +31,7 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
         let concern = concerns::of_replicas(cluster, input.observed);
         let Some((mut concern, topology)) = concern.zip(cluster.topology) else { continue };
         let stuck = stuck_followers(input.observed, &cluster.database);
-        let mut steps = steps_of(input, draft, cluster).into_iter();
+        let mut steps = steps_of(draft, cluster).into_iter();
         let needed = steps
             .find_map(|(_, step)| stuck.iter().find(|follower| step.relies_on(follower, topology)));
         // `restart` is refused while other changes are pending, and those wait for the replica.
@@ -115,8 +115,8 @@ fn spare_member<'a>(
         .storage_pools()
         .flat_map(|pool| pool.members.iter().map(move |member| (pool, member)));
     let spare = members
-        .filter(|(_, member)| member.is_healthy() && !holders.contains(member.address))
-        .filter_map(|(pool, member)| Some((pool, member.address, member.entry?)))
+        .filter(|(_, member)| member.is_healthy() && !holders.contains(&member.address))
+        .filter_map(|(pool, member)| Some((pool, &member.address, member.entry?)))
         .filter(|(.., entry)| entry.regions_max.is_none_or(|max| entry.regions < max))
         .min_by_key(|(.., entry)| entry.regions);
     if let Some((pool, address, _)) = spare {

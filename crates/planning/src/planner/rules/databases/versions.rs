@@ -15,7 +15,6 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::model::upgrade;
 use crate::planner::facts::databases::versions;
-use crate::planner::facts::membership::{orphans, retired_pools};
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
@@ -49,7 +48,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     // A member whose StatefulSet was deleted or scaled down does not join: it restarts with the
     // others.
     let changes_members = |pool: &PoolModel<'_>| {
-        let current = orphans::pool_size(input, &pool.stateful_set);
+        let current = pool.live_size();
         let is_new = |ordinal| {
             let claim = input.stack.names.claim(&pool.stateful_set, VolumeContent::Data, ordinal);
             input
@@ -60,11 +59,10 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
         };
         current > pool.replicas() || (current..pool.replicas()).any(is_new)
     };
-    if cluster.pools.iter().any(changes_members) || !retired_pools::pools(input, cluster).is_empty()
-    {
+    if cluster.pools.iter().any(changes_members) || cluster.roster.has_retired_pools() {
         let resized = cluster.pools.iter().filter(|pool| changes_members(pool));
         let reverts = resized.filter_map(|pool| {
-            let nodes = orphans::pool_size(input, &pool.stateful_set);
+            let nodes = pool.live_size();
             (nodes > 0).then(|| StackChange::SetNodes { pool: pool.address.clone(), nodes })
         });
         found.block_with_fixes(

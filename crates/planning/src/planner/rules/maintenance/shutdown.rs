@@ -13,7 +13,6 @@ use tsinfra_model::wording::summarize_names;
 use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::versions::degraded_consent;
 use crate::planner::facts::membership::live_pools::LivePool;
-use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::retained_data::has_reserved_volume;
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
@@ -51,7 +50,7 @@ pub fn check_stop(
         let set = names::set_of_pod(pod).and_then(|set| input.observed.objects.get(&set));
         set.is_some_and(|set| !set.is_terminating())
     };
-    let mut pods = ownership::pods_of_cluster(input, cluster.name);
+    let mut pods = cluster.roster.pods();
     if let Some((pod, _)) = pods.find(|(pod, _)| !has_set(pod)) {
         found.block(
             &cluster.address,

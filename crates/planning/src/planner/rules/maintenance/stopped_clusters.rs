@@ -14,7 +14,6 @@ use tsinfra_model::plan::{Change, FieldChange, Plan, PlanPurpose, Refusal};
 use tsinfra_model::stack::addresses::ResourceAddress;
 
 use crate::model::cluster::ClusterModel;
-use crate::planner::facts::databases::database;
 use crate::planner::facts::objects::parts;
 use crate::planner::facts::objects::scope::cluster_of;
 use crate::planner::input::PlanInput;
@@ -97,7 +96,9 @@ fn is_unchanged(input: &PlanInput<'_>, key: &ObjectKey, change: &Change) -> bool
 /// True if the stack removes a pool of the cluster, or scales in a pool that keeps its members for
 /// now.
 fn has_other_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
-    database::live_sets_of(input, cluster.name)
+    cluster
+        .roster
+        .stateful_sets()
         .any(|(set, _)| input.model.pool(set).is_none() || input.desired.deferred.contains_key(set))
 }
 

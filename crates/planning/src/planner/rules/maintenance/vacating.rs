@@ -13,7 +13,7 @@ use tsinfra_model::plan::Connection;
 use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
-use crate::planner::facts::databases::database;
+use crate::model::roster::Roster;
 use crate::planner::facts::membership::destinations::{Destinations, NoDestination};
 use crate::planner::facts::membership::members;
 use crate::planner::facts::membership::residents::{Resident, VacatedNode};
@@ -125,10 +125,8 @@ fn check_undeclared(
     let (mut found, known) =
         (Findings::default(), residents.iter().map(|resident| &resident.member.key));
     let known: BTreeSet<&ObjectKey> = known.collect();
-    for (key, pod) in input.observed.of_kind(Kind::Pod).filter(|(_, pod)| node.has_pod(pod)) {
-        let is_member =
-            pod.label(LABEL_STACK) == Some(&input.stack.name) && pod.label(LABEL_TASK).is_none();
-        if is_member && !known.contains(key) {
+    for (key, pod) in input.model.rosters().flat_map(Roster::pods) {
+        if node.has_pod(pod) && pod.label(LABEL_TASK).is_none() && !known.contains(key) {
             let reason = "the pod is on the node, but the stack no longer declares it or its \
                           StatefulSet is missing";
             found.block(key, Rule::Unapplied, reason, APPLY_FIRST);
@@ -146,7 +144,7 @@ fn check_cluster(input: &PlanInput<'_>, resident: &Resident<'_>) -> Findings {
     let address = &cluster.address;
     let is_resized =
         cluster.pools.iter().any(|pool| pool.live_replicas() != i64::from(pool.replicas()))
-            || database::live_sets_of(input, cluster.name).any(|(set, _)| {
+            || cluster.roster.stateful_sets().any(|(set, _)| {
                 input.model.pool(set).is_none() || input.desired.deferred.contains_key(set)
             });
     if input.observed.shutdown(&input.stack.name, cluster.name).is_some() {
@@ -188,7 +186,7 @@ fn has_unfinished_rollout(input: &PlanInput<'_>, resident: &Resident<'_>) -> boo
 pub fn is_voter(resident: &Resident<'_>) -> bool {
     let Resident { cluster, pool, member, .. } = *resident;
     match cluster.declared.voters {
-        voters if voters > 0 && pool.is_seed => member.ordinal < voters,
+        voters if voters > 0 && pool.is_seed() => member.ordinal < voters,
         _ => pool.role == Role::Control,
     }
 }
@@ -342,13 +340,12 @@ pub fn conclusions(input: &PlanInput<'_>, node: VacatedNode<'_>) -> Vec<String> 
                 .and_then(|claim| input.observed.objects.get(&claim))
                 .is_some_and(is_ours)
     };
-    let volumes = input.observed.of_kind(Kind::PersistentVolume);
+    let volumes = input.observed.volumes();
     let volumes = volumes
         .filter(|(_, volume)| node.has_volume(volume) && (is_ours(volume) || was_ours(volume)));
     let mut remaining: Vec<String> =
         volumes.map(|(key, live)| describe_volume(input, key, live)).collect();
-    let pods =
-        input.observed.of_kind(Kind::Pod).filter(|(_, pod)| is_ours(pod) && node.has_pod(pod));
+    let pods = input.observed.helper_pods().filter(|(_, pod)| is_ours(pod) && node.has_pod(pod));
     remaining.extend(pods.map(|(key, _)| {
         format!("{key} belongs to a helper Job. `tsinfra apply STACK` deletes it.")
     }));

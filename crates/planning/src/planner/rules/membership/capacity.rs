@@ -3,55 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::k8s::views::JobView;
-use tsinfra_model::observed::Observed;
 use tsinfra_model::observed::node_size::NodeSize;
-use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::stack::{Pool, Stack};
+use tsinfra_model::stack::Pool;
 use tsinfra_model::wording::bytes;
 
 use crate::desired::unattended::cron_job_key;
-use crate::desired::{Desired, spread};
-use crate::planner::facts::databases::regions;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::objects::admission::pools_with_new_pods;
-
-/// True if the Nodes have not been listed yet (as with a stack without local volumes) but are
-/// needed: to check that new pods fit on a node, to find members that share a node or a zone, or to
-/// place replicas by zone.
-pub fn needs_node_list(
-    stack: &Stack,
-    operation: &Operation,
-    desired: &Desired,
-    observed: &Observed,
-) -> bool {
-    observed.of_kind(Kind::Node).next().is_none()
-        && (!pools_with_new_pods(stack, desired, observed).is_empty()
-            || matches!(
-                operation,
-                Operation::Eject { .. }
-                    | Operation::Restart { .. }
-                    | Operation::Repair { .. }
-                    | Operation::Maintenance { .. }
-                    | Operation::Backup { .. }
-            )
-            || observed.of_kind(Kind::StatefulSet).any(|(key, live)| {
-                live.is_rolling() && desired.pending_restarts(observed, key).is_empty()
-            })
-            || stack.unattended.is_some()
-                && !observed.objects.contains_key(&cron_job_key(&stack.namespace, &stack.name))
-            || spread::report::needs_nodes(desired, observed)
-            || super::zone_quorum::needs_nodes(observed)
-            || desired
-                .clusters
-                .values()
-                .any(|cluster| regions::separation::movable_replicas(observed, cluster).is_some())
-            || !regions::clusters_needing_replica_map(stack, operation, desired, observed)
-                .is_empty())
-}
 
 /// Warns about pools whose new pods are too large for every eligible node.
 pub fn warn(input: &PlanInput<'_>) -> Findings {
@@ -59,7 +20,7 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
     let pools = pools_with_new_pods(input.stack, input.desired, input.observed);
     let sets: BTreeSet<_> = pools.iter().map(|pool| pool.set).collect();
     for pool in input.model.pools().filter(|pool| sets.contains(&pool.stateful_set)) {
-        let nodes = input.observed.of_kind(Kind::Node).map(|(_, node)| node);
+        let nodes = input.observed.nodes().map(|(_, node)| node);
         let eligible =
             nodes.filter(|node| scheduling::rejection(pool.template(), &node.value).is_none());
         if let Some(why) = why_too_large(pool.declared, eligible.filter_map(NodeSize::of)) {
@@ -83,7 +44,7 @@ fn warn_unattended(input: &PlanInput<'_>) -> Findings {
         (Findings::default(), cron_job_key(&input.stack.namespace, &input.stack.name));
     let Some(cron_job) = input.desired.objects.get(&key) else { return found };
     let template = JobView(&cron_job.manifest["spec"]["jobTemplate"]).template();
-    let mut nodes = input.observed.of_kind(Kind::Node).peekable();
+    let mut nodes = input.observed.nodes().peekable();
     if nodes.peek().is_some()
         && nodes.all(|(_, node)| scheduling::rejection(template, &node.value).is_some())
     {

@@ -19,17 +19,17 @@ pub fn refusal(
     shrinking: &ShrinkingPool<'_>,
     error: DepartureError,
 ) -> RefusalDraft {
-    let (cluster, pool) = (shrinking.cluster.name, shrinking.desired);
+    let (cluster, pool) = (shrinking.cluster.name, shrinking.pool);
     let address = input.stack.pool_address(cluster, &pool.name);
     let keep_members =
         StackChange::SetNodes { pool: address.clone(), nodes: shrinking.current_replicas };
-    let cancel = if pool.is_retired {
+    let cancel = if pool.is_retired() {
         StackChange::RestorePool(address.clone())
     } else {
         keep_members.clone()
     };
     let mut cancel_help = cancel.to_string();
-    if pool.is_retired {
+    if pool.is_retired() {
         cancel_help += " (if you renamed the pool, add a [[moved]] block instead)";
     }
     match error {
@@ -117,10 +117,10 @@ fn with_stopped_members(
     let Some(last) = shrinking.listed_surplus_ordinals(input, topology).pop_last() else {
         return refusal;
     };
-    if shrinking.desired.is_retired {
+    if shrinking.pool.is_retired() {
         return refusal;
     }
-    let pool = input.stack.pool_address(shrinking.cluster.name, &shrinking.desired.name);
+    let pool = input.stack.pool_address(shrinking.cluster.name, &shrinking.pool.name);
     let change = StackChange::SetNodes { pool, nodes: last + 1 };
     let help = format!(
         "{}. To start {} again, {change} and apply",
@@ -132,7 +132,7 @@ fn with_stopped_members(
 
 /// Returns the fix if a member cannot recover before the scale-in, because its node is taken.
 fn stranded_help(input: &PlanInput<'_>, shrinking: &ShrinkingPool<'_>) -> Option<String> {
-    let set = &input.model.pool(&shrinking.desired.stateful_set)?.stateful_set;
+    let set = &input.model.pool(&shrinking.pool.stateful_set)?.stateful_set;
     let layout =
         PoolLayout::new(input.observed, shrinking.cluster.name, set, &shrinking.live?.value);
     Some(format!(

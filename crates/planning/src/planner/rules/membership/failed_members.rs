@@ -117,7 +117,7 @@ fn report_member(
     } else if is_node_down && member.entry.is_some() {
         let (can_replace, fix) = match DeadMember::from_pod(input, pod.clone()) {
             _ if !has_node_local_volumes(input, pool) => (false, FIX_RESCHEDULE.to_owned()),
-            _ if is_fixed_seed(input, pool.cluster, member.address) => {
+            _ if is_fixed_seed(input, pool.cluster, &member.address) => {
                 (true, format!("run `tsinfra replace STACK {name}` to see the recovery options"))
             }
             lost => match lost.and_then(|lost| replacements::removal_refusal(input, &lost)) {
@@ -299,7 +299,7 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
 /// finishes its replacement.
 pub fn refuse_running_member(input: &PlanInput<'_>, plan: Plan) -> Plan {
     let Some(pod) = input.operation.replaced_pod() else { return plan };
-    let is_ready = input.observed.objects.get(pod).is_some_and(|live| live.pod_state().serves());
+    let is_ready = input.model.roster_member(pod).is_some_and(|member| member.has_ready_pod());
     let is_own =
         |claim: &ObjectKey| input.observed.names().member_of_claim(claim) == Some(&pod.name);
     // The new member of an interrupted replacement has no IDs on its PVCs yet.
@@ -342,7 +342,7 @@ pub fn refuse_if_seed_down(
     pool: &PoolModel<'_>,
 ) -> Findings {
     let mut found = Findings::default();
-    if pool.members.iter().all(|member| member.claim_with_member_id().is_some()) {
+    if pool.members.iter().all(|member| member.has_intact_data()) {
         return found;
     }
     let mut lost = cluster.pools.iter().flat_map(|pool| lost_members(input, pool));

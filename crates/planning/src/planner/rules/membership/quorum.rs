@@ -1,9 +1,8 @@
 //! Refuses restarts that would take too many members offline at once.
 
-use std::collections::BTreeSet;
-
+use db_engine::cluster::Role;
 use db_engine::engine::{Topology, TopologyMember, host};
-use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::FieldChange;
@@ -14,15 +13,15 @@ use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::count;
 
-use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::databases::versions::is_restart_forced;
 use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::forced_removal::is_removable;
 use crate::planner::facts::membership::stage::ClusterStage;
-use crate::planner::facts::membership::{members, orphans, quorum};
+use crate::planner::facts::membership::{members, quorum};
 use crate::planner::facts::objects::differences;
 use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::facts::storage::directories;
@@ -37,29 +36,17 @@ use crate::planner::rules::storage::terminating_claims;
 /// members before they are drained.
 pub fn check_orphans(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
-    let orphaned = input.observed.of_kind(Kind::Pod).filter(|(_, pod)| orphans::is_orphaned(pod));
-    let ours = orphaned.filter(|(_, pod)| orphans::stateful_set_name(input, pod).is_some());
-    let pools: BTreeSet<(&str, &str)> = ours
-        .filter_map(|(_, pod)| Some((pod.label(LABEL_CLUSTER)?, pod.label(LABEL_POOL)?)))
-        .collect();
-    for (cluster, pool) in pools {
-        let Some(desired) = input.desired.clusters.get(cluster) else { continue };
-        let set = input.stack.stateful_set(cluster, pool);
-        let pods = orphans::for_stateful_set(input, &set);
-        if pods.is_empty() {
-            continue;
-        }
-        // Members of an undeclared pool are removed without a StatefulSet: see
-        // `steps::scale_in::retire_pool`.
-        let wanted = desired.pools.iter().find(|candidate| candidate.stateful_set == set);
-        let Some(replicas) = wanted.map(DesiredPool::replicas) else { continue };
-        let mut undrained = pods.clone();
-        undrained.retain(|(key, _)| {
-            wanted.is_some_and(|pool| !orphans::is_decommissioned(input, cluster, pool, key))
-        });
-        let needed = orphans::replicas_needed(&undrained);
+    // `steps::scale_in::retire_pool` removes the members of an undeclared pool without a
+    // StatefulSet.
+    for pool in input.model.pools() {
+        // The pod of a decommissioned member may stop, unless it is a control member.
+        let undrained =
+            pool.orphans().filter(|member| pool.role == Role::Control || !member.is_unlisted());
+        let needed = undrained.map(|member| member.ordinal.saturating_add(1)).max().unwrap_or(0);
+
+        let replicas = pool.replicas();
         if replicas < needed {
-            let address = input.stack.pool_address(cluster, pool);
+            let address = pool.address.clone();
             let members = count(needed as usize, "member");
             let reason = format!(
                 "the pool has {members} without a StatefulSet, but the stack specifies \
@@ -101,7 +88,7 @@ pub fn refuse_unsafe_restart(
         return found;
     }
     let mut down = quorum::not_ready(input, pool, live);
-    if let Some(not_running) = quorum::not_running(input, desired, pool) {
+    if let Some(not_running) = quorum::not_running(desired, pool) {
         down.extend(not_running);
     } else if !is_down_after_expiry(input, cluster) && live.stopped_replicas().is_none() {
         found.note_for([key], format!(
@@ -271,7 +258,7 @@ fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
 pub fn check_stopped_members(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
-    pool: &DesiredPool,
+    pool: &RosterPool<'_>,
     topology: &Topology,
 ) -> Findings {
     let mut found = Findings::default();

@@ -49,7 +49,7 @@ fn check(
     let buffers = buffers_with(declared.memory_bytes)?;
     let map = cluster.topology?.replicas.as_ref()?;
     let held = map.members.iter().zip(map.layout.counts_by_kind());
-    let held = held.filter(|(address, _)| pool.addresses.contains(*address));
+    let held = held.filter(|(address, _)| pool.addresses().contains(*address));
     let (address, regions) = held.max_by_key(|(_, regions)| buffers.needed_bytes(*regions))?;
     let fits = |buffers: RegionBuffers| buffers.can_hold(regions);
     if fits(buffers) {

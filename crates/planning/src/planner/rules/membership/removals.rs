@@ -5,7 +5,6 @@ use db_engine::drivers::{driver, terms_for_member};
 use db_engine::engine::host;
 use db_engine::placement::evacuate::EvacuationError;
 use serde_json::Value;
-use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::fix::{KubectlCall, StackChange};
 use tsinfra_model::plan::remedy::MemberFix;
@@ -13,9 +12,9 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::wording::{bytes as size, count};
 
-use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartingMember;
@@ -131,16 +130,14 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
 pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
 
-    let pools = retired_pools::pools(input, cluster);
-    for pool in &pools {
-        let live = input.observed.objects.get(&pool.stateful_set);
-        if !retired_pools::exists(input, &pool.stateful_set) {
+    for pool in cluster.roster.retired_pools() {
+        if !pool.has_workload() {
             // The StatefulSet was deleted, but its members may not have been removed from the
             // database.
             if cluster.topology.is_some() {
                 found.merge(check(input, cluster, pool));
             }
-        } else if live.is_some_and(LiveObject::is_terminating) {
+        } else if pool.live.is_some_and(LiveObject::is_terminating) {
             let help = "wait for the deletion to finish, then plan again";
             found.block(
                 &pool.stateful_set,
@@ -195,7 +192,7 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
 }
 
 /// Refuses a scale-in whose members cannot be drained now.
-pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, pool: &DesiredPool) -> Findings {
+pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, pool: &RosterPool<'_>) -> Findings {
     let mut found = Findings::default();
     let shrinking = ShrinkingPool::new(input, cluster, pool);
     if let Some(shrinking) = shrinking
@@ -205,7 +202,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, pool: &DesiredPo
         let address = input.stack.pool_address(cluster.name, &pool.name);
         let (current, wanted) =
             (count(shrinking.current_replicas as usize, "member"), pool.replicas());
-        let reason = if pool.is_retired {
+        let reason = if pool.is_retired() {
             format!(
                 "cannot remove this pool, which the stack no longer declares: {}",
                 refusal.reason
@@ -254,7 +251,7 @@ pub fn refuse_other_changes(
     shrinking: &ShrinkingPool<'_>,
     change: &Change,
 ) -> Findings {
-    let (mut found, name, pool) = (Findings::default(), shrinking.cluster.name, shrinking.desired);
+    let (mut found, name, pool) = (Findings::default(), shrinking.cluster.name, shrinking.pool);
     let restart = any_restarts_members(input, &pool.stateful_set, &change.fields);
     if restart || change.operation != ChangeOperation::Update {
         let other_change =
@@ -262,11 +259,9 @@ pub fn refuse_other_changes(
         let reason = format!("cannot scale in and {other_change} in the same plan");
         // The other changes would wait for a pod that cannot start.
         let never_runs = |ordinal: &u32| {
-            let member = input.observed.member(name, &pool.stateful_set, *ordinal);
-            member.pod_state() == Some(PodState::Unschedulable)
-                && member.volumes().next().is_none()
-                && member.has_topology
-                && member.listed.is_none()
+            pool.member(*ordinal).is_some_and(|member| {
+                member.is_unschedulable() && member.is_unlisted() && !member.data.may_hold_rows()
+            })
         };
         let surplus = (pool.replicas()..shrinking.current_replicas).rev();
         if let Some(replicas) = surplus.take_while(never_runs).last() {

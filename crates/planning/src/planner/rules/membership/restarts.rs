@@ -12,6 +12,7 @@ use tsinfra_model::wording::summarize_names;
 use crate::desired::pod::differences;
 use crate::model::upgrade::pod_version;
 use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::membership::members::may_respond;
 use crate::planner::facts::objects::differences::{is_in_template, restarts_members};
 use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::findings::Findings;
@@ -20,9 +21,9 @@ use crate::planner::input::PlanInput;
 /// Reports the members that keep running with an earlier revision of the pod template.
 pub fn note_pending(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     let mut found = Findings::default();
-    for cluster in input.desired.clusters.values() {
+    for cluster in &input.model.clusters {
         let pods = cluster.pools.iter().flat_map(|pool| {
-            let pods = input.observed.pods_of(&pool.stateful_set);
+            let pods = pool.pods();
             pods.filter(|(_, pod)| {
                 input.desired.is_pending_restart(&pool.stateful_set, pod)
                     && !input.desired.differs_only_online(&pool.stateful_set, pod)
@@ -111,7 +112,7 @@ pub fn refuse_rollout(input: &PlanInput<'_>, plan: &Plan) -> Option<Refusal> {
                  continue it with {}",
                 key.name
             ),
-            _ if pod.pod_state().passes_probe() && !is_requested => format!(
+            _ if may_respond(input, key) && !is_requested => format!(
                 "a rollout is unfinished, and the restart would continue it with {}",
                 key.name
             ),

@@ -8,9 +8,9 @@ use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::count;
 
-use crate::desired::{DesiredCluster, DesiredPool};
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::databases::versions::degraded_consent;
 use crate::planner::facts::membership::members;
 use crate::planner::findings::RefusalDraft;
@@ -18,7 +18,7 @@ use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 
 /// Reports the number of ready members for each pool whose rollout is incomplete.
-pub fn note_unready_members(input: &PlanInput<'_>, cluster: &DesiredCluster) -> Findings {
+pub fn note_unready_members(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     for pool in cluster.pools.iter().filter(|pool| !members::is_rolled_out(input, pool)) {
         if let Some(live) = input.observed.objects.get(&pool.stateful_set) {
@@ -75,12 +75,16 @@ pub fn note_ignored_limit(
              keeps the value from its first start."
         ))
     };
-    pool.addresses.iter().find_map(describe_mismatch).into_iter().for_each(|note| found.note(note));
+    pool.addresses()
+        .iter()
+        .find_map(describe_mismatch)
+        .into_iter()
+        .for_each(|note| found.note(note));
     found
 }
 
 /// Warns that databases with fewer than three replicas are unavailable while a member restarts.
-pub fn warn_downtime(topology: &Topology, pool: &DesiredPool, restarts: usize) -> Findings {
+pub fn warn_downtime(topology: &Topology, pool: &RosterPool<'_>, restarts: usize) -> Findings {
     let mut found = Findings::default();
     let affected = topology.databases.iter().filter(|(_, database)| database.replicas < 3);
     let affected: Vec<String> = affected.map(|(name, _)| format!("`{name}`")).collect();
@@ -97,9 +101,9 @@ pub fn warn_downtime(topology: &Topology, pool: &DesiredPool, restarts: usize) -
 
 /// Notes that the members that remain after a scale-in get the new pod template only in the next
 /// plan.
-pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
+pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> Findings {
     let mut found = Findings::default();
-    let pods = input.observed.pods_of(&pool.stateful_set).filter(|(_, pod)| !pod.is_terminating());
+    let pods = pool.pods().filter(|(_, pod)| !pod.is_terminating());
     let remaining = pods
         .filter(|(key, _)| names::ordinal(key).is_some_and(|ordinal| ordinal < pool.replicas()));
     let old =

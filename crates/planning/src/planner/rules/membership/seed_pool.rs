@@ -7,14 +7,16 @@ use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::deferred::was_scaled_externally;
-use crate::desired::{DesiredPool, members, seed};
+use crate::desired::{members, seed};
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberWorkload;
 use crate::model::pool::PoolModel;
-use crate::planner::facts::databases::database;
+use crate::model::roster::RosterFilter;
+use crate::model::roster::RosterPool;
+use crate::model::volume::VolumeData;
 use crate::planner::facts::membership::missing_seed::has_other_voters;
+use crate::planner::facts::membership::retired_pools;
 use crate::planner::facts::membership::seed::uses_temporary_seed;
-use crate::planner::facts::membership::{orphans, retired_pools};
-use crate::planner::facts::objects::ownership;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
@@ -32,11 +34,11 @@ enum SeedPoolStage {
 }
 
 impl SeedPoolStage {
-    fn new(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Self {
-        match pool.members.iter().position(|member| member.claim_with_member_id().is_some()) {
+    fn new(pool: &PoolModel<'_>) -> Self {
+        match pool.members.iter().position(|member| member.has_intact_data()) {
             Some(0) => Self::SeedJoined,
             Some(_) => Self::PeerJoined,
-            None if retired_pools::exists(input, &pool.stateful_set) => Self::Started,
+            None if pool.has_workload() => Self::Started,
             None if pool.members.iter().any(|member| !member.claims.is_empty()) => Self::HasClaims,
             None => Self::Absent,
         }
@@ -59,7 +61,7 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
     let Some(variable) = cluster.engine.info().fixed_seed_variable else { return found };
     let departing = cluster.departing_seed.as_ref().map(|seed| &seed.address);
     let wanted = members::spec(input.stack, cluster.declared).seed_host;
-    let stage = cluster.seed_pool().map(|pool| SeedPoolStage::new(input, pool));
+    let stage = cluster.seed_pool().map(|pool| SeedPoolStage::new(pool));
     let is_replaced = |seed: &String| {
         let pod = ObjectKey::namespaced(Kind::Pod, &input.stack.namespace, host(seed));
         let set = input.stack.names.set_of(&pod);
@@ -68,10 +70,9 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
         });
         departing == Some(seed) || is_deleted && stage == Some(SeedPoolStage::SeedJoined)
     };
-    let named = database::live_sets_of(input, cluster.name);
+    let named = cluster.roster.stateful_sets();
     let of_sets = named.filter_map(|(_, live)| seed::seed_address(&live.value, variable));
-    let orphaned = ownership::pods_of_cluster(input, cluster.name)
-        .filter(|(_, pod)| orphans::is_orphaned(pod));
+    let orphaned = cluster.roster.pools().flat_map(RosterPool::orphaned_pods);
     let of_pods = orphaned
         .filter_map(|(_, pod)| seed::expanded_seed(pod.as_pod(), &input.stack.namespace, variable));
     let mut seeds = of_sets.map(str::to_owned).chain(of_pods);
@@ -118,17 +119,18 @@ fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Fi
     let Some((departing, new)) = cluster.departing_seed.as_ref().zip(cluster.seed_pool()) else {
         return found;
     };
-    let is_old = |pool: &DesiredPool| pool.stateful_set == departing.stateful_set;
-    let Some(old) = retired_pools::pools(input, cluster).into_iter().find(is_old) else {
+    let Some(old) = cluster.roster.pool(&departing.stateful_set) else { return found };
+    if !old.is_retired() {
         return found;
-    };
+    }
+
     // A pool that has lost only its StatefulSet must get it back, so that its members run again.
-    let has_begun = SeedPoolStage::new(input, new) > SeedPoolStage::Absent;
+    let has_begun = SeedPoolStage::new(new) > SeedPoolStage::Absent;
     let can_continue = match cluster.topology {
         Some(topology) => {
             has_begun || topology.running(&departing.address).is_ok() && topology.all_running()
         }
-        None => has_begun && !has_stopped_member(input, &old.stateful_set),
+        None => has_begun && !has_stopped_member(old),
     };
     if can_continue {
         return found;
@@ -154,17 +156,14 @@ fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Fi
 
 /// True if a StatefulSet was deleted or scaled down outside tsinfra, and has left a PVC without a
 /// pod. tsinfra itself stops only members that it has decommissioned.
-fn has_stopped_member(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
-    let live = input.observed.objects.get(set);
-    if live.is_some_and(|live| !was_scaled_externally(live)) {
+fn has_stopped_member(pool: &RosterPool<'_>) -> bool {
+    if pool.live.is_some_and(|live| !was_scaled_externally(live)) {
         return false;
     }
-    let replicas = live.and_then(|live| live.as_set().replicas());
-    input.observed.claims_of(set).any(|(claim, live)| {
-        let Some((_, ordinal)) = input.stack.names.owner_of_claim(claim) else { return false };
-        !live.is_terminating()
-            && i64::from(ordinal) >= replicas.unwrap_or(0)
-            && !input.observed.objects.contains_key(&names::pod(set, ordinal))
+
+    pool.all_members(RosterFilter::All).any(|member| {
+        let has_claim = member.claims.iter().any(|(_, claim)| !claim.is_terminating());
+        has_claim && member.pod.is_none() && member.workload != MemberWorkload::Managed
     })
 }
 
@@ -175,11 +174,10 @@ fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluste
         return;
     }
     let Some(pool) = cluster.seed_pool() else { return };
-    if SeedPoolStage::new(input, pool) >= SeedPoolStage::Started {
+    if SeedPoolStage::new(pool) >= SeedPoolStage::Started {
         return;
     }
-    let retired = retired_pools::pools(input, cluster);
-    if let Some(old) = retired.iter().find(|old| retired_pools::exists(input, &old.stateful_set)) {
+    if let Some(old) = cluster.roster.retired_pools().find(|old| old.has_workload()) {
         let [old, new] =
             [&old.name, &pool.name].map(|name| input.stack.pool_address(cluster.name, name));
         found.block(
@@ -201,7 +199,7 @@ fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluste
 fn check_new_voter_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
     let Some(pool) = cluster.seed_pool() else { return };
     if cluster.engine.info().seed_variable.is_some()
-        && SeedPoolStage::new(input, pool) == SeedPoolStage::Absent
+        && SeedPoolStage::new(pool) == SeedPoolStage::Absent
         && has_other_voters(input, cluster.name, None)
         && !uses_temporary_seed(input, pool)
     {
@@ -227,10 +225,10 @@ fn check_empty_seed(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clust
     let Some(pool) = cluster.seed_pool().filter(|pool| !uses_temporary_seed(input, pool)) else {
         return;
     };
-    let Some(seed) = pool.members.first().filter(|seed| seed.has_replaced_volumes()) else {
+    let Some(seed) = pool.members.first().filter(|seed| seed.data == VolumeData::Replaced) else {
         return;
     };
-    let has_data = cluster.members().any(|member| member.claim_with_member_id().is_some());
+    let has_data = cluster.members().any(|member| member.has_intact_data());
     if has_data && let Some(new) = cluster.members().find(|member| member.claims.is_empty()) {
         found.block(
             &cluster.address,

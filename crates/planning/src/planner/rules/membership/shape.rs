@@ -33,7 +33,7 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
         // Empty members also wait while the others are stopped or have no quorum.
         let is_intact = |member: &MemberModel<'_>| {
             let is_stopped = member.pod.is_none_or(LiveObject::is_terminating);
-            member.claim_with_member_id().is_some() && (is_stopped || member.has_ready_pod())
+            member.has_intact_data() && (is_stopped || member.has_ready_pod())
         };
         // No database responds, so a destroy deletes nothing that belongs to a different one.
         let is_lost = is_uninitialized
@@ -124,9 +124,9 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
             check_role_change(&mut found, pool);
         }
     }
-    for (key, live) in database::live_sets(input) {
+    for (key, _) in input.model.clusters.iter().flat_map(|cluster| cluster.roster.stateful_sets()) {
         if let Some((cluster, pool)) = input.model.cluster_and_pool(key)
-            && live.label(LABEL_CLUSTER) == Some(cluster.name)
+            && pool.live.is_some_and(|live| live.label(LABEL_CLUSTER) == Some(cluster.name))
         {
             found.merge(removals::check(input, cluster, pool));
         }
@@ -167,7 +167,7 @@ fn check_scale_out(found: &mut Findings, pool: &PoolModel<'_>) {
 /// protect that data. If the members already have the role, the data is moved off them instead.
 fn check_role_change(found: &mut Findings, pool: &PoolModel<'_>) {
     let holds = |(address, member): &(&String, &TopologyMember)| {
-        member.regions > 0 && pool.addresses.contains(*address)
+        member.regions > 0 && pool.addresses().contains(*address)
     };
     let domain = pool.live.and_then(|live| live.as_set().template().metadata().label(LABEL_DOMAIN));
     let has_role = domain == Some(labels::quorum_domain(pool.role));
@@ -192,11 +192,8 @@ fn check_role_change(found: &mut Findings, pool: &PoolModel<'_>) {
     }
 }
 
-pub fn undeclared_sets<'a>(
-    input: &PlanInput<'a>,
-    cluster: &'a ClusterModel<'a>,
-) -> impl Iterator<Item = &'a LiveObject> {
-    let live = database::live_sets_of(input, cluster.name);
+pub fn undeclared_sets<'a>(cluster: &'a ClusterModel<'a>) -> impl Iterator<Item = &'a LiveObject> {
+    let live = cluster.roster.stateful_sets();
     live.filter(|(key, _)| cluster.sets().all(|set| set != *key)).map(|(_, live)| live)
 }
 

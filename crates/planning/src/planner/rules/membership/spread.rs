@@ -253,7 +253,7 @@ fn unavailable_zone(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
 }
 
 fn binds_immediately(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
-    pool.tiers.iter().filter_map(|tier| input.stack.storage.get(tier)).any(|tier| {
+    pool.desired.tiers.iter().filter_map(|tier| input.stack.storage.get(tier)).any(|tier| {
         let key = ObjectKey::cluster_scoped(Kind::StorageClass, input.stack.storage_class(tier));
         let desired =
             input.desired.objects.get(&key).map(|class| StorageClassView(&class.manifest));

@@ -65,11 +65,8 @@ impl PoolWithNewPods<'_> {
 
     fn refuse(&self, input: &PlanInput<'_>, found: &mut Findings, why: &str) {
         let Some(pool) = input.model.pool(self.set) else { return };
-        let present: Vec<&LiveObject> = if self.replace {
-            input.observed.pods_of(self.set).map(|(_, pod)| pod).collect()
-        } else {
-            Vec::new()
-        };
+        let present: Vec<&LiveObject> =
+            if self.replace { pool.pods().map(|(_, pod)| pod).collect() } else { Vec::new() };
         if fits_after_restart(why, &present, pool.replicas()) {
             return;
         }
@@ -155,16 +152,14 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
 fn may_free_quota(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
     let pools = pools_with_new_pods(input.stack, input.desired, input.observed);
     let restarts = pools.iter().any(|pool| pool.replace && pool.live.is_some() && pool.set != set);
-    let mut sets = input
-        .observed
-        .of_kind(Kind::StatefulSet)
-        .filter(|(key, live)| *key != set && can_modify(input.stack, input.observed, key, live));
-    restarts
-        || sets.any(|(key, live)| {
-            let wanted = input.desired.objects.get(key);
-            let members = wanted.and_then(|object| StatefulSetView(&object.manifest).replicas());
-            members.unwrap_or(0) < live.as_set().replicas().unwrap_or(0)
-        })
+    let shrinks = input.model.roster_pools().any(|pool| {
+        let key = &pool.stateful_set;
+        key != set
+            && pool.live.is_some_and(|live| can_modify(input.stack, input.observed, key, live))
+            && i64::from(pool.replicas()) < pool.live_replicas()
+    });
+
+    restarts || shrinks
 }
 
 /// The start of the API server's quota error. The quota's name follows, then the requested, used

@@ -13,8 +13,9 @@ use tsinfra_model::world::Preview;
 
 use crate::desired::DesiredObject;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
+use crate::planner::facts::membership::dead_member;
 use crate::planner::facts::membership::members::online_settings;
-use crate::planner::facts::membership::{dead_member, orphans};
 use crate::planner::facts::objects::differences::{
     any_restarts_members, is_in_template, restarts_members,
 };
@@ -126,11 +127,8 @@ fn creation(
             drifted_by: None,
         });
     });
-    let because = if orphans::for_stateful_set(input, key).is_empty() {
-        DEFAULT_CREATE_REASON
-    } else {
-        REASON_MISSING
-    };
+    let has_orphans = input.model.roster_pool(key).is_some_and(RosterPool::has_orphans);
+    let because = if has_orphans { REASON_MISSING } else { DEFAULT_CREATE_REASON };
     match input.previews.get(key).map(|previewed| &previewed.result) {
         Some(Preview::Rejected(why) | Preview::Stale(why)) => {
             found.merge(refused::refuse(input, key, why))

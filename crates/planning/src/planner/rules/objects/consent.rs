@@ -132,8 +132,8 @@ pub fn report_unlabeled_claims(
     sets: &[&(&ObjectKey, &LiveObject)],
 ) -> Findings {
     let mut found = Findings::default();
-    for (set, _) in sets {
-        for (key, claim) in claims::for_pool(input, set) {
+    for pool in sets.iter().filter_map(|(set, _)| input.model.roster_pool(set)) {
+        for (key, claim) in pool.claims() {
             if claim.label(LABEL_CLUSTER).is_none() {
                 found.note(format!(
                     "{key} is not deleted, because it does not have this stack's labels."

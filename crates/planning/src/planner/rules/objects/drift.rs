@@ -8,7 +8,7 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::drift::{Drift, DriftKind};
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 
-use crate::planner::facts::membership::orphans;
+use crate::model::roster::RosterPool;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::maintenance::stopped_clusters::is_caused_by_stop;
@@ -20,7 +20,8 @@ pub fn report(input: &PlanInput<'_>, mut changes: Changes) -> (Changes, Findings
     for (key, change) in &mut changes {
         match (change.operation, drifts.get(key).map(|drift| drift.kind)) {
             (ChangeOperation::Create, Some(DriftKind::Deleted)) => {
-                change.reason = if !orphans::for_stateful_set(input, key).is_empty() {
+                change.reason = if input.model.roster_pool(key).is_some_and(RosterPool::has_orphans)
+                {
                     REASON_DELETED.to_owned()
                 } else {
                     "it was deleted outside tsinfra".to_owned()

@@ -60,8 +60,7 @@ fn waits_for_other_pools(
     cluster: &ClusterModel<'_>,
 ) -> bool {
     let is_selected = |set| scope.selection.selects(set, &scope.owners);
-    let retired = retired_pools::pools(input, cluster);
-    retired.iter().any(|pool| is_selected(&pool.stateful_set))
+    cluster.roster.retired_pools().any(|pool| is_selected(&pool.stateful_set))
         && !cluster.sets().all(is_selected)
         && retired_pools::is_deferred(input, cluster)
 }

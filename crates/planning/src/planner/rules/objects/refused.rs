@@ -58,7 +58,7 @@ const FIX_BALANCER_CLASS: &str = "revert `load_balancer_class`. To replace the l
 fn port_conflict_help(input: &PlanInput<'_>, key: &ObjectKey) -> String {
     let port = |service: &Value| ServiceView(service).node_port();
     let wanted = input.desired.objects.get(key).and_then(|wanted| port(&wanted.manifest));
-    let mut services = input.observed.of_kind(Kind::Service);
+    let mut services = input.observed.services();
     let holder = services.find(|(other, live)| {
         *other != key && live.as_service().ports().any(|held| held.node_port() == wanted)
     });

@@ -12,6 +12,7 @@ use tsinfra_model::wording::count;
 
 use crate::desired::labels::tier_of;
 use crate::model::pool::PoolModel;
+use crate::model::roster::Roster;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::directories::VolumeDirectory;
 use crate::planner::facts::storage::renamed_tiers::probable_renames;
@@ -31,7 +32,8 @@ pub fn consolidate(input: &PlanInput<'_>, earlier: Findings) -> Findings {
     for cluster in &input.model.clusters {
         // A destroyed cluster leaves only its PVCs.
         let pool_owner = |pool: &PoolModel<'_>| {
-            owner(&pool.stateful_set).or_else(|| pool.claims_of(0).find_map(|claim| owner(&claim)))
+            owner(&pool.stateful_set)
+                .or_else(|| pool.desired.claims_of(0).find_map(|claim| owner(&claim)))
         };
         let Some(other) = cluster.pools.iter().find_map(pool_owner) else { continue };
         let is_about_cluster = |blocked: &Refusal| {
@@ -94,7 +96,7 @@ fn is_one_of(blocked: &Refusal, volumes: &BTreeSet<&ObjectKey>) -> bool {
 
 /// The new volumes whose directories overlap with another stack's volumes, grouped by that stack.
 fn overlapping_volumes<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, BTreeSet<&'a ObjectKey>> {
-    let existing = input.observed.of_kind(Kind::PersistentVolume);
+    let existing = input.observed.volumes();
     let existing = existing.filter_map(|(_, live)| {
         let owner = live.label(LABEL_STACK).filter(|owner| *owner != input.stack.name)?;
         Some((owner, VolumeDirectory::from_volume(&live.value)?))
@@ -190,10 +192,8 @@ pub fn check_copied(input: &PlanInput<'_>) -> Findings {
     let (stack, namespace) = (&input.stack.name, &input.stack.namespace);
     let has_copied_set = || {
         let own_id = apply_set_id(namespace, stack);
-        input.observed.of_kind(Kind::StatefulSet).any(|(_, set)| {
-            set.label(LABEL_STACK) == Some(stack)
-                && set.label(LABEL_PART_OF).is_some_and(|id| id != own_id)
-        })
+        let mut sets = input.model.rosters().flat_map(Roster::stateful_sets);
+        sets.any(|(_, set)| set.label(LABEL_PART_OF).is_some_and(|id| id != own_id))
     };
     let is_checked = input.purpose() == PlanPurpose::Apply && input.observed.inventory.is_none();
     let first = match &input.observed.copied_from {

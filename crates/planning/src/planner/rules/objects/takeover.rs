@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use db_engine::drivers::driver;
 pub use layout::dry_run_key;
-use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey, claim_templates};
+use tsinfra_model::k8s::object::{Kind, ObjectKey, claim_templates};
 use tsinfra_model::observed::foreign::owners::PreviousOwner;
 use tsinfra_model::observed::foreign::{has_image_word, owners};
 use tsinfra_model::observed::{DatabaseView, LiveObject, foreign};
@@ -17,6 +17,8 @@ use tsinfra_model::stack::{Cluster, Pool};
 use tsinfra_model::wording::summarize_names;
 
 use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
+use crate::planner::facts::objects::foreign::unmanaged_sets;
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
@@ -196,10 +198,7 @@ pub fn check_recorded(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
         }
     }
     let mut sets = foreign::inherited_sets(input.stack, declared).peekable();
-    let is_missing = |set: ObjectKey| {
-        !input.observed.objects.contains_key(&set)
-            && input.observed.claims_of(&set).next().is_none()
-    };
+    let is_missing = |set: ObjectKey| !cluster.roster.pool(&set).is_some_and(RosterPool::exists);
     if sets.peek().is_some() && sets.all(is_missing) && declared.restore.is_none() {
         found.note(format!(
             "Warning: {} was imported, but its StatefulSets and PVCs do not exist in namespace \
@@ -216,12 +215,8 @@ pub fn warn_second_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
         return found;
     }
     let engine = cluster.declared.engine;
-    let sets = input.observed.of_kind(Kind::StatefulSet).filter(|(key, live)| {
-        live.label(LABEL_STACK).is_none()
-            && !live.is_terminating()
-            && !input.desired.objects.contains_key(key)
-            && runs_database(live, driver(engine).info().image_words)
-    });
+    let sets = unmanaged_sets(input)
+        .filter(|(_, live)| runs_database(live, driver(engine).info().image_words));
     let names: Vec<&str> = sets.map(|(key, _)| key.name.as_str()).collect();
     if !names.is_empty() {
         let warning = format!(

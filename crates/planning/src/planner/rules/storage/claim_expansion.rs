@@ -73,12 +73,12 @@ pub fn change(claim: &ClaimExpansion<'_>, reason: &str) -> Change {
 /// is refused elsewhere.
 fn report_oversized(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
     let template_size = |claim: &ClaimExpansion<'_>| {
-        let template = pool.names.template_of_claim(&pool.live?.value, claim.key)?;
+        let template = pool.desired.names.template_of_claim(&pool.live?.value, claim.key)?;
         ClaimView(template).request().map(bytes)
     };
     // Unattended runs expand a PVC up to its `max_size`.
     let allowed = |claim: &ClaimExpansion<'_>| {
-        let content = pool.names.content_of_claim(claim.key);
+        let content = pool.desired.names.content_of_claim(claim.key);
         let ceiling = pool
             .declared
             .storage()

@@ -134,7 +134,7 @@ fn existing_volumes<'a, 'i>(
     input: &'i PlanInput<'a>,
 ) -> impl Iterator<Item = DirectoryVolume<'a>> + use<'a, 'i> {
     let stack = input.stack;
-    input.observed.of_kind(Kind::PersistentVolume).filter_map(move |(key, live)| {
+    input.observed.volumes().filter_map(move |(key, live)| {
         let directory = VolumeDirectory::from_volume(&live.value)?;
         let (owner, fix) = match live.label(LABEL_STACK) {
             Some(of) if *of == stack.name => {

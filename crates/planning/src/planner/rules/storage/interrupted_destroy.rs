@@ -11,7 +11,6 @@ use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::actions::volume::is_held;
 use tsinfra_model::wording::count;
 
-use crate::desired::DesiredPool;
 use crate::planner::facts::membership::retired_pools;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
@@ -22,7 +21,6 @@ use crate::planner::input::PlanInput;
 pub fn report_leftover_volumes(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let mut leftovers: BTreeMap<(&str, bool), Vec<&ObjectKey>> = BTreeMap::new();
-    let mut retired: BTreeMap<&str, Vec<DesiredPool>> = BTreeMap::new();
     for (key, live) in
         ownership::owned(input).filter(|(key, live)| claims::is_held_for_claim(key, live))
     {
@@ -32,8 +30,7 @@ pub fn report_leftover_volumes(input: &PlanInput<'_>) -> Findings {
         };
         let Some(model) = input.model.cluster(cluster) else { continue };
         let Some((claim, uid)) = claims::released_claim(live) else { continue };
-        let retired = retired.entry(cluster).or_insert_with(|| retired_pools::pools(input, model));
-        let mut pools = model.desired.pools.iter().chain(&*retired);
+        let mut pools = model.roster.managed_pools();
         if !pools.any(|pool| retired_pools::ordinal_above(input, pool, &claim).is_some()) {
             leftovers.entry((cluster, claim_exists(&claim, uid))).or_default().push(key);
         }

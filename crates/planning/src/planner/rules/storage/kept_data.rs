@@ -8,7 +8,7 @@ use std::fmt;
 use db_engine::cluster::{EngineKind, Role};
 use db_engine::engine::host;
 use tsinfra_model::inventory::ClusterState;
-use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER};
 use tsinfra_model::names;
 use tsinfra_model::plan::fix::{Fix, StackChange};
 use tsinfra_model::plan::rule::Rule;
@@ -16,13 +16,15 @@ use tsinfra_model::stack::Cluster;
 use tsinfra_model::wording::{count, summarize_names};
 
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterFilter;
+use crate::model::roster::RosterPool;
+use crate::model::volume::VolumeData;
 use crate::planner::facts;
-use crate::planner::facts::membership::{deleted_members, orphans};
+use crate::planner::facts::membership::deleted_members;
 use crate::planner::facts::objects::ownership;
-use crate::planner::facts::storage::claims;
 use crate::planner::facts::storage::claims::KeepReason;
-use crate::planner::facts::storage::retained_data::{is_lost_claim, volume_of_lost_claim};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::fixed_settings::check_fixed_settings;
@@ -42,7 +44,7 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
         kept.iter().for_each(|pool| pool.warn_lost_members(input, &mut found));
         refuse_undeclared_pools(input, &mut found, model);
         let (cluster, Some(entry)) = (model.declared, model.state) else { continue };
-        if refuse_engine_change(input, &mut found, cluster, entry, model) || kept.is_empty() {
+        if refuse_engine_change(&mut found, cluster, entry, model) || kept.is_empty() {
             continue;
         }
         let why = format!(
@@ -63,7 +65,6 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
 /// Refuses an engine change while StatefulSets or PVCs of the old engine exist. Returns whether a
 /// refusal was added.
 fn refuse_engine_change(
-    input: &PlanInput<'_>,
     found: &mut Findings,
     cluster: &Cluster,
     entry: &ClusterState,
@@ -73,7 +74,7 @@ fn refuse_engine_change(
         return false;
     };
     let exists =
-        |pool: &PoolModel<'_>| pool.live.is_some() || claims::mounted(input, pool).next().is_some();
+        |pool: &PoolModel<'_>| pool.live.is_some() || pool.mounted_claims().next().is_some();
     if !model.pools.iter().any(exists) {
         return false;
     }
@@ -124,7 +125,7 @@ fn refuse_partial_data(
     if deleted.is_empty() {
         return false;
     }
-    let kept = cluster.pools.iter().flat_map(|pool| claims::mounted(input, pool));
+    let kept = cluster.pools.iter().flat_map(|pool| pool.mounted_claims());
     let (kept, fixes): (Vec<&str>, Vec<Fix>) =
         kept.map(|(claim, _)| (claim.name.as_str(), Fix::delete(claim))).unzip();
     found.block_with_fixes(
@@ -151,36 +152,27 @@ fn refuse_undeclared_pools(
     found: &mut Findings,
     cluster: &ClusterModel<'_>,
 ) {
-    let exists = |set: &ObjectKey| input.observed.objects.contains_key(set);
-    if cluster.sets().all(exists) {
+    if cluster.pools.iter().all(|pool| pool.live.is_some()) {
         return;
     }
+
     let mut retained: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (key, live) in ownership::owned_by_cluster(input, cluster.name) {
-        let is_live_claim = key.kind == Kind::PersistentVolumeClaim && !live.is_terminating();
-        let (true, Some(pool)) = (is_live_claim, live.label(LABEL_POOL)) else { continue };
-        let is_declared = cluster.pools.iter().any(|declared| declared.name == pool);
-        let has_stateful_set =
-            input.stack.names.set_of_claim(key).is_some_and(|set| {
-                exists(&set) || !orphans::for_stateful_set(input, &set).is_empty()
-            });
-        let is_removed = cluster.topology.is_some_and(|topology| {
-            input
-                .stack
-                .names
-                .member_of_claim(key)
-                .is_some_and(|member| !topology.lists_host(member))
-        });
-        if !is_declared && !has_stateful_set && !is_removed {
-            retained.entry(pool).or_default().push(key.to_string());
+    for pool in cluster.roster.retired_pools().filter(|pool| !pool.has_workload()) {
+        for (key, live) in pool.claims() {
+            let member = names::ordinal(key).and_then(|ordinal| pool.member(ordinal));
+            let is_removed = member.is_some_and(MemberModel::is_unlisted);
+            if !is_removed && ownership::can_modify(input.stack, input.observed, key, live) {
+                retained.entry(&pool.name).or_default().push(key.to_string());
+            }
         }
     }
+
     // During a seed pool migration, two pools have data, but a stack can have only one seed pool.
     // If any member still names the old seed node, the old pool must return as the seed pool.
     let joined_seed_pool = cluster.seed_pool().filter(|pool| {
         cluster.engine.info().seed_variable.is_none()
             && cluster.departing_seed.is_none()
-            && pool.members.iter().any(|member| member.claim_with_member_id().is_some())
+            && pool.members.iter().any(|member| member.has_intact_data())
     });
     // A PVC does not record whether its pool was the seed pool, so the advice is conditional.
     let role_advice = joined_seed_pool.map_or_else(String::new, |seed_pool| {
@@ -218,7 +210,7 @@ fn refuse_undeclared_pools(
 pub fn warn_dropped_clusters(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let is_empty =
-        |pool: &PoolModel<'_>| pool.live.is_none() && claims::mounted(input, pool).next().is_none();
+        |pool: &PoolModel<'_>| pool.live.is_none() && pool.mounted_claims().next().is_none();
     let Some(new) = input.model.clusters.iter().find(|cluster| cluster.pools.iter().all(is_empty))
     else {
         return found;
@@ -242,19 +234,18 @@ pub fn warn_dropped_clusters(input: &PlanInput<'_>) -> Findings {
 }
 
 /// Warns that a cluster starts empty, because all of its volumes were deleted outside tsinfra.
-pub fn warn_lost_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+pub fn warn_lost_cluster(cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let observed = input.observed;
-    let has_remains = |pool: &PoolModel<'_>| {
-        pool.live.is_some() || observed.claims_of(&pool.stateful_set).next().is_some()
-    };
-    if cluster.declared.restore.is_some() || cluster.pools.iter().any(has_remains) {
+    if cluster.declared.restore.is_some() || cluster.declared_pools().any(RosterPool::exists) {
         return found;
     }
-    let lost = Vec::from_iter(cluster.sets().flat_map(|set| observed.lost_claims_of(set)));
+
+    let members = cluster.declared_pools().flat_map(|pool| pool.all_members(RosterFilter::All));
+    let volumes = members.flat_map(|member| &member.storage);
+    let lost = Vec::from_iter(volumes.filter(|volume| volume.is_claim_lost));
+
     // The plan is refused if a volume still has the data.
-    let has_volume = |claim: &&ObjectKey| volume_of_lost_claim(input, claim).is_some();
-    if lost.is_empty() || lost.iter().any(has_volume) {
+    if lost.is_empty() || lost.iter().any(|volume| volume.data == VolumeData::Released) {
         return found;
     }
     let address = &cluster.address;
@@ -270,7 +261,7 @@ pub fn report_deferred_scale_in(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for (set, requested) in &input.desired.deferred {
         let Some(pool) = input.model.pool(set) else { continue };
-        let members = count(pool.addresses.len(), "member");
+        let members = count(pool.addresses().len(), "member");
         let keeps =
             format!("{set} keeps {members} for now, although the stack specifies {requested}");
         if let Some(name) = awaited_member(pool) {
@@ -304,7 +295,7 @@ pub fn report_deferred_scale_in(input: &PlanInput<'_>) -> Findings {
 /// The pool's member that must run again before the database can finish removing it.
 fn awaited_member<'a>(pool: &PoolModel<'a>) -> Option<&'a str> {
     let mut addresses = pool.topology?.blocked_removals.iter();
-    addresses.find(|address| pool.addresses.contains(*address)).map(|address| host(address))
+    addresses.find(|address| pool.addresses().contains(*address)).map(|address| host(address))
 }
 
 pub struct RetainedClaims<'a> {
@@ -317,16 +308,13 @@ impl<'a> RetainedClaims<'a> {
     /// Finds a pool's retained PVCs. Returns `None` if there are none, or if the pool has a
     /// StatefulSet or running pods.
     fn for_pool(input: &PlanInput<'a>, pool: &'a PoolModel<'a>) -> Option<Self> {
-        let has_running_pods =
-            input.observed.pods_of(&pool.stateful_set).any(|(_, pod)| !pod.is_terminating());
+        let has_running_pods = pool.pods().any(|(_, pod)| !pod.is_terminating());
         if has_running_pods || pool.live.is_some() {
             return None;
         }
-        let owned =
-            claims::for_pool(input, &pool.stateful_set).into_iter().filter(|(key, live)| {
-                ownership::is_managed(input.stack, input.observed, key, live)
-                    && !live.is_terminating()
-            });
+        let owned = pool.claims().filter(|(key, live)| {
+            ownership::is_managed(input.stack, input.observed, key, live) && !live.is_terminating()
+        });
         let members: BTreeSet<Option<u32>> = owned.map(|(key, _)| names::ordinal(key)).collect();
         let members = members.len();
         (members > 0).then_some(Self { pool, members })
@@ -334,13 +322,13 @@ impl<'a> RetainedClaims<'a> {
 
     /// A refusal would leave no fix, because only a running database can replace such a member.
     fn warn_lost_members(&self, input: &PlanInput<'_>, found: &mut Findings) {
-        let is_lost = |claim: &ObjectKey| {
-            !input.observed.objects.contains_key(claim)
-                && input.observed.objects.volumes_for(claim).next().is_none()
-                && input.state_item(claim).is_some_and(|item| is_lost_claim(input, claim, item))
-        };
+        if deleted_members::is_partly_deleted(input, self.pool.cluster_name) {
+            return;
+        }
+
         for member in &self.pool.members {
-            if member.storage.iter().any(|volume| is_lost(&volume.key)) {
+            let mut volumes = member.storage.iter();
+            if volumes.any(|volume| volume.is_claim_lost && volume.data == VolumeData::Absent) {
                 let name = &member.key.name;
                 let text = format!(
                     "Warning: possible data loss. The volume of {name} was deleted, so the member \
@@ -358,7 +346,7 @@ impl<'a> RetainedClaims<'a> {
         found.note_for(
             [&self.pool.stateful_set],
             match self.members {
-                1 if self.pool.claims.len() == 1 => {
+                1 if self.pool.contents().len() == 1 => {
                     format!("{members} of `{set}` starts with the data retained on its PVC.")
                 }
                 1 => format!("{members} of `{set}` starts with the data retained on its PVCs."),

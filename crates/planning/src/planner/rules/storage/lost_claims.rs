@@ -8,12 +8,11 @@ use tsinfra_model::plan::fix::{Fix, KubectlCall};
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 
-use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::retained::RetainedVolume;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::membership::dead_member;
 use crate::planner::facts::objects::ownership;
-use crate::planner::facts::storage::claims;
 use crate::planner::facts::storage::missing_volumes::{IncompleteMember, has_stateful_set};
 use crate::planner::facts::storage::retained_data::{is_wipeable, previous_volume};
 use crate::planner::findings::{Findings, RefusalDraft, consent_flags};
@@ -102,7 +101,7 @@ pub fn recreated_claim_warning(member: &IncompleteMember) -> Option<String> {
 /// remains. The likely cause is a volume that was added to the pool's `storage` later.
 pub fn pool_missing_claim_refusal(
     input: &PlanInput<'_>,
-    pool: &DesiredPool,
+    pool: &RosterPool<'_>,
     incomplete: &[&IncompleteMember],
 ) -> Option<RefusalDraft> {
     let missing: Vec<ObjectKey> =
@@ -110,7 +109,7 @@ pub fn pool_missing_claim_refusal(
     let kept: Vec<ObjectKey> = incomplete.iter().flat_map(|member| member.kept.clone()).collect();
     let affects_all = (0..pool.replicas()).all(|ordinal| {
         missing.iter().any(|claim| names::ordinal(claim) == Some(ordinal))
-            || claims::for_member(input, &pool.stateful_set, ordinal).is_empty()
+            || pool.member(ordinal).is_none_or(|member| member.claims.is_empty())
     });
     let has_leftover = missing.iter().any(|claim| previous_volume(input, claim).is_some());
     let applies =

@@ -9,7 +9,6 @@ use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::labels;
 use crate::model::pool::PoolModel;
-use crate::planner::facts::membership::orphans;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::missing_volumes::{self, IncompleteMember};
 use crate::planner::findings::Findings;
@@ -47,7 +46,7 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
         );
     }
     check_pool(input, &mut found, pool, &incomplete);
-    check_orphan_volumes(input, &mut found, pool);
+    check_orphan_volumes(&mut found, pool);
     found
 }
 
@@ -127,7 +126,7 @@ fn refuse_new_volumes(
     let missing =
         waiting.iter().flat_map(|member| member.missing.iter().map(move |claim| (*member, claim)));
     for (member, claim) in missing {
-        let template = pool.names.template_of_claim(pool.manifest, claim);
+        let template = pool.desired.names.template_of_claim(pool.manifest, claim);
         let tier = template.and_then(|template| ObjectView(template).label(LABEL_TIER));
         if let Some(tier) = tier.filter(|tier| could_bind(member, tier)) {
             by_tier.entry(tier).or_default().push(claim.clone());
@@ -150,10 +149,10 @@ fn refuse_new_volumes(
 
 /// Refuses to re-create a StatefulSet whose claim templates differ from the volumes of its orphaned
 /// pods.
-fn check_orphan_volumes(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
-    let declared: BTreeSet<VolumeContent> = pool.claims.iter().copied().collect();
-    let orphaned = orphans::for_stateful_set(input, &pool.stateful_set);
-    let other = orphaned.iter().find(|(_, pod)| missing_volumes::mounted(pod, pool) != declared);
+fn check_orphan_volumes(found: &mut Findings, pool: &PoolModel<'_>) {
+    let declared: BTreeSet<VolumeContent> = pool.contents().iter().copied().collect();
+    let other =
+        pool.orphaned_pods().find(|(_, pod)| missing_volumes::mounted(pod, pool) != declared);
     if let Some((pod, live)) = other {
         let describe = |contents: &BTreeSet<VolumeContent>| {
             contents.iter().map(|content| content.title()).collect::<Vec<_>>().join(" and ")

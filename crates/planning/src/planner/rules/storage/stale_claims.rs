@@ -11,14 +11,14 @@ use tsinfra_model::plan::fix::{Fix, StackChange};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::summarize_names;
 
-use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::databases::database;
-use crate::planner::facts::membership::{deleted_members, members, missing_seed, orphans};
+use crate::planner::facts::membership::{deleted_members, members, missing_seed};
 use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::missing_volumes;
 use crate::planner::facts::storage::retained_data;
-use crate::planner::facts::storage::{claims, missing_volumes};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{seed_pool, shape};
@@ -37,7 +37,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
 }
 
 fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
-    for (key, claim) in claims::mounted(input, pool) {
+    for (key, claim) in pool.mounted_claims() {
         if claim.label(LABEL_STACK) != Some(&input.stack.name) {
             // The previous owner's leftover PVCs matter only to a scale-out.
             let is_unused = pool.live.is_some()
@@ -80,16 +80,15 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
 /// its data. The PVC is valid if the database still lists the member.
 fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
     let cluster = &pool.cluster.name;
-    let orphaned = orphans::for_stateful_set(input, &pool.stateful_set);
-    if pool.live.is_none() && orphaned.is_empty() {
+    if !pool.has_workload() {
         return;
     }
-    let current = i64::from(orphans::pool_size(input, &pool.stateful_set));
+    let current = i64::from(pool.live_size());
     if database::has_cluster_id_mismatch(input, cluster) {
         return;
     }
     // Control members start without their peers.
-    let is_seed_pool_down = pool.is_seed
+    let is_seed_pool_down = pool.is_seed()
         && pool.role != Role::Control
         && !pool.members.iter().any(|member| member.has_ready_pod());
     let is_expected = |key: &ObjectKey| {
@@ -101,7 +100,7 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
         members::has_known_member_id(input, cluster, claim)
             || claim.annotation(ANNOTATION_DATABASE).is_none()
     };
-    for (key, claim) in claims::mounted(input, pool) {
+    for (key, claim) in pool.mounted_claims() {
         let ordinal = names::ordinal(key).unwrap_or(0);
         let Some(member) =
             pool.members.get(ordinal as usize).filter(|_| i64::from(ordinal) >= current)
@@ -112,7 +111,7 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
             Some(true) => {}
             // A member lost while its StatefulSet was deleted must be able to return without a
             // database query.
-            None if !orphaned.is_empty() => {}
+            None if pool.has_orphans() => {}
             // The PVCs of a stopped pool belong to its stopped members.
             None if pool.live.and_then(LiveObject::stopped_replicas) > Some(ordinal) => {}
             // If all members or a majority of voters were stopped, the database cannot respond
@@ -169,11 +168,10 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
     {
         return;
     }
-    let (control, storing): (Vec<_>, Vec<_>) = cluster.pools.iter().partition(|pool| pool.is_seed);
+    let (control, storing): (Vec<_>, Vec<_>) =
+        cluster.pools.iter().partition(|pool| pool.is_seed());
     let bootstraps = !missing_seed::has_other_voters(input, cluster.name, None)
-        && control
-            .iter()
-            .all(|pool| pool.live.is_none() && claims::mounted(input, pool).next().is_none());
+        && control.iter().all(|pool| pool.live.is_none() && pool.mounted_claims().next().is_none());
     let engine = cluster.engine;
     // A member writes nothing until it is admitted, and the members of another pool keep running
     // without the seed pool.
@@ -181,14 +179,12 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
         engine.info().bootstrap_statement.is_none()
             || claim.annotation(ANNOTATION_DATABASE).is_some()
     };
-    if engine.info().joins_through_seed_pool
-        && shape::undeclared_sets(input, cluster).next().is_some()
-    {
+    if engine.info().joins_through_seed_pool && shape::undeclared_sets(cluster).next().is_some() {
         return;
     }
     let old: Vec<ObjectKey> = storing
         .iter()
-        .flat_map(|pool| claims::mounted(input, pool))
+        .flat_map(|pool| pool.mounted_claims())
         .filter(|(_, claim)| has_data(claim))
         .map(|(key, _)| key.clone())
         .collect();
@@ -295,7 +291,11 @@ fn check_missing_seed_claim(
 
 /// Refuses a member that was dropped from the database and still has its old data, which prevents
 /// it from rejoining.
-pub fn refuse_dropped_member(pool: &DesiredPool, pod: &ObjectKey, claim: &ObjectKey) -> Findings {
+pub fn refuse_dropped_member(
+    pool: &RosterPool<'_>,
+    pod: &ObjectKey,
+    claim: &ObjectKey,
+) -> Findings {
     let mut found = Findings::default();
     found.block_with_fixes(
         pod,

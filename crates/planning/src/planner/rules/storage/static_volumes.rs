@@ -98,7 +98,7 @@ fn free<'a>(
             && live.claim_ref().is_none_or(|claim| needed.contains(&claim))
             && !nodes::is_volume_on_down_node(input, &live.value)
     };
-    let volumes = input.observed.of_kind(Kind::PersistentVolume);
+    let volumes = input.observed.volumes();
     let free = volumes.filter(move |(key, live)| is_free(key, live));
     free.map(|(_, live)| bytes(live.as_volume().capacity().unwrap_or_default()))
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::{count, summarize_names};
 
 use crate::desired::certificates;
+use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::storage::stranded;
 use crate::planner::facts::storage::stranded::{
     RebindGap, StrandedCluster, StrandedVolume, consent, volume_consent,
@@ -73,17 +74,15 @@ pub fn use_consents(input: &PlanInput<'_>, clusters: &[StrandedCluster<'_>]) -> 
             .consents
             .iter()
             .filter(|given| prefixes.iter().any(|prefix| given.starts_with(prefix)));
-        if clusters.iter().any(|cluster| cluster.model.name == model.name)
-            || has_claims(input, model.sets())
-        {
+        if clusters.iter().any(|cluster| cluster.model.name == model.name) || has_claims(model) {
             found.used_consents.extend(own.cloned());
         }
     }
     found
 }
 
-fn has_claims<'a>(input: &PlanInput<'_>, mut sets: impl Iterator<Item = &'a ObjectKey>) -> bool {
-    sets.any(|set| input.observed.claims_of(set).next().is_some())
+fn has_claims(cluster: &ClusterModel<'_>) -> bool {
+    cluster.declared_pools().any(RosterPool::has_claims)
 }
 
 /// Warns about stranded volumes in the stack's StorageClasses that match no cluster. PVCs keep
@@ -96,7 +95,7 @@ fn warn_unknown(input: &PlanInput<'_>, mut volumes: Vec<StrandedVolume<'_>>) -> 
         let class = volume.live.as_volume().class_name().unwrap_or_default();
         !volume.is_reserved() && classes.iter().any(|own| own == class)
     });
-    let is_new = input.model.clusters.iter().any(|cluster| !has_claims(input, cluster.sets()));
+    let is_new = input.model.clusters.iter().any(|cluster| !has_claims(cluster));
     if is_new && !volumes.is_empty() {
         found.note(format!(
             "Warning: this plan creates an empty cluster, but released volumes still hold the \

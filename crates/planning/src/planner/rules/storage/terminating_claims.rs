@@ -7,8 +7,8 @@ use tsinfra_model::names;
 use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
-use crate::desired::DesiredPool;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::storage::claims;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
@@ -19,9 +19,10 @@ const LOST_VOLUME_FIX: &str =
     "take a backup, and re-create the PersistentVolume with its old name and source";
 
 /// Refuses to restart a pool that has a terminating PVC, because the restart would delete its data.
-pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
+pub fn refuse_restart(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> Findings {
     let mut found = Findings::default();
-    let terminating = claims::mounted(input, pool)
+    let terminating = pool
+        .mounted_claims()
         .filter(|(key, claim)| claim.is_terminating() && !pool.names.is_log_claim(key));
 
     for (key, claim) in terminating {
@@ -62,11 +63,11 @@ pub fn refuse_lost_claim(claim: &ObjectKey) -> Findings {
 }
 
 /// Returns the PVCs in use whose PersistentVolume no longer exists, unless the plan re-creates it.
-fn lost_claims<'a>(input: &'a PlanInput<'_>, pool: &'a DesiredPool) -> Vec<&'a ObjectKey> {
+fn lost_claims<'a>(input: &'a PlanInput<'_>, pool: &'a RosterPool<'a>) -> Vec<&'a ObjectKey> {
     let is_declared = |name: &str| {
         input.desired.objects.contains_key(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name))
     };
-    let lost = claims::mounted(input, pool).filter(|(key, live)| {
+    let lost = pool.mounted_claims().filter(|(key, live)| {
         ClaimDiagnosis::new(input.observed, key, live).condition == ClaimCondition::Lost
             && !live.as_claim().volume_name().is_some_and(is_declared)
     });
@@ -81,8 +82,8 @@ pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
             "Warning: possible data loss for {key}: {LOST_VOLUME}. First {LOST_VOLUME_FIX}."
         ));
     }
-    for (key, claim) in claims::mounted(input, pool) {
-        if claim.is_terminating() && !pool.names.is_log_claim(key) {
+    for (key, claim) in pool.mounted_claims() {
+        if claim.is_terminating() && !pool.desired.names.is_log_claim(key) {
             let pod = input.stack.names.member_of_claim(key).unwrap_or_default();
             found.note(format!(
                 "Warning: possible data loss. {key} is being deleted, and Kubernetes cannot \

@@ -10,6 +10,7 @@ use tsinfra_model::wording::count;
 
 use crate::desired::storage;
 use crate::desired::storage::policy;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::tier_volumes::TierVolumes;
 use crate::planner::findings::{Changes, Findings, RefusalDraft};
@@ -80,7 +81,7 @@ pub fn warn_shared_nodes(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     for pool in input.model.pools() {
         let local_tiers =
             || free_volumes::local_storage(input, pool.declared).map(|(_, tier)| tier);
-        let members = pool.addresses.len();
+        let members = pool.addresses().len();
         if changes.contains_key(&pool.stateful_set)
             && let Some(node_count) = input.desired.hosts.fewer_than(members, local_tiers())
         {
@@ -112,16 +113,10 @@ pub fn check_classes(input: &PlanInput<'_>) -> Findings {
         let address = input.stack.tier_address(tier);
         let Some(live) = input.observed.objects.get(&key) else {
             // Static volumes can name a StorageClass that does not exist as an object.
-            let is_inherited = |claim: &ObjectKey| {
-                input
-                    .stack
-                    .names
-                    .set_of_claim(claim)
-                    .is_some_and(|set| input.stack.names.is_inherited(&set.name))
-            };
-            if input.observed.of_kind(Kind::PersistentVolumeClaim).any(|(key, claim)| {
-                is_inherited(key) && claim.as_claim().class_name() == Some(class)
-            }) {
+            let pools = input.model.roster_pools();
+            let inherited = pools.filter(|pool| pool.names.is_inherited(&pool.stateful_set.name));
+            let mut claims = inherited.flat_map(RosterPool::claims);
+            if claims.any(|(_, claim)| claim.as_claim().class_name() == Some(class)) {
                 continue;
             }
             let help = "create the StorageClass, use a different one, or set `provisioner` \

@@ -34,7 +34,7 @@ pub fn due(
 ) -> Option<RestoreRequest<'static>> {
     plan.findings.merge(restore_rules::check_key(input, cluster));
     let ClusterRestore::Due(source, target) = cluster_restore(input, cluster) else { return None };
-    let addresses = cluster.storage_pools().flat_map(|pool| &pool.addresses);
+    let addresses = cluster.storage_pools().flat_map(|pool| pool.addresses());
     let loaders = Vec::from_iter(addresses.map(|address| host(address).to_owned()));
     loaders.first()?;
     let mut request =

@@ -23,7 +23,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, named: &BTreeSet<Strin
     for cluster in &input.model.clusters {
         rebuild_replicas::steps(input, plan, cluster);
         let pods =
-            cluster.pools.iter().flat_map(|pool| &pool.addresses).map(|address| host(address));
+            cluster.pools.iter().flat_map(|pool| pool.addresses()).map(|address| host(address));
         let mut damaged = BTreeSet::from_iter(unrepaired(input.observed, &cluster.database));
         damaged.extend(pods.filter(|pod| named.contains(*pod)).map(str::to_owned));
         if damaged.is_empty() {

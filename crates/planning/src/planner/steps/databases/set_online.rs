@@ -35,7 +35,7 @@ pub fn steps(
                 input.desired.objects.get(&pool.stateful_set).map(|set| set.changed_fields(live));
             fields.into_iter().flatten().any(|path| path.starts_with(".spec.template"))
         });
-    for (key, pod) in input.observed.pods_of(&pool.stateful_set) {
+    for (key, pod) in pool.pods() {
         let Some(settings) = online_settings::pending(input, pool, pod) else { continue };
         let stays = names::ordinal(key).is_some_and(|ordinal| ordinal < pool.replicas())
             && !pod.is_terminating();
@@ -45,7 +45,7 @@ pub fn steps(
         {
             continue;
         }
-        if !pod.pod_state().passes_probe() {
+        if !members::may_respond(input, key) {
             down.push(key.name.as_str());
             continue;
         }

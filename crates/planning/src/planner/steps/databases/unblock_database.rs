@@ -7,9 +7,6 @@ use std::collections::BTreeSet;
 use db_engine::cluster::Role;
 use db_engine::topology::is_majority;
 use tsinfra_model::diagnosis::replica::stuck_followers;
-use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::names;
-use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::effect::{Effect, Reversibility, WriteEffect};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
@@ -18,6 +15,8 @@ use tsinfra_model::world::Preview;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::model::replication::unrepaired;
+use crate::model::roster::KeyedObject;
+use crate::model::roster::RosterFilter;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::versions::{
     degraded_consent, is_restart_forced, planned_upgrade,
@@ -107,7 +106,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
         && input.observed.is_leader_hung(&cluster.database, sets)
         && let Some(pool) = cluster.seed_pool()
     {
-        restart_suspects(input, plan, cluster, pool);
+        restart_suspects(plan, cluster, pool);
     }
     plan.steps.all().len() > planned
 }
@@ -154,14 +153,9 @@ fn restore_members(
 }
 
 /// Restarts the process of each possible leader inside its pod, one at a time.
-fn restart_suspects(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
-    pool: &PoolModel<'_>,
-) {
+fn restart_suspects(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) {
     let mut after: BTreeSet<StepId> = BTreeSet::new();
-    for (key, pod) in suspects(input, pool) {
+    for (key, pod) in suspects(pool) {
         let Some(action) = handover::restart_in_pod(cluster.engine, key, pod) else { return };
         let (object, uid) = (key.clone(), pod.uid().to_owned());
         let mut expects = vec![Expect::Ready { object: object.clone() }];
@@ -205,31 +199,26 @@ fn restart_suspects(
 
 /// The pods that may run a stuck database leader, oldest first. Of several, the newest is excluded: either
 /// its unresolved DNS name caused the hang, or the pod has restarted since the hang began.
-fn suspects<'a>(
-    input: &PlanInput<'a>,
-    pool: &PoolModel<'_>,
-) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
+fn suspects<'a>(pool: &'a PoolModel<'a>) -> Vec<KeyedObject<'a>> {
     let voters = pool.cluster.voters;
-    let is_voter = |(key, _): &(&ObjectKey, &LiveObject)| {
-        names::ordinal(key).is_some_and(|ordinal| ordinal < voters)
-    };
-    let mut pods: Vec<_> = input.observed.pods_of(&pool.stateful_set).filter(is_voter).collect();
+    let members = pool.all_members(RosterFilter::All).filter(|member| member.ordinal < voters);
+    let with_pods = Vec::from_iter(members.filter_map(|member| Some((member, member.pod?))));
+
     // A restarted process would wait for the DNS name of a missing voter.
-    if u32::try_from(pods.len()) != Ok(voters) {
+    if u32::try_from(with_pods.len()) != Ok(voters) {
         return Vec::new();
     }
-    let are_all_ready = pods.iter().all(|(_, pod)| pod.pod_state().passes_probe());
-    pods.retain(|(_, pod)| pod.pod_state().passes_probe());
-    let since =
-        |(_, pod): &(&ObjectKey, &'a LiveObject)| pod.as_pod().started_at().unwrap_or_default();
-    let is_only_voter = voters == 1;
-    if pods.len() < 2 && !is_only_voter {
+
+    let responding = with_pods.iter().filter(|(member, _)| member.may_respond());
+    let mut pods = Vec::from_iter(responding.map(|(member, pod)| (&member.key, *pod)));
+    if pods.len() < 2 && voters != 1 {
         return Vec::new();
     }
-    pods.sort_by_key(since);
-    if let [.., before, last] = &pods[..]
-        && are_all_ready
-        && since(before) < since(last)
+
+    pods.sort_by_key(|(_, pod)| pod.as_pod().started_at());
+    if let [.., (_, before), (_, last)] = pods[..]
+        && pods.len() == with_pods.len()
+        && before.as_pod().started_at() < last.as_pod().started_at()
     {
         pods.pop();
     }

@@ -43,7 +43,7 @@ impl<'a> Relocation<'a> {
         resident: Resident<'a>,
     ) -> Option<Self> {
         let Resident { cluster, pool, .. } = resident;
-        let shrinking = ShrinkingPool::with_replicas(input, cluster, pool.desired, pool.replicas());
+        let shrinking = ShrinkingPool::with_replicas(input, cluster, pool, pool.replicas());
         let topology = cluster.topology?;
         let checked = relocation::check_drain(input, &resident, &shrinking, topology);
         let departing = plan.findings.merge_checked(checked)?;

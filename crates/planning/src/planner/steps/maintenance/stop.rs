@@ -9,8 +9,9 @@ use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 
 use super::resize;
 use crate::model::cluster::ClusterModel;
+use crate::model::stop_time::stop_seconds;
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::membership::durations::{grace_wait_seconds, stop_seconds};
+use crate::planner::facts::membership::durations::grace_wait_seconds;
 use crate::planner::facts::membership::live_pools::{LivePool, is_on_down_node};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::maintenance::{shutdown, stopped_clusters};

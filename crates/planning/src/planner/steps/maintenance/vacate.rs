@@ -47,7 +47,7 @@ pub fn recover(
     let (mut awaited, mut failed, mut after) = (Vec::new(), Vec::new(), BTreeSet::new());
     for member in down {
         let (name, is_lost) = (&member.key.name, is_on_down_node(input, member));
-        let unready = member.pod.filter(|pod| !pod.pod_state().serves() && !pod.is_terminating());
+        let unready = member.pod.filter(|pod| !member.has_ready_pod() && !pod.is_terminating());
         let is_starting = member.is_joining() || member.pod.is_none_or(LiveObject::is_terminating);
         match (resident(member), unready) {
             (Some(resident), _) if is_lost || resident.is_pinned && !member.is_joining() => {
@@ -120,18 +120,19 @@ pub fn restart(
         return BTreeSet::new();
     };
     let is_leader = |resident: &Resident<'_>| {
-        topology.voters.get(resident.member.address).is_some_and(|voter| voter.is_leader)
+        topology.voters.get(&resident.member.address).is_some_and(|voter| voter.is_leader)
     };
     movable.sort_by_key(|resident| is_leader(resident));
     let mut before = waits::wait_idle(plan, cluster, "vacate", 0, BTreeSet::new());
     for resident in movable {
         let Resident { pool, member, .. } = *resident;
         let (Some(pod), Some(entry)) = (member.pod, member.entry) else { continue };
-        let running = RunningMember { pool, key: &member.key, pod, address: member.address, entry };
+        let running =
+            RunningMember { pool, key: &member.key, pod, address: &member.address, entry };
         plan.findings.merge(rollout::warn_downtime(topology, pool, 1));
         before = handover::steps(input, plan, &running, before);
         let reversibility = ReleaseChange::new(input, cluster, pool).of_restart(&member.key, pod);
-        let mut effect = effects::of_restart(cluster, pool, member.address);
+        let mut effect = effects::of_restart(cluster, pool, &member.address);
         // The new pod gets the live template, which has the declared release only during a rollout.
         if is_rolling(input, pool) {
             effect.reversibility = reversibility;

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{ANNOTATION_PENDING_RESTART, ObjectKey};
+use tsinfra_model::names;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::observed::foreign::{self, is_foreign_set};
 use tsinfra_model::plan::effect::Effect;
@@ -25,7 +26,6 @@ use tsinfra_model::world::DryRunRequest;
 
 use crate::desired::{Desired, members};
 use crate::planner::draft::{PlanDraft, create_id};
-use crate::planner::facts::membership::orphans;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{database_identity, fixed_settings};
 use crate::planner::rules::membership::shape;
@@ -137,9 +137,12 @@ impl Takeover<'_, '_> {
     fn recreate(&mut self, key: &ObjectKey, after: &BTreeSet<StepId>) -> Option<StepId> {
         let PlanInput { stack, observed, desired, .. } = *self.input;
         let (mut manifest, mut after) = (desired.objects.get(key)?.manifest.clone(), after.clone());
-        let pods = count(observed.pods_of(key).count(), "pod");
+        let pool = self.input.model.roster_pool(key)?;
+        let pods = count(pool.pods().count(), "pod");
+
         // Only a later plan may add or remove members, because a removal needs a drain.
-        let running = orphans::replicas_needed(&observed.pods_of(key).collect::<Vec<_>>());
+        let ordinals = pool.pods().filter_map(|(pod, _)| names::ordinal(pod));
+        let running = ordinals.max().map_or(0, |highest| highest.saturating_add(1));
         let declared = manifest["spec"]["replicas"].as_i64().unwrap_or(0).max(running.into());
         manifest["spec"]["replicas"] = json!(
             observed.objects.get(key).and_then(|set| set.as_set().replicas()).unwrap_or(declared)
@@ -169,10 +172,8 @@ impl Takeover<'_, '_> {
                 Step { expects, until: Until::Gone { object: key.clone() }, ..step },
             ));
         }
-        let revisions: BTreeSet<&str> = observed
-            .pods_of(key)
-            .filter_map(|(_, pod)| pod.label("controller-revision-hash"))
-            .collect();
+        let revisions: BTreeSet<&str> =
+            pool.pods().filter_map(|(_, pod)| pod.label("controller-revision-hash")).collect();
         manifest["metadata"]["annotations"][ANNOTATION_PENDING_RESTART] =
             json!(Vec::from_iter(revisions).join(","));
         let because = "its pods get tsinfra's pod template at their next restart";

@@ -24,10 +24,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
     }
 
     for pool in &cluster.pools {
-        let ready = pool
-            .members
-            .iter()
-            .filter(|member| member.pod.is_some_and(|pod| pod.pod_state().passes_probe()));
+        let ready = pool.members.iter().filter(|member| member.may_respond());
         for member in ready {
             let address = member.address.clone();
             let decommissioned_id = match member.listed {

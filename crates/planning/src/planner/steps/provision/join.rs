@@ -54,8 +54,8 @@ fn note_unlisted(plan: &mut PlanDraft, pool: &PoolModel<'_>) {
     }
     for member in pool.members.iter().filter(|member| member.listed.is_none()) {
         // A member that has never run may still be starting.
-        let was_member = member.claim_with_member_id().is_some();
-        if member.pod.is_some_and(|pod| pod.pod_state().passes_probe() || was_member) {
+        let was_member = member.has_intact_data();
+        if member.may_respond() || member.pod.is_some() && was_member {
             let name = &member.key.name;
             let text = format!(
                 "Pod {name} exists, but the database does not list it as a member. If this \
@@ -88,7 +88,7 @@ pub fn note_unreachable_voter(input: &PlanInput<'_>, plan: &mut PlanDraft, pool:
     }
     let live = member.pod.filter(|live| !live.is_terminating());
     let since = live.and_then(|live| failing_probe_since(live.as_pod()));
-    let (pod, was_member) = (&member.key, member.claim_with_member_id().is_some());
+    let (pod, was_member) = (&member.key, member.has_intact_data());
     if let Some(since) = since.filter(|_| was_member && pod.name != leader && pool.replicas() > 2) {
         plan.findings.note(format!(
             "{} has been running since {since} but is not ready. If the member's node lost power, \
@@ -112,7 +112,7 @@ pub fn wait_for_missing_members(
     for pool in cluster.pools.iter().filter(|pool| is_rolled_out(input, pool)) {
         let missing = match cluster.topology {
             Some(topology) => {
-                pool.addresses.iter().any(|address| topology.running(address).is_err())
+                pool.addresses().iter().any(|address| topology.running(address).is_err())
             }
             // Without a topology, treat the members of every data pool as missing.
             _ => pool.role != Role::Control,

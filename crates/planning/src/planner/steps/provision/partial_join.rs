@@ -35,7 +35,7 @@ pub fn is_partial_start(input: &PlanInput<'_>, pool: &PoolModel<'_>, change: &Ch
     };
     let lost = lost_members(input, pool).count();
     let is_starting = match change.operation {
-        ChangeOperation::Create => pool.role != Role::Control || 2 * lost < pool.addresses.len(),
+        ChangeOperation::Create => pool.role != Role::Control || 2 * lost < pool.addresses().len(),
         ChangeOperation::Update => change.fields.iter().all(grows),
         ChangeOperation::Replace => {
             change.fields.iter().all(|field| grows(field) || is_size_field(&field.path))
@@ -53,7 +53,7 @@ pub fn note_skipped_members(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &
             .is_some_and(|ordinal| nodes::is_lost_with_node(input, pool, ordinal))
     };
     let names: Vec<&str> =
-        pool.addresses.iter().filter(is_on_down_node).map(|address| host(address)).collect();
+        pool.addresses().iter().filter(is_on_down_node).map(|address| host(address)).collect();
     if names.is_empty() {
         return;
     }
@@ -73,7 +73,7 @@ pub fn wait_for_survivors(
 ) {
     let lost: BTreeSet<&String> = lost_members(input, pool).collect();
     plan.findings.merge(failed_members::refuse_if_seed_down(input, cluster, pool));
-    let others = pool.addresses.iter().filter(|address| !lost.contains(address)).cloned();
+    let others = pool.addresses().iter().filter(|address| !lost.contains(address)).cloned();
     let because = "only members whose nodes are up can start";
     let timeout = ready_seconds(pool) + JOIN_TIMEOUT_SECONDS;
     let step = waits::running_step(input, pool, others.collect(), because, timeout);
@@ -90,7 +90,7 @@ pub fn skip_lost_members(
     let skipped = BTreeSet::from_iter(lost_members(input, pool));
     let down = pool.members.iter().filter(|member| member.is_impaired());
     let (lost, starting): (Vec<&MemberModel<'_>>, Vec<&MemberModel<'_>>) =
-        down.partition(|member| skipped.contains(member.address));
+        down.partition(|member| skipped.contains(&member.address));
     if lost.is_empty() {
         return false;
     }

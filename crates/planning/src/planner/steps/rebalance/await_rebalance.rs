@@ -35,7 +35,7 @@ fn add_rebalance_wait(
     // A cluster that is not bootstrapped yet has nothing to rebalance.
     let Some(topology) = cluster.topology else { return };
     let is_new = |address: &&String| !topology.members.contains_key(*address);
-    let new: BTreeSet<String> = pool.addresses.iter().filter(is_new).cloned().collect();
+    let new: BTreeSet<String> = pool.addresses().iter().filter(is_new).cloned().collect();
     if new.is_empty() {
         return;
     }

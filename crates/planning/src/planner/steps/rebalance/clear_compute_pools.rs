@@ -27,7 +27,7 @@ pub fn plan_moves(
     let mut holding = BTreeSet::new();
     for index in layout.all_holders() {
         let address = regions.address(*index)?;
-        if pools.iter().any(|pool| pool.addresses.contains(address)) {
+        if pools.iter().any(|pool| pool.addresses().contains(address)) {
             holding.insert(host(address));
         }
     }

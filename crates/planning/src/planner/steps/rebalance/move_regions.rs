@@ -251,7 +251,7 @@ pub fn steps(
         else {
             return queues.last();
         };
-        let has_target = |pool: &&PoolModel<'_>| pool.addresses.contains(target);
+        let has_target = |pool: &&PoolModel<'_>| pool.addresses().contains(target);
         let Some(pool) = cluster.pools.iter().find(has_target) else { return queues.last() };
         let then = now.iter().filter(|holder| *holder != source).chain([target]).cloned().collect();
         let group = regions.replica_map.groups[group as usize];
@@ -395,7 +395,10 @@ pub fn prepare_moves(plan: &mut PlanDraft, cluster: &ClusterModel<'_>) -> BTreeS
 /// after these steps.
 pub fn last_cluster_steps(plan: &PlanDraft, cluster: &ClusterModel<'_>) -> BTreeSet<StepId> {
     let belongs_to_cluster = |key: &ObjectKey| {
-        cluster.pools.iter().any(|pool| pool.names.set_of(key).as_ref() == Some(&pool.stateful_set))
+        cluster
+            .pools
+            .iter()
+            .any(|pool| pool.desired.names.set_of(key).as_ref() == Some(&pool.stateful_set))
     };
     let waits = |until: &Until| match until {
         Until::RolledOut { object, .. } => belongs_to_cluster(object),

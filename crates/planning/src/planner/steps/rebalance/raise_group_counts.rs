@@ -207,7 +207,7 @@ impl GroupSplit<'_> {
         let growth = future_groups::member_growth(&self.layout, future);
         let lacks_room = |(member, held): (u32, RegionCounts)| {
             let address = self.context.address(member)?;
-            let pool = cluster.pools.iter().find(|pool| pool.addresses.contains(address))?;
+            let pool = cluster.pools.iter().find(|pool| pool.addresses().contains(address))?;
             let pool = members::pool_spec(input.stack, cluster.declared, pool.declared);
             let buffers = cluster.engine.region_buffers(&spec, &pool)?;
             let added = growth[member as usize].replicas;

@@ -66,7 +66,7 @@ pub fn forecast_evacuation(
     with_regions(input, cluster, |context, departing| {
         let shrinks = cluster.pools.iter().any(|pool| members::shrinks(input, pool));
         let is_postponed =
-            retired_pools::awaits_members(input, cluster) || seed::awaits_voter_move(cluster);
+            retired_pools::awaits_members(cluster) || seed::awaits_voter_move(cluster);
         if departing.is_empty() || !regions::may_move(input, cluster) || !shrinks && is_postponed {
             return None;
         }

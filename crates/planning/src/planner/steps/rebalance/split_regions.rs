@@ -52,7 +52,7 @@ pub fn steps(plan: &mut PlanDraft, context: &RegionContext<'_>, departing: &BTre
     let Some(pool) = cluster
         .pools
         .iter()
-        .find(|pool| pool.addresses.iter().any(|address| filled.contains(address)))
+        .find(|pool| pool.addresses().iter().any(|address| filled.contains(address)))
     else {
         return false;
     };

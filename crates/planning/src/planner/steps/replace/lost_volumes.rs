@@ -101,8 +101,7 @@ fn describe_claim(input: &PlanInput<'_>, claim: &ObjectKey) -> String {
 /// Returns a precondition that a failed member's pod is still not ready, or `None` if the pod is
 /// ready or missing.
 fn expect_not_ready(lost: &DeadMember<'_>, work: &ReplacementWork<'_>) -> Option<Expect> {
-    let uid = work.pod.filter(|pod| !pod.pod_state().passes_probe())?.uid().to_owned();
-    Some(Expect::NotReady { object: lost.pod.clone(), uid })
+    Expect::still_unready(&lost.pod, work.pod?)
 }
 
 fn delete_pod(
@@ -118,12 +117,10 @@ fn delete_pod(
     if node_state(input, live) == PodNodeState::Down {
         return force_delete_pod(plan, &pod, live, BECAUSE, member_removed, after.clone(), until);
     }
-    let not_ready = Expect::NotReady { object: pod.clone(), uid };
-    let expects =
-        (!live.pod_state().passes_probe()).then_some(not_ready).into_iter().chain([member_removed]);
+    let expects = Expect::still_unready(&pod, live).into_iter().chain([member_removed]);
     let title = format!("delete {pod} so that Kubernetes re-creates it");
     // A ready pod runs outside the database, so its restart affects no client.
-    let effect = if live.pod_state().passes_probe() {
+    let effect = if lost.member.may_respond() {
         Effect::restart(WriteEffect::Continue, Reversibility::Reversible)
     } else {
         Effect::HARMLESS

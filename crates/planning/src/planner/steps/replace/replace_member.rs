@@ -11,7 +11,7 @@ use db_engine::cluster::Role;
 use db_engine::engine::TopologyMember;
 use db_engine::engine::host;
 use tsinfra_model::k8s::fields;
-use tsinfra_model::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
+use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::effect::{Effect, MovedData};
@@ -21,6 +21,8 @@ use tsinfra_model::{names, wording};
 use crate::desired::seed;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
+use crate::model::volume::VolumeData;
 use crate::planner::draft::{
     PlanDraft, after_reconcile, create_id, delete_id, join_id, ready_id, update_id,
 };
@@ -147,7 +149,7 @@ impl<'a> MemberReplacement<'a> {
         };
         let awaited = pool.members.iter().filter(is_awaited);
         let addresses = BTreeSet::from_iter(awaited.map(|member| member.address.clone()));
-        let skips_members = addresses.len() < pool.addresses.len();
+        let skips_members = addresses.len() < pool.addresses().len();
         let mut join = waits::joined_step(input, plan, pool, addresses, because);
         join.after.extend(after.iter().cloned());
         // With a temporary seed address, the other members keep the original template. The rollout
@@ -180,7 +182,7 @@ impl<'a> MemberReplacement<'a> {
         plan.findings.note(format!("{} will rejoin as an empty member.{outcome}", failed.pod.name));
         if has_replicas && engine.replication.is_some() {
             let has_old_volume =
-                !failed.member.claims.is_empty() && !failed.member.has_replaced_volumes();
+                !failed.member.claims.is_empty() && failed.member.data != VolumeData::Replaced;
             let alternative = if has_old_volume {
                 " The member's volume is kept. If the member can recover, wait for it instead of \
                  replacing it."
@@ -200,7 +202,7 @@ impl<'a> MemberReplacement<'a> {
 /// Removes the force-removal label from the PVCs of members that have recovered, so that a later
 /// failure requires new consent.
 pub fn unmark_recovered_claims(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    let claims = input.observed.of_kind(Kind::PersistentVolumeClaim);
+    let claims = input.model.roster_pools().flat_map(RosterPool::claims);
     for (claim, live) in claims.filter(|(_, live)| live.label(LABEL_FORCE_REMOVED).is_some()) {
         let pod = input.stack.names.owner_of_claim(claim);
         let pod = pod.map(|(set, ordinal)| names::pod(&set, ordinal));
@@ -228,10 +230,11 @@ fn prerequisite_steps(
 ) -> BTreeSet<StepId> {
     let set = &failed.pool.stateful_set;
     let live_replicas = failed.pool.live_replicas();
-    let tier_objects = failed.pool.tiers.iter().filter_map(|tier| input.desired.tiers.get(tier));
+    let tier_objects =
+        failed.pool.desired.tiers.iter().filter_map(|tier| input.desired.tiers.get(tier));
     let needs = tier_objects
         .flatten()
-        .chain(&failed.pool.dependencies)
+        .chain(&failed.pool.desired.dependencies)
         .filter(|need| !wanted.contains(*need));
     let mut before = BTreeSet::from([update_id(set), create_id(set)]);
     before.retain(|id| plan.steps.contains(id));

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use db_engine::engine::Topology;
-use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::effect::{Effect, WriteEffect};
@@ -37,10 +36,10 @@ pub fn recreate_pod(set: &ObjectKey, key: &ObjectKey, pod: &LiveObject) -> (Acti
 /// database cannot respond until the control members have restarted with a corrected setting.
 pub fn is_last_resort(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) -> bool {
     let serving = cluster.pools.iter().filter(|pool| pool.role != Role::Control);
-    let mut states = serving.flat_map(|pool| &pool.members).map(|member| member.pod_state());
+    let mut members = serving.flat_map(|pool| &pool.members);
     pool.role == Role::Control
         && cluster.topology.is_none()
-        && states.all(|state| state.is_some_and(PodState::has_crashed))
+        && members.all(|member| member.has_crashed())
 }
 
 /// Restarts `pods` at once.
@@ -93,7 +92,7 @@ pub fn restart_all(
         let mut effect = Effect::restart(WriteEffect::Stopped, release.of_restart(key, pod));
         effect.moves = match input.model.member(key) {
             Some((_, member)) if member.entry.is_some_and(|entry| entry.is_reachable()) => {
-                effects::moves_after_restart(cluster, pool, pod, member.address)
+                effects::moves_after_restart(cluster, pool, pod, &member.address)
             }
             _ => effects::of_returning_members(cluster).moves,
         };

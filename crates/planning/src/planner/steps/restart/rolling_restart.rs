@@ -27,6 +27,7 @@ use crate::planner::facts::databases::database::is_queryable;
 use crate::planner::facts::databases::effects;
 use crate::planner::facts::databases::versions::ReleaseChange;
 use crate::planner::facts::membership::durations::ready_seconds;
+use crate::planner::facts::membership::members::may_respond;
 use crate::planner::facts::membership::members::{has_old_template, is_restart_requested};
 use crate::planner::facts::membership::stage::ClusterStage;
 use crate::planner::facts::membership::{dead_member, seed};
@@ -70,23 +71,24 @@ impl<'a> RollingRestart<'a> {
         if because.is_none() && seed::uses_temporary_seed(input, pool) {
             return None;
         }
-        let old = live_pods(input, pool)
+        let old = live_pods(pool)
             .filter(|(_, pod)| has_old_template(input, pool, pod, because.is_some()));
         let unreachable = unreachable_members(cluster);
         let ready_voters = cluster.members().filter(|member| member.is_ready_voter());
         let ready_voters = LazyCell::new(|| ready_voters.count());
-        let is_healthy = |(key, pod): &OldPod<'_>| {
+
+        let mut ready = Vec::new();
+        let mut broken = Vec::new();
+        for (key, pod) in old {
             let is_reachable = !unreachable.contains(address(input, key).as_str());
-            match input.model.member(key) {
+            let is_working = match input.model.member(key) {
                 Some((_, member)) if member.is_booting() => {
-                    let has_joined =
-                        is_reachable && member.entry.is_some_and(|entry| entry.is_active());
-                    has_joined || member.may_hold_quorum(*ready_voters)
+                    member.works_while_booting(is_reachable, *ready_voters)
                 }
-                _ => pod.pod_state().passes_probe() && is_reachable,
-            }
-        };
-        let (ready, broken): (Vec<OldPod<'_>>, Vec<OldPod<'_>>) = old.partition(is_healthy);
+                _ => is_reachable && may_respond(input, key),
+            };
+            if is_working { ready.push((key, pod)) } else { broken.push((key, pod)) }
+        }
         if ready.is_empty() && broken.is_empty() {
             return None;
         }
@@ -140,7 +142,7 @@ impl<'a> RollingRestart<'a> {
         }
         let live_replicas = pool.live.and_then(|set| set.as_set().replicas());
         let live_replicas = live_replicas
-            .unwrap_or_else(|| i64::try_from(live_pods(input, pool).count()).unwrap_or(i64::MAX));
+            .unwrap_or_else(|| i64::try_from(live_pods(pool).count()).unwrap_or(i64::MAX));
         if live_replicas < i64::from(pool.replicas()) {
             before = wait_for_new_members(input, plan, pool, live_replicas, before);
         }
@@ -232,11 +234,8 @@ impl<'a> RollingRestart<'a> {
     }
 }
 
-fn live_pods<'a>(
-    input: &PlanInput<'a>,
-    pool: &'a PoolModel<'a>,
-) -> impl Iterator<Item = OldPod<'a>> {
-    input.observed.pods_of(&pool.stateful_set).filter(|(_, pod)| !pod.is_terminating())
+fn live_pods<'a>(pool: &'a PoolModel<'a>) -> impl Iterator<Item = OldPod<'a>> {
+    pool.pods().filter(|(_, pod)| !pod.is_terminating())
 }
 
 /// The members that the database cannot reach, although their pods may be Ready. Empty if at least
@@ -286,7 +285,7 @@ pub fn restart_broken(
     let release = ReleaseChange::new(input, cluster, pool);
     for (key, pod) in broken {
         let object = (*key).clone();
-        let (symptom, expect) = if pod.pod_state().passes_probe() {
+        let (symptom, expect) = if may_respond(input, key) {
             let (cluster, address) = (pool.cluster.name.clone(), address(input, key));
             (
                 "unreachable from the database",

@@ -64,7 +64,7 @@ pub fn check_without_placement(
     };
     let storing = || cluster.storage_pools();
     let members = topology.members.iter().filter(|(address, member)| {
-        member.regions > 0 || storing().any(|pool| pool.addresses.contains(*address))
+        member.regions > 0 || storing().any(|pool| pool.addresses().contains(*address))
     });
     let members = members.map(|(address, _)| (address.clone(), MoveRole::Balanced)).collect();
     let Some(replica_map) = ReplicaMap::new(members, Vec::new()).ok().filter(|_| replicas > 1)
@@ -73,7 +73,7 @@ pub fn check_without_placement(
     };
     let locations = Locations::new(input, cluster, &replica_map);
     let all: BTreeSet<&String> =
-        storing().flat_map(|pool| &pool.addresses).chain(&replica_map.members).collect();
+        storing().flat_map(|pool| pool.addresses()).chain(&replica_map.members).collect();
     let is_at_risk = |(at, domain): &(usize, FailureDomain)| {
         let number = |address: &String| locations.numbers(address).map(|numbers| numbers[*at]);
         let mut seen = BTreeSet::new();

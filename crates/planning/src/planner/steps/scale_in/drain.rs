@@ -14,10 +14,9 @@ use crate::planner::draft::{PlanDraft, drain_id};
 use crate::planner::facts::databases::effects;
 use crate::planner::facts::databases::sizes;
 use crate::planner::facts::membership::departures::ShrinkingPool;
-use crate::planner::facts::membership::members::is_ready;
+use crate::planner::facts::membership::members::may_respond;
 use crate::planner::facts::membership::removal::{DepartingMember, ListedMember, Removal};
 use crate::planner::facts::membership::{durations, removal};
-use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{forced_removals, removals};
 use crate::planner::steps::databases::around_removal;
@@ -50,8 +49,7 @@ pub fn remove_one_at_a_time(
         !member.is_lost && member.listed.as_ref().is_some_and(|listed| listed.removal.is_some())
     };
     if departing.iter().all(needs_statement) {
-        before =
-            waits::wait_idle(plan, shrinking.cluster, &shrinking.desired.name, timeout, before);
+        before = waits::wait_idle(plan, shrinking.cluster, &shrinking.pool.name, timeout, before);
     }
     let is_emptied = can_empty && empty_members::is_idle_first(input, plan, shrinking.cluster.name);
     let is_in_set = |member: &DepartingMember| member.ordinal < shrinking.current_replicas;
@@ -72,8 +70,8 @@ pub fn remove_one_at_a_time(
             continue;
         }
         before = remove_pod(plan, member, before);
-        for (claim, _) in claims::for_member(input, &shrinking.desired.stateful_set, member.ordinal)
-        {
+        let existing = shrinking.pool.member(member.ordinal);
+        for (claim, _) in existing.into_iter().flat_map(|existing| &existing.claims) {
             let removed = shrinking.expect_removed(member);
             purge_data::delete_departed_claim(input, plan, claim, removed, &before);
         }
@@ -102,7 +100,7 @@ fn wait_for_restarts(
     }
     if !departing.iter().any(|member| member.is_lost) {
         plan.findings.merge(removals::report_unready_members(departing));
-        let (pool, replicas) = (shrinking.desired, shrinking.current_replicas);
+        let (pool, replicas) = (shrinking.pool, shrinking.current_replicas);
         let ready =
             waits::wait_rolled_out(plan, pool, replicas, WHILE_OTHERS_RESTART, after.clone());
         // The wait is skipped if a later operation has reserved it. The drain must still follow the
@@ -111,20 +109,20 @@ fn wait_for_restarts(
         return skipped.chain([ready.clone()]).collect();
     }
     let (set, others) = (
-        &shrinking.desired.stateful_set,
+        &shrinking.pool.stateful_set,
         shrinking.surviving_ordinals(departing, shrinking.current_replicas),
     );
-    if others.iter().all(|ordinal| is_ready(input, &shrinking.pod(*ordinal))) {
+    if others.iter().all(|ordinal| may_respond(input, &shrinking.pod(*ordinal))) {
         return after.clone();
     }
-    let (cluster, pool) = (shrinking.cluster.name, &shrinking.desired.name);
-    let members = wording::count(others.len(), shrinking.desired.title);
+    let (cluster, pool) = (shrinking.cluster.name, &shrinking.pool.name);
+    let members = wording::count(others.len(), shrinking.pool.title);
     let title =
         format!("wait for the database to report the other {members} of `{}` as running", set.name);
     let addresses =
         others.iter().map(|ordinal| members::address(input.stack, &set.name, *ordinal)).collect();
     let until = waits::until_serving(input, shrinking.cluster.name, addresses);
-    let timeout = durations::ready_seconds(shrinking.desired) + JOIN_TIMEOUT_SECONDS;
+    let timeout = durations::ready_seconds(shrinking.pool) + JOIN_TIMEOUT_SECONDS;
     let step = Step::waiting(title, WHILE_OTHERS_RESTART, after.clone(), until, timeout);
     [plan.add_step(StepName::Join(cluster, pool, MemberFilter::Remaining), step)].into()
 }
@@ -141,7 +139,7 @@ fn ready_preconditions(
         return vec![ready(shrinking.pod(ordinal))];
     }
     if !departing.iter().any(|member| member.is_lost) {
-        return vec![ready(shrinking.desired.stateful_set.clone())];
+        return vec![ready(shrinking.pool.stateful_set.clone())];
     }
     let others = shrinking.surviving_ordinals(departing, ordinal + 1);
     others.into_iter().map(|other| ready(shrinking.pod(other))).collect()
@@ -188,9 +186,9 @@ fn decommission(
     let ListedMember { id, regions, down_status, removal } = member.listed.as_ref()?;
     let (pod, address) = (&member.pod, &member.address);
     let (cluster_name, database) = (shrinking.cluster.name, &shrinking.cluster.database);
-    let title = shrinking.desired.title;
+    let title = shrinking.pool.title;
     let name = &pod.name;
-    let is_storing = shrinking.desired.role != Role::Control;
+    let is_storing = shrinking.pool.role != Role::Control;
     let is_emptied = is_emptied && removal.is_some() && *regions > 0;
     let (action, expects, heading) = match removal {
         Some(Removal { statement, forced, .. }) => {
@@ -266,7 +264,7 @@ fn decommission(
             moves => moves,
         };
         Effect::data_move(database.engine, moves)
-    } else if shrinking.desired.role.stores_data() && may_gain_replicas(plan, shrinking) {
+    } else if shrinking.pool.role.stores_data() && may_gain_replicas(plan, shrinking) {
         Effect::data_move(database.engine, MovedData::UnknownAmount)
     } else {
         Effect::HARMLESS

@@ -11,8 +11,9 @@ use tsinfra_model::plan::step::{Expect, Step, StepId, StepName, Until};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::wording;
 
-use crate::desired::{DesiredPool, members};
+use crate::desired::members;
 use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::members::shrinks;
@@ -42,13 +43,12 @@ pub fn clean_up(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Findings {
         }
     }
     for cluster in &input.model.clusters {
-        let retired = retired_pools::pools(input, cluster);
-        for pool in cluster.desired.pools.iter().chain(&retired) {
+        for pool in cluster.roster.managed_pools() {
             let mut remove = |plan: &mut PlanDraft, claim: &ObjectKey| {
                 let ordinal = retired_pools::ordinal_above(input, pool, claim)?;
                 remove_leftover_member(input, plan, cluster, pool, ordinal, &mut kept)
             };
-            for (claim, _) in claims::for_pool(input, &pool.stateful_set) {
+            for (claim, _) in pool.claims() {
                 if let Some((precondition, after)) = remove(plan, claim) {
                     purge_data::delete_departed_claim(input, plan, claim, precondition, &after);
                 }
@@ -74,7 +74,7 @@ fn remove_leftover_member(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
-    desired: &DesiredPool,
+    desired: &RosterPool<'_>,
     ordinal: u32,
     kept: &mut Findings,
 ) -> Option<(Expect, BTreeSet<StepId>)> {
@@ -103,7 +103,7 @@ fn remove_leftover_member(
             let holds = wording::replica_count(member.regions, terms_for_member(&member.kind));
             let pool =
                 ResourceAddress::Pool(cluster.address.name().to_owned(), desired.name.clone());
-            let (restore, restore_help) = if desired.is_retired {
+            let (restore, restore_help) = if desired.is_retired() {
                 (StackChange::RestorePool(pool), "add its pool back to the stack")
             } else {
                 (StackChange::SetNodes { pool, nodes: ordinal + 1 }, "increase `nodes`")

@@ -11,8 +11,8 @@ use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::wording::count;
 
-use crate::desired::DesiredPool;
 use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartingMember;
@@ -68,11 +68,11 @@ fn scale_down(
     after: BTreeSet<StepId>,
 ) -> StepId {
     let ordinal = departing.ordinal;
-    let (set, uid) = (&shrinking.desired.stateful_set, live.uid().to_owned());
+    let (set, uid) = (&shrinking.pool.stateful_set, live.uid().to_owned());
     let members = count(ordinal as usize, "member");
     let action = Action::Scale { object: set.clone(), uid, from: ordinal + 1, to: ordinal };
     let title = format!("scale {set} down to {members} (stops {})", departing.pod.name);
-    let timeout = shrinking.desired.ready_within_seconds * u64::from(ordinal.max(1));
+    let timeout = shrinking.pool.ready_within_seconds * u64::from(ordinal.max(1));
     let step = Step::immediate(action, Effect::HARMLESS, title, POOL_UNDECLARED, after, timeout);
     let expects = vec![expect_same(set, live), shrinking.expect_removed(departing)];
     plan.add_step(StepName::Shrink(set, ordinal), Step { expects, until, ..step })
@@ -93,7 +93,7 @@ fn delete_pod(
     let mut step = deletion(plan, &departing.pod, live, Effect::HARMLESS, POOL_UNDECLARED, after);
     step.until = Until::Gone { object: departing.pod.clone() };
     step.timeout_seconds = STOP_TIMEOUT_SECONDS_MIN;
-    let stateful_set_gone = Expect::Gone { object: shrinking.desired.stateful_set.clone() };
+    let stateful_set_gone = Expect::Gone { object: shrinking.pool.stateful_set.clone() };
     step.expects.extend([shrinking.expect_removed(departing), stateful_set_gone]);
     [plan.add_step(delete_id(&departing.pod), step)].into()
 }
@@ -102,8 +102,7 @@ fn delete_pod(
 pub fn delete_pools(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let all = input.model.clusters.iter();
     for cluster in all.filter(|cluster| !retired_pools::is_deferred(input, cluster)) {
-        let pools = retired_pools::pools(input, cluster);
-        for pool in pools.iter().filter(|pool| retired_pools::exists(input, &pool.stateful_set)) {
+        for pool in cluster.roster.retired_pools().filter(|pool| pool.has_workload()) {
             let address = input.stack.pool_address(cluster.name, &pool.name).to_string();
             let set = pool.stateful_set.to_string();
             if !plan
@@ -118,7 +117,7 @@ pub fn delete_pools(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     }
 }
 
-fn delete_set_and_service(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &DesiredPool) {
+fn delete_set_and_service(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &RosterPool<'_>) {
     let set = &pool.stateful_set;
     let expects_member = |expect: &Expect| match expect {
         Expect::MemberRemoved { object: pod, .. } => names::set_of_pod(pod).as_ref() == Some(set),

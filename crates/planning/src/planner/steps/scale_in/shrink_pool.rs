@@ -32,7 +32,7 @@ pub fn steps(
     after: &BTreeSet<StepId>,
     can_empty: bool,
 ) {
-    let pool = shrinking.desired;
+    let pool = shrinking.pool;
     let Some(live) = shrinking.live else { return };
     plan.findings.merge(removals::refuse_other_changes(input, shrinking, change));
     remove_one_at_a_time(input, plan, shrinking, after, can_empty, |plan, departing, after| {
@@ -58,7 +58,7 @@ fn shrink(
     after: BTreeSet<StepId>,
 ) -> StepId {
     let ordinal = departing.ordinal;
-    let (set, is_last) = (&shrinking.desired.stateful_set, ordinal == shrinking.desired.replicas());
+    let (set, is_last) = (&shrinking.pool.stateful_set, ordinal == shrinking.pool.replicas());
     let manifest =
         input.desired.objects.get(set).map(|object| with_replicas(&object.manifest, ordinal));
     let manifest = manifest.unwrap_or_default();
@@ -80,7 +80,7 @@ fn shrink(
     let action = Action::Update { object: set.clone(), uid, digest, manifest, force };
     let title = format!("scale {set} down to {members} (stops {})", departing.pod.name);
     let until = shrinking.scale_down_condition(input, departing, true);
-    let timeout = durations::ready_seconds(shrinking.desired);
+    let timeout = durations::ready_seconds(shrinking.pool);
     let step = Step {
         expects,
         until,

@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use tsinfra_model::k8s::object::{Kind, LABEL_TASK, ObjectKey};
+use tsinfra_model::k8s::object::{LABEL_TASK, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::job;
 use tsinfra_model::plan::effect::Effect;
@@ -123,7 +123,7 @@ pub fn delete_leftovers(
     plan: &mut PlanDraft,
     wanted: &BTreeSet<ObjectKey>,
 ) -> Vec<StepId> {
-    let jobs = input.observed.of_kind(Kind::Job);
+    let jobs = input.observed.jobs();
     let stale = jobs.filter(|(job, live)| is_owned_job(input, job, live) && !wanted.contains(job));
     let because = "it is left over from an earlier run";
     stale

@@ -12,6 +12,7 @@ use tsinfra_model::wording::count;
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
+use crate::model::volume::VolumeData;
 use crate::planner::draft::{PlanDraft, join_id};
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::dead_member;
@@ -32,7 +33,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             let step_pool = if joins(&pool) { pool } else { last.unwrap_or(pool) };
             let mut claims = unidentified_claims(input, pool, last.is_some());
             for member in pool.members.iter().filter(|member| may_be_empty(plan, pool, member)) {
-                claims.retain(|_, address| address != member.address);
+                claims.retain(|_, address| *address != member.address);
             }
             by_pool
                 .entry(&step_pool.name)
@@ -60,8 +61,7 @@ fn may_be_empty(plan: &PlanDraft, pool: &PoolModel<'_>, member: &MemberModel<'_>
         return member.has_lost_volumes() && plan.replaces.as_ref() != Some(&member.key.name);
     }
     // The next plan has a member list.
-    member.has_replaced_volumes()
-        && pool.members.iter().any(|peer| peer.claim_with_member_id().is_some())
+    member.data == VolumeData::Replaced && pool.members.iter().any(|peer| peer.has_intact_data())
 }
 
 fn all_claims(pool: &PoolModel<'_>) -> ClaimOwners {

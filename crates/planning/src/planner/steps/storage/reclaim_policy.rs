@@ -77,7 +77,7 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
         let deletes = live.is_some_and(|live| live.as_class().reclaim_policy() != Some("Retain"));
         let gets_volumes = |pool: &PoolModel<'_>| {
             let mut storage = pool.members.iter().flat_map(|member| &member.storage);
-            pool.tiers.contains(&tier.name)
+            pool.desired.tiers.contains(&tier.name)
                 && plan.changes.contains_key(&pool.stateful_set)
                 && storage.any(|storage| storage.volume.is_none())
         };

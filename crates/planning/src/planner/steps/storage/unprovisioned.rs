@@ -14,12 +14,10 @@ use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Expect, StepId, Until};
 
 use crate::model::cluster::ClusterModel;
-use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::KeyedObject;
 use crate::planner::draft::{PlanDraft, delete_id};
-use crate::planner::facts::membership::orphans;
 use crate::planner::facts::objects::ownership;
-use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::objects::immutable;
 use crate::planner::state;
@@ -35,7 +33,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, clusters: &[&ClusterMo
     let mut pools = Vec::from_iter(all.filter(|pool| is_unprovisioned(input, pool)));
     let classes = outdated_classes(input, &pools);
     pools.retain(|pool| {
-        empty_claims(input, &pool.stateful_set).into_iter().any(|(key, claim)| {
+        empty_claims(input, pool).into_iter().any(|(key, claim)| {
             differs_from_template(pool, key, claim) || classes.contains(&class_of(claim))
         })
     });
@@ -52,7 +50,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, clusters: &[&ClusterMo
     }
     for pool in pools {
         plan.recovering.insert(input.stack.cluster_address(&pool.cluster.name).name().to_owned());
-        for (key, live) in empty_claims(input, &pool.stateful_set) {
+        for (key, live) in empty_claims(input, pool) {
             let mut step = deletion(plan, key, live, Effect::HARMLESS, BECAUSE, after.clone());
             step.expects.push(Expect::NeverBound { object: key.clone() });
             step.expects.push(Expect::Gone { object: pool.stateful_set.clone() });
@@ -67,52 +65,58 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, clusters: &[&ClusterMo
 }
 
 /// Returns the stack's PVCs of a pool for which nothing indicates that they ever had a volume.
-fn empty_claims<'a>(
-    input: &PlanInput<'a>,
-    set: &ObjectKey,
-) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
-    let mut claims = claims::for_pool(input, set);
-    claims.retain(|(key, live)| is_empty(input, key, live));
-    claims
+fn empty_claims<'a>(input: &PlanInput<'a>, pool: &PoolModel<'a>) -> Vec<KeyedObject<'a>> {
+    pool.claims().filter(|(key, _)| is_empty(input, pool, key)).collect()
 }
 
-fn is_empty(input: &PlanInput<'_>, key: &ObjectKey, live: &LiveObject) -> bool {
+fn is_empty(input: &PlanInput<'_>, pool: &PoolModel<'_>, key: &ObjectKey) -> bool {
+    let Some(volume) = pool.volume(key) else { return false };
+    let Some(live) = volume.claim else { return false };
+    if volume.data.may_hold_rows() || volume.is_referenced {
+        return false;
+    }
+
+    // A PVC that replaces a deleted one may be about to bind the old volume.
     let was_recreated =
-        || input.state_item(key).is_some_and(|item| item.is_expected() && item.uid != live.uid());
+        input.state_item(key).is_some_and(|item| item.is_expected() && item.uid != live.uid());
     ClaimDiagnosis::new(input.observed, key, live).condition == ClaimCondition::NeverBound
         && ownership::is_managed(input.stack, input.observed, key, live)
-        && input.observed.objects.volumes_for(key).next().is_none()
-        && !was_recreated()
+        && !was_recreated
 }
 
 /// True if no member of a pool has ever had all of its volumes, and the volumes that exist can stay.
 fn is_unprovisioned(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     let set = &pool.stateful_set;
-    let has_never_run = |member: &MemberModel<'_>| {
+    let is_foreign = pool
+        .live
+        .is_some_and(|live| !ownership::is_managed(input.stack, input.observed, set, live));
+    if is_foreign || pool.has_orphans() || empty_claims(input, pool).is_empty() {
+        return false;
+    }
+
+    for member in &pool.members {
         let mut storage = member.storage.iter();
-        member.entry.is_none()
-            && storage
-                .any(|storage| storage.claim.is_none_or(|live| is_empty(input, &storage.key, live)))
-    };
-    let can_stay = |key: &ObjectKey, live: &LiveObject| {
-        live.annotation(ANNOTATION_MEMBER).is_none()
-            && names::ordinal(key).is_some_and(|ordinal| ordinal < pool.replicas())
-            && !differs_from_template(pool, key, live)
-    };
-    pool.members.iter().all(has_never_run)
-        && !empty_claims(input, set).is_empty()
-        && input
-            .observed
-            .claims_of(set)
-            .all(|(key, live)| is_empty(input, key, live) || can_stay(key, live))
-        && pool
-            .live
-            .is_none_or(|live| ownership::is_managed(input.stack, input.observed, set, live))
-        && !orphans::has_any(input, pool)
+        let lacks_volume =
+            storage.any(|volume| volume.claim.is_none() || is_empty(input, pool, &volume.key));
+        if member.entry.is_some() || !lacks_volume {
+            return false;
+        }
+    }
+
+    pool.claims().all(|(key, live)| is_empty(input, pool, key) || can_stay(pool, key, live))
+}
+
+/// True if a PVC has a volume that no member has used, and that still matches the stack.
+fn can_stay(pool: &PoolModel<'_>, key: &ObjectKey, claim: &LiveObject) -> bool {
+    claim.annotation(ANNOTATION_MEMBER).is_none()
+        && names::ordinal(key).is_some_and(|ordinal| ordinal < pool.replicas())
+        && !differs_from_template(pool, key, claim)
 }
 
 fn differs_from_template(pool: &PoolModel<'_>, key: &ObjectKey, claim: &LiveObject) -> bool {
-    let Some(template) = pool.names.template_of_claim(pool.manifest, key) else { return true };
+    let Some(template) = pool.desired.names.template_of_claim(pool.manifest, key) else {
+        return true;
+    };
     let (template, claim) = (ClaimView(template), claim.as_claim());
     template.request().map(bytes) != claim.request().map(bytes)
         || template.class_name() != claim.class_name()
@@ -125,12 +129,12 @@ fn class_of(claim: &LiveObject) -> ObjectKey {
 /// Returns the stack's StorageClasses that `pools` use, that have provisioned no volume, and whose
 /// immutable fields the stack changes.
 fn outdated_classes(input: &PlanInput<'_>, pools: &[&PoolModel<'_>]) -> BTreeSet<ObjectKey> {
-    let claims = pools.iter().flat_map(|pool| empty_claims(input, &pool.stateful_set));
+    let claims = pools.iter().flat_map(|pool| empty_claims(input, pool));
     let mut classes: BTreeSet<ObjectKey> = claims.map(|(_, claim)| class_of(claim)).collect();
     classes.retain(|key| {
         let both = input.desired.objects.get(key).zip(input.observed.objects.get(key));
         let Some((desired, live)) = both else { return false };
-        let mut volumes = input.observed.of_kind(Kind::PersistentVolume);
+        let mut volumes = input.observed.volumes();
         desired.changed_fields(live).iter().any(|path| immutable::is_immutable(key.kind, path))
             && ownership::is_managed(input.stack, input.observed, key, live)
             && !volumes.any(|(_, volume)| volume.as_volume().class_name() == Some(&key.name))
@@ -142,7 +146,7 @@ fn delete_set(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &PoolModel<'_>)
     let set = &pool.stateful_set;
     let mut step = deletion(plan, set, pool.live?, Effect::HARMLESS, BECAUSE, BTreeSet::new());
     step.until = Until::PodsGone { object: set.clone() };
-    for (claim, _) in empty_claims(input, set) {
+    for (claim, _) in empty_claims(input, pool) {
         step.expects.push(Expect::NeverBound { object: claim.clone() });
     }
     Some(plan.add_step(delete_id(set), step))

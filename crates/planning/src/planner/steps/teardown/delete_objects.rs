@@ -10,10 +10,12 @@ use tsinfra_model::plan::step::{Action, PodShutdown, Step, StepId, StepName, Unt
 use tsinfra_model::plan::{ChangeOperation, PlanPurpose};
 
 use crate::desired::members::password;
+use crate::model::roster::RosterPool;
+use crate::model::stop_time::stop_seconds;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::certificates;
 use crate::planner::facts::membership::members::DOMAIN_CONTROL;
-use crate::planner::facts::membership::{durations, members, orphans, retired_pools};
+use crate::planner::facts::membership::{durations, members, retired_pools};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims::{self, DeletionEffect, is_held_for_claim};
 use crate::planner::input::PlanInput;
@@ -158,10 +160,7 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
         if is_discarded && let Action::Delete { shutdown, .. } = &mut step.action {
             *shutdown = Some(PodShutdown { grace_seconds: DISCARD_GRACE_SECONDS, container: None });
         }
-        plan.add_step(
-            delete_id(key),
-            Step { timeout_seconds: durations::stop_seconds(live), ..step },
-        );
+        plan.add_step(delete_id(key), Step { timeout_seconds: stop_seconds(live), ..step });
     }
     let mut stopped: BTreeSet<StepId> = sets.iter().map(|(key, _)| delete_id(key)).collect();
     stopped.extend(orphans.keys().map(stopped_id));
@@ -179,7 +178,8 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
 /// True if the data of these StatefulSets is deleted with them, so that no member needs to shut
 /// down cleanly.
 fn keeps_no_data(input: &PlanInput<'_>, sets: &[&(&ObjectKey, &LiveObject)]) -> bool {
-    let mut used = sets.iter().flat_map(|(set, _)| input.observed.claims_of(set));
+    let pools = sets.iter().filter_map(|(set, _)| input.model.roster_pool(set));
+    let mut used = pools.flat_map(RosterPool::claims);
     input.operation.is_drill()
         || used.all(|(key, claim)| {
             ownership::is_managed(input.stack, input.observed, key, claim)
@@ -219,7 +219,7 @@ fn delete_pods(
     after: &BTreeSet<StepId>,
 ) {
     let mut deleted: BTreeSet<StepId> = BTreeSet::new();
-    for (key, pod) in orphans::for_stateful_set(input, set) {
+    for (key, pod) in input.model.roster_pool(set).into_iter().flat_map(RosterPool::orphaned_pods) {
         let until = Until::Gone { object: key.clone() };
         let step = deletion(plan, key, pod, Effect::SHUTDOWN, because, after.clone());
         let step = Step { until, timeout_seconds: STOP_TIMEOUT_SECONDS_MIN, ..step };
@@ -247,8 +247,8 @@ fn delete_passwords(
     for &(key, live) in objects.iter().filter(|(_, live)| is_password(live)) {
         // A StatefulSet can also use PVCs that the stack does not own.
         let sets = objects.iter().filter(|(key, _)| key.kind == Kind::StatefulSet);
-        let claims =
-            sets.flat_map(|(set, _)| input.observed.claims_of(set)).chain(objects.iter().copied());
+        let pools = sets.filter_map(|(set, _)| input.model.roster_pool(set));
+        let claims = pools.flat_map(RosterPool::claims).chain(objects.iter().copied());
         let claims: Vec<&ObjectKey> = claims
             .map(|(key, _)| key)
             .filter(|key| key.kind == Kind::PersistentVolumeClaim)

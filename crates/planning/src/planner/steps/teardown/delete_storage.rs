@@ -11,7 +11,7 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::objects::ownership;
+use crate::planner::facts::objects::foreign;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::teardown::remove::{delete, keep};
 
@@ -26,7 +26,7 @@ pub fn steps(
     if objects.is_empty() {
         return;
     }
-    let foreign = foreign_claims(input);
+    let foreign = foreign::claims_by_class(input);
     let (mut by_class, unknown_class) = releasing_steps(input, plan);
     let mut classes = BTreeSet::new();
     for (key, live) in objects {
@@ -107,27 +107,4 @@ fn classes_of<'a>(key: &ObjectKey, live: &'a LiveObject) -> impl Iterator<Item =
         _ => &[],
     };
     specified.iter().map(|claim| ClaimView(claim).class_name().unwrap_or_default())
-}
-
-/// For each StorageClass, one bound or pending PVC outside this stack that uses the class.
-fn foreign_claims<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, ObjectKey> {
-    let is_foreign = |claim: &ObjectKey| match input.observed.objects.get(claim) {
-        Some(live) => !ownership::is_managed(input.stack, input.observed, claim, live),
-        // All PVCs in the stack's namespace were observed.
-        None => claim.namespace.as_ref() != Some(&input.stack.namespace),
-    };
-    let volumes = input.observed.of_kind(Kind::PersistentVolume);
-    let bound = volumes
-        .filter(|(key, live)| {
-            VolumeCondition::new(input.observed, key, live) == VolumeCondition::Bound
-        })
-        .filter_map(|(_, live)| Some((live.as_volume().class_name()?, live.claim_ref()?)));
-    let claims = input.observed.of_kind(Kind::PersistentVolumeClaim);
-    let existing =
-        claims.filter_map(|(claim, live)| Some((live.as_claim().class_name()?, claim.clone())));
-    let mut first = BTreeMap::new();
-    for (class, claim) in bound.chain(existing).filter(|(_, claim)| is_foreign(claim)) {
-        first.entry(class).or_insert(claim);
-    }
-    first
 }

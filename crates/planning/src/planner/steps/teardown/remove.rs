@@ -143,8 +143,7 @@ pub fn force_delete_pod(
 ) -> StepId {
     let (object, uid) = (pod.clone(), live.uid().to_owned());
     // If the Node was deleted, the pod's Ready condition is stale: do not require NotReady.
-    let not_ready = (!live.pod_state().passes_probe())
-        .then(|| Expect::NotReady { object: object.clone(), uid: uid.clone() });
+    let not_ready = Expect::still_unready(pod, live);
     let action = Action::ForceDeletePod { pod: object, uid };
     let title = format!("force-delete {pod} (its node is down)");
     let step =

@@ -14,8 +14,8 @@ use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::FieldChange;
 
-use crate::desired::DesiredPool;
 use crate::desired::pending_restart::online;
+use crate::model::roster::RosterPool;
 use crate::planner::input::PlanInput;
 
 /// Returns the online settings in the desired template of a StatefulSet.
@@ -35,7 +35,7 @@ pub fn is_field(input: &PlanInput<'_>, set: &ObjectKey, field: &FieldChange) -> 
 /// Returns the state's record of the statements that were sent to this pod.
 fn record<'a>(
     input: &PlanInput<'a>,
-    pool: &DesiredPool,
+    pool: &RosterPool<'_>,
     pod: &LiveObject,
 ) -> Option<&'a OnlineSettings> {
     let (cluster, ..) = input.desired.pool_of(&pool.stateful_set)?;
@@ -45,7 +45,7 @@ fn record<'a>(
 
 /// True if a statement gave the pod a setting that the stack has since removed. Only a new pod
 /// returns to the default.
-pub fn has_removed(input: &PlanInput<'_>, pool: &DesiredPool, pod: &LiveObject) -> bool {
+pub fn has_removed(input: &PlanInput<'_>, pool: &RosterPool<'_>, pod: &LiveObject) -> bool {
     record(input, pool, pod).is_some_and(|record| {
         let wanted = wanted(input, &pool.stateful_set);
         record.values.keys().any(|name| !wanted.contains_key(name.as_str()))
@@ -57,7 +57,7 @@ pub fn has_removed(input: &PlanInput<'_>, pool: &DesiredPool, pod: &LiveObject) 
 /// describes them all.
 pub fn pending(
     input: &PlanInput<'_>,
-    pool: &DesiredPool,
+    pool: &RosterPool<'_>,
     pod: &LiveObject,
 ) -> Option<OnlineSettings> {
     // Control members have the variables too, but do not use them.

@@ -8,8 +8,9 @@ use tsinfra_model::k8s::views::VolumeView;
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::stack::{Storage, Tier};
 
-use crate::desired::{DesiredPool, preparation};
+use crate::desired::preparation;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::storage::free_volumes::spread::PoolSpread;
 use crate::planner::facts::storage::{directories, free_volumes};
 use crate::planner::input::PlanInput;
@@ -54,7 +55,7 @@ impl<'a> AvailableVolumes<'a> {
 
     /// Counts a pool's members that have no volumes at all. A member that still has a volume
     /// returns to that volume's node.
-    pub fn new_member_count(&self, pool: &DesiredPool) -> usize {
+    pub fn new_member_count(&self, pool: &RosterPool<'_>) -> usize {
         let is_new =
             |ordinal: &u32| pool.claims_of(*ordinal).all(|claim| self.needed.contains(&claim));
         (0..pool.replicas()).filter(is_new).count()

@@ -7,8 +7,9 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::scheduling::NodeMismatch;
 use tsinfra_model::stack::{Pool, Storage, Tier};
 
-use crate::desired::{DesiredPool, preparation};
+use crate::desired::preparation;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::available::{
     self, AvailableVolumes, NodeVolumes, group_by_node, take_smallest,
@@ -35,7 +36,7 @@ pub fn needs_recycled_volumes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bo
 /// `without`.
 pub fn capacity_without<'a>(
     input: &'a PlanInput<'a>,
-    pool: &DesiredPool,
+    pool: &RosterPool<'_>,
     without: &BTreeSet<ObjectKey>,
 ) -> usize {
     let Some(pool) = input.model.pool(&pool.stateful_set) else { return 0 };
@@ -71,7 +72,7 @@ pub fn has_all_volumes_on_node(input: &PlanInput<'_>, declared: &Pool, volume: &
 
 pub struct NodeCapacity<'a> {
     pub input: &'a PlanInput<'a>,
-    pub pool: &'a DesiredPool,
+    pub pool: &'a RosterPool<'a>,
     pub stock: &'a AvailableVolumes<'a>,
     /// The nodes that have free volumes but reject the pods, with the reason.
     pub unschedulable: BTreeMap<String, NodeMismatch<'a>>,

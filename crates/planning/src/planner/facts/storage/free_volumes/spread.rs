@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use tsinfra_model::diagnosis::affinity::node_of_claim;
-use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::stack::Spread;
 
@@ -46,7 +45,7 @@ impl PoolSpread {
 
     /// Adds a count of zero for each node that accepts the pool's pods but has none of its members.
     pub fn with_empty_nodes(mut self, input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Self {
-        let nodes = input.observed.of_kind(Kind::Node);
+        let nodes = input.observed.nodes();
         for (key, live) in
             nodes.filter(|(_, live)| scheduling::accepts(pool.template(), &live.value))
         {

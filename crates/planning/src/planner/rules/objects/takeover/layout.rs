@@ -129,7 +129,7 @@ fn compare(
             format!("`/{declared}`"),
         )?;
     }
-    if !input.observed.pods_of(key).all(|(_, pod)| pod.has_labels(&names.selector)) {
+    if !input.model.pods_of(key).all(|(_, pod)| pod.has_labels(&names.selector)) {
         return Err(differs("`selector` does not match all of its pods".to_owned()));
     }
     if set.live.is_rolled_out(replicas) && !set.live.is_terminating() {

@@ -103,7 +103,7 @@ impl Takeover<'_, '_> {
             owners::relabel(live, &own.unwrap_or_else(|| labels::for_cluster(stack, self.cluster)));
         if let (Kind::Service, Some(manifest)) = (key.kind, manifest(key)) {
             let pods = foreign::inherited_sets(stack, self.cluster).flat_map(|set| {
-                self.input.observed.pods_of(&set).map(|(_, pod)| pod).collect::<Vec<_>>()
+                self.input.model.pods_of(&set).map(|(_, pod)| pod).collect::<Vec<_>>()
             });
             patch["spec"]["ports"] =
                 foreign::numeric_ports(live, &pods.collect::<Vec<&LiveObject>>());
@@ -128,7 +128,9 @@ impl Takeover<'_, '_> {
         let PlanInput { stack, observed, .. } = *self.input;
         let container =
             ForeignSet::read(observed, set).and_then(|foreign| foreign.container.name());
-        let pods = observed
+        let pods = self
+            .input
+            .model
             .pods_of(set)
             .filter(|(_, pod)| !pod.is_terminating() && pod.label(LABEL_POOL).is_none());
         let label = |(key, pod): (&ObjectKey, &LiveObject)| {
