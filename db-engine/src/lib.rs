@@ -22,6 +22,7 @@ pub mod removal;
 pub mod rows;
 pub mod census;
 pub mod process;
+mod admission;
 pub mod iotdb;
 pub mod tdengine;
 pub mod kaiwudb;

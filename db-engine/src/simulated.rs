@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::admission::Admission;
 use crate::census::Census;
 use crate::cluster::EngineKind;
+use crate::drivers::driver;
 use crate::engine::{StopDelay, Topology};
 use crate::iotdb::sim::IotdbSim;
 use crate::kaiwudb::sim::KaiwudbSim;
@@ -55,6 +57,14 @@ impl Simulated {
             Self::Iotdb(sim) => sim,
             Self::Tdengine(sim) => sim,
             Self::Kaiwudb(sim) => sim,
+        }
+    }
+
+    fn admission(&mut self) -> &mut Admission {
+        match self {
+            Self::Iotdb(sim) => &mut sim.admission,
+            Self::Tdengine(sim) => &mut sim.admission,
+            Self::Kaiwudb(sim) => &mut sim.admission,
         }
     }
 
@@ -107,16 +117,21 @@ impl Simulated {
     }
 
     pub fn member_up(&mut self, process: &DatabaseProcess, now_ms: u64) {
-        self.inner_mut().member_up(process, now_ms);
+        // A rejected process keeps running outside the cluster, and never becomes ready.
+        if self.admission().admit(driver(process.kind.engine()), process) {
+            self.inner_mut().member_up(process, now_ms);
+        }
     }
 
     /// Records that the process at `address` exited, for any reason.
     pub fn member_down(&mut self, address: &str, now_ms: u64) {
+        self.admission().note_exit(address);
         self.inner_mut().member_down(address, now_ms);
     }
 
     /// The pod at this address was deleted, so its DNS name no longer resolves.
     pub fn dns_removed(&mut self, address: &str, now_ms: u64) {
+        self.admission().note_exit(address);
         self.inner_mut().dns_removed(address, now_ms);
     }
 

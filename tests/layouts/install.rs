@@ -66,7 +66,7 @@ pub(crate) fn install(sandbox: &Sandbox, yaml: &str) {
     wait(sandbox);
     let bini = EngineKind::Kaiwudb(KaiwudbVariant::Bini);
     if yaml.contains("POD_HOST_OF_BINI") {
-        send(sandbox, (bini, "bini"), driver(bini).info().bootstrap_statement.clone().unwrap());
+        send(sandbox, (bini, "bini"), driver(bini).info().bootstrap.statement().cloned().unwrap());
     }
 }
 

@@ -85,7 +85,7 @@ fn kaiwudb_manifests_become_an_ordinary_cluster() {
         .replace("/bini/bini start", "/kaiwudb/bin/kwbase start --store /bini/bini-data");
     site.install(&manifests);
     let info = driver(EngineKind::Kaiwudb(KaiwudbVariant::Kwdb)).info();
-    let init = info.bootstrap_statement.as_ref().expect("KaiwuDB needs `init`");
+    let init = info.bootstrap.statement().expect("KaiwuDB needs `init`");
     site.eventually("the cluster cannot be initialized", || {
         site.stage.twin().send(site.name, "bini-0", init)
     });

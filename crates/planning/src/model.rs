@@ -8,6 +8,7 @@ pub mod member;
 pub mod roster;
 pub mod pool;
 pub mod cluster;
+pub mod identity;
 pub mod upgrade;
 pub mod replication;
 pub mod retained;

@@ -18,6 +18,7 @@ mod users;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::{Login, Topology};
 use futures_util::{StreamExt, stream};
 use tsinfra_model::backup::scratch::NoDrillPath;
@@ -266,7 +267,8 @@ fn replica_map_queries(
     let databases =
         members::databases(stack).into_iter().filter(|scope| needed.contains(&scope.cluster));
     // A plan has no use for the locations of replicas that only the database can move.
-    let databases = databases.filter(|scope| driver(scope.engine).info().can_move_groups);
+    let databases =
+        databases.filter(|scope| driver(scope.engine).info().rebalancing == Rebalancing::Planned);
     let reachable = databases.filter_map(|scope| {
         let topology = observed.topology(&scope.cluster)?.clone();
         Some((scope, topology))

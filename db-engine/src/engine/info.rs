@@ -5,7 +5,10 @@ use std::time::Duration;
 use crate::backup::Backups;
 use crate::cluster::Durability;
 use crate::cluster::{KaiwudbVariant, Role};
-use crate::engine::{CountKind, DatabaseKeys, EngineCount, Monitoring, Replication};
+use crate::engine::{
+    BootstrapMethod, CountKind, DatabaseKeys, EngineCount, FixedSetting, Monitoring, Rebalancing,
+    Replication, SettingSpelling,
+};
 use crate::placement::separation::Separation;
 use crate::statement::Statement;
 use crate::users::UserManagement;
@@ -56,10 +59,9 @@ pub struct EngineInfo {
     /// The known setting names, one per line. The list comes from a single release, so other
     /// releases may have more.
     pub known_settings: &'static str,
-    pub setting_names_ignore_case: bool,
-    /// The settings that are fixed at a cluster's first start, each with the reason. A later change
-    /// has no effect or prevents a restart.
-    pub fixed_settings: &'static [(&'static str, &'static str)],
+    pub setting_spelling: SettingSpelling,
+    /// The settings that are fixed at a cluster's first start.
+    pub fixed_settings: &'static [FixedSetting],
     /// The settings that tsinfra manages and a stack may not set, each with advice for a user who
     /// tries.
     pub reserved_settings: &'static [(&'static str, &'static str)],
@@ -85,27 +87,10 @@ pub struct EngineInfo {
     /// works without a quorum.
     pub liveness_probe: Statement,
 
-    /// The statement that initializes a new cluster, sent once to the seed member. With `None`, the
-    /// seed bootstraps automatically whenever its volume is empty, unless [`Self::seed_variable`]
-    /// points it to another member.
-    pub bootstrap_statement: Option<Statement>,
-    /// The environment variable with the seed's address, if the seed bootstraps a new cluster
-    /// whenever its volume is empty. Its value must never change.
-    pub fixed_seed_variable: Option<&'static str>,
-    /// The environment variable with the address through which members of the seed pool join. Set
-    /// only if the variable is read at first start alone and may change, which lets a wiped seed
-    /// member rejoin. The value may be a list that begins with `seed_host`; while the seed is being
-    /// replaced, the value is one other member's address.
-    pub seed_variable: Option<&'static str>,
-    /// The environment variable that keeps a member on an empty volume from bootstrapping a cluster.
-    /// The member waits until the database has dropped the member it replaces, then joins. The value
-    /// is the cluster's ID, set once tsinfra's state records the ID.
-    pub empty_member_wait_variable: Option<&'static str>,
+    pub bootstrap: BootstrapMethod,
     /// The start of the command-line argument that passes a member's zone, if the database places
     /// replicas by zone.
     pub zone_argument: Option<&'static str>,
-    /// True if new members can join only through the pool that bootstrapped the cluster.
-    pub joins_through_seed_pool: bool,
     /// True if a pool of control members (metadata voters) can be scaled in.
     pub can_remove_voters: bool,
 
@@ -119,21 +104,13 @@ pub struct EngineInfo {
     /// connection times out. Electing a new leader clears the stale address.
     pub leader_caches_addresses: bool,
 
-    /// True if the database moves data to new members automatically. Unless `scale_out` is `none`,
-    /// `apply` then waits until the members' replica counts (`TopologyMember::regions`) are
-    /// balanced.
-    pub rebalances_automatically: bool,
+    pub rebalancing: Rebalancing,
     /// The replica count that the system data gets when storage members join. No scale-in can go
     /// below it, so a smaller cluster cannot return to its size.
     pub system_replicas: Option<u32>,
-    /// True if a statement can move a region group to chosen members. tsinfra then drains members
-    /// with explicit moves.
-    pub can_move_groups: bool,
     /// True if a member cannot shut down without a quorum. When all members stop, the last ones
     /// then run until Kubernetes kills them.
     pub needs_quorum_to_stop: bool,
-    /// Whether the database itself drains compute-only members.
-    pub drains_compute_members: bool,
     /// How many region groups a member can send or receive at once. `None` means one move at a time
     /// in the whole cluster.
     pub max_concurrent_moves: Option<u32>,
@@ -170,6 +147,11 @@ impl EngineInfo {
     /// True if tsinfra logs in with a client certificate, whatever the password is.
     pub fn logs_in_with_certificate(&self) -> bool {
         self.insecure_key.is_some()
+    }
+
+    /// Returns the fixed setting that a key of a `settings` table sets.
+    pub fn fixed_setting(&self, key: &str) -> Option<&'static FixedSetting> {
+        self.fixed_settings.iter().find(|setting| setting.name.matches(key))
     }
 
     pub fn engine_count(&self, kind: CountKind) -> Option<&'static EngineCount> {

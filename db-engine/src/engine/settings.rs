@@ -49,7 +49,7 @@ pub trait EngineSettings {
         false
     }
 
-    /// True for a fixed setting that states before format 1.17 do not record.
+    /// True for a fixed setting that older states do not record, even if it is set.
     fn is_newly_fixed(&self, _setting: &str) -> bool {
         false
     }

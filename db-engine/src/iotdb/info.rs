@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::cluster::Durability;
 use crate::cluster::Role;
+use crate::engine::{BootstrapMethod, Rebalancing};
 use crate::engine::{CountKey, CountKind, EngineCount, EngineInfo, EngineTerms, RoleTitle};
 use crate::iotdb::{Iotdb, databases, queries, releases, replication, settings};
 use crate::placement::separation::Separation;
@@ -84,7 +85,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     image_needs_root: false,
     image_words: &["iotdb"],
     known_settings: settings::KNOWN,
-    setting_names_ignore_case: false,
+    setting_spelling: settings::SPELLING,
     fixed_settings: settings::FIXED,
     reserved_settings: settings::RESERVED,
     has_only_global_settings: false,
@@ -95,21 +96,15 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     topology_statements: queries::topology_statements(),
     majority_probe: Statement::read(queries::CLUSTER.text),
     liveness_probe: Statement::read(queries::CLUSTER.text),
-    bootstrap_statement: None,
-    fixed_seed_variable: None,
-    seed_variable: Some("cn_seed_config_node"),
-    empty_member_wait_variable: None,
+    bootstrap: BootstrapMethod::MovableSeed { seed_variable: "cn_seed_config_node" },
     zone_argument: None,
-    joins_through_seed_pool: false,
     can_remove_voters: true,
     restart_command: None,
     leader_needs_all_names: false,
     leader_caches_addresses: true,
-    rebalances_automatically: false,
+    rebalancing: Rebalancing::Planned,
     system_replicas: None,
-    can_move_groups: true,
     needs_quorum_to_stop: false,
-    drains_compute_members: false,
     // Recorded with 2.0.7: a DataNode removal migrated five regions concurrently, in 26 s.
     max_concurrent_moves: Some(4),
     move_description: "migrates the replica's data to the target member",

@@ -8,6 +8,7 @@ use crate::cluster::Role;
 use crate::engine::{
     DiskReserve, EngineSettings, InvalidSetting, ReserveSize, SettingProblem, Unsupported,
 };
+use crate::engine::{FixedSetting, SettingName, SettingScope, SettingSpelling};
 use crate::iotdb::Iotdb;
 use crate::iotdb::workload::tls;
 use crate::statement::Statement;
@@ -201,75 +202,106 @@ pub fn check_persistent_dir(setting: &str, value: &str) -> Result<(), InvalidSet
 /// allowed to be modified in the first start up"), and runs of 2.0.1-beta. The template also marks
 /// `dn_session_timeout_threshold`, `tag_attribute_flush_interval` and `pipe_lib_dir` as
 /// `first_start`, but they determine no format of stored data.
-pub const FIXED: &[(&str, &str)] = &[
-    (
+pub const FIXED: &[FixedSetting] = &[
+    cluster_wide(
         "cluster_name",
         "members keep their original cluster name and may fail to start with a different one",
     ),
-    (
+    cluster_wide(
         "schema_replication_factor",
         "existing databases keep their replication factor, so a change would apply only to new \
          databases",
     ),
-    (
+    cluster_wide(
         "data_replication_factor",
         "existing databases keep their replication factor, so a change would apply only to new \
          databases",
     ),
-    (
+    cluster_wide(
         "config_node_consensus_protocol_class",
         "ConfigNodes cannot read metadata written by a different protocol",
     ),
-    (
+    cluster_wide(
         "schema_region_consensus_protocol_class",
         "schema regions cannot be converted to a different protocol",
     ),
-    (
+    cluster_wide(
         "data_region_consensus_protocol_class",
         "data regions cannot be converted to a different protocol",
     ),
-    (
+    cluster_wide(
         "series_slot_num",
         "series are permanently assigned to slots, so IoTDB would no longer find existing series",
     ),
-    (
+    cluster_wide(
         "series_partition_executor_class",
         "this class assigns series to slots, so IoTDB would no longer find existing series",
     ),
-    ("time_partition_origin", "existing time partitions are aligned to the original origin"),
-    ("time_partition_interval", "existing time partitions use the original interval"),
-    ("timestamp_precision", "existing timestamps would be read in the wrong unit"),
-    (
+    cluster_wide(
+        "time_partition_origin",
+        "existing time partitions are aligned to the original origin",
+    ),
+    cluster_wide("time_partition_interval", "existing time partitions use the original interval"),
+    cluster_wide("timestamp_precision", "existing timestamps would be read in the wrong unit"),
+    cluster_wide(
         "schema_engine_mode",
         "the other engine cannot read the schema, so all series disappear or the DataNodes stop",
     ),
-    ("tag_attribute_total_size", "existing tags and attributes are stored in blocks of this size"),
-    ("iotdb_server_encrypt_decrypt_provider", "existing passwords would no longer match"),
-    ("iotdb_server_encrypt_decrypt_provider_parameter", "existing passwords would no longer match"),
-    ("cn_internal_address", "members identify a ConfigNode by its registered address"),
-    ("cn_internal_port", "members identify a ConfigNode by its registered port"),
-    ("cn_consensus_port", "ConfigNodes identify their consensus peers by this port"),
-    ("dn_internal_address", "members identify a DataNode by its registered address"),
-    ("dn_internal_port", "members identify a DataNode by its registered port"),
-    ("dn_mpp_data_exchange_port", "members identify a DataNode by its registered ports"),
-    ("dn_schema_region_consensus_port", "regions identify their consensus peers by this port"),
-    ("dn_data_region_consensus_port", "regions identify their consensus peers by this port"),
-    ("cn_system_dir", "a ConfigNode that starts with an empty directory loses its identity"),
-    (
+    cluster_wide(
+        "tag_attribute_total_size",
+        "existing tags and attributes are stored in blocks of this size",
+    ),
+    cluster_wide(
+        "iotdb_server_encrypt_decrypt_provider",
+        "existing passwords would no longer match",
+    ),
+    cluster_wide(
+        "iotdb_server_encrypt_decrypt_provider_parameter",
+        "existing passwords would no longer match",
+    ),
+    per_member("cn_internal_address", "members identify a ConfigNode by its registered address"),
+    per_member("cn_internal_port", "members identify a ConfigNode by its registered port"),
+    per_member("cn_consensus_port", "ConfigNodes identify their consensus peers by this port"),
+    per_member("dn_internal_address", "members identify a DataNode by its registered address"),
+    per_member("dn_internal_port", "members identify a DataNode by its registered port"),
+    per_member("dn_mpp_data_exchange_port", "members identify a DataNode by its registered ports"),
+    per_member(
+        "dn_schema_region_consensus_port",
+        "regions identify their consensus peers by this port",
+    ),
+    per_member(
+        "dn_data_region_consensus_port",
+        "regions identify their consensus peers by this port",
+    ),
+    per_member(
+        "cn_system_dir",
+        "a ConfigNode that starts with an empty directory loses its identity",
+    ),
+    per_member(
         "cn_consensus_dir",
         "a ConfigNode that starts with an empty directory loses the cluster metadata",
     ),
-    (
+    per_member(
         "dn_system_dir",
         "a DataNode that starts with an empty directory loses its identity and its schema",
     ),
-    ("dn_data_dirs", "existing data would be left behind in the old directories"),
-    ("dn_wal_dirs", "unflushed writes would be left behind in the old directories"),
-    (
+    per_member("dn_data_dirs", "existing data would be left behind in the old directories"),
+    per_member("dn_wal_dirs", "unflushed writes would be left behind in the old directories"),
+    per_member(
         "dn_consensus_dir",
         "a DataNode that starts with an empty directory loses its membership in all region groups",
     ),
 ];
+
+const fn cluster_wide(name: &'static str, reason: &'static str) -> FixedSetting {
+    FixedSetting { name: SettingName::new(name, SPELLING), scope: SettingScope::Cluster, reason }
+}
+
+const fn per_member(name: &'static str, reason: &'static str) -> FixedSetting {
+    FixedSetting { scope: SettingScope::Member, ..cluster_wide(name, reason) }
+}
+
+pub const SPELLING: SettingSpelling = SettingSpelling::Exact;
 
 /// The settings that tsinfra manages, each with a hint for a user who sets it.
 pub const RESERVED: &[(&str, &str)] = &[

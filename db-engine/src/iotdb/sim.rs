@@ -34,6 +34,7 @@ use regions::Regions;
 pub use replication::UncopiedRows;
 use serde::{Deserialize, Serialize};
 
+use crate::admission::Admission;
 use crate::engine::{self, Login, MemberState, Topology};
 use crate::iotdb::compute::READ_ONLY;
 use crate::iotdb::queries::VERSION;
@@ -63,6 +64,8 @@ pub struct IotdbBootstrap {
 /// A simulated IoTDB cluster. Times are milliseconds on any monotonic clock of the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IotdbSim {
+    #[serde(default)]
+    pub(crate) admission: Admission,
     #[serde(rename = "founding")]
     bootstrap: IotdbBootstrap,
     /// The next node ID, shared by both node types. IDs are never reused.
@@ -107,6 +110,7 @@ impl IotdbSim {
     /// Creates a cluster that has not been bootstrapped yet.
     pub fn new(bootstrap: IotdbBootstrap) -> Self {
         Self {
+            admission: Admission::default(),
             bootstrap,
             next_id: 0,
             nodes: nodes::IotdbNodes::default(),

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use crate::cluster::Durability;
 use crate::cluster::{KaiwudbVariant, Role};
+use crate::engine::SettingSpelling;
+use crate::engine::{BootstrapMethod, Rebalancing};
 use crate::engine::{CountKind, EngineCount, EngineInfo, EngineTerms, RoleTitle};
 use crate::kaiwudb::backup::KwdbBackups;
 use crate::kaiwudb::dialect::KaiwudbDialect;
@@ -66,7 +68,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         image_needs_root: true,
         image_words: &["kwdb", "kaiwudb", "bini", "znbase", "cockroach"],
         known_settings: dialect.settings.names(),
-        setting_names_ignore_case: false,
+        setting_spelling: SettingSpelling::Exact,
         fixed_settings: &[],
         reserved_settings: &[
             ("version", "use the cluster's `version` key instead"),
@@ -82,27 +84,21 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         topology_statements: queries::topology_statements(dialect),
         majority_probe: Statement::read(majority_probe.text),
         liveness_probe: Statement::read(liveness_probe.text),
-        bootstrap_statement: Some(Statement {
-            recipient: Recipient::Subject,
-            ..Statement::change(INIT)
-        }),
-        fixed_seed_variable: None,
-        seed_variable: None,
-        empty_member_wait_variable: None,
+        bootstrap: BootstrapMethod::Statement {
+            statement: Statement { recipient: Recipient::Subject, ..Statement::change(INIT) },
+            join_argument: "--join=",
+        },
         zone_argument: Some("--locality=zone="),
         // Nodes join through the first members of the mixed pool.
-        joins_through_seed_pool: true,
         can_remove_voters: false,
         restart_command: None,
         leader_needs_all_names: false,
         leader_caches_addresses: false,
-        rebalances_automatically: true,
+        rebalancing: Rebalancing::Automatic,
         system_replicas: Some(super::decommission::MIN_SYSTEM_REPLICAS),
-        can_move_groups: false,
         // A draining node retries the update of its liveness record forever (`drainNode` in
         // `pkg/server/drain.go`).
         needs_quorum_to_stop: true,
-        drains_compute_members: true,
         max_concurrent_moves: None,
         move_description: "migrates the replica's data to the target member",
         replica_separation: Separation::Members,

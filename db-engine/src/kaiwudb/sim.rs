@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::Kaiwudb;
 use super::dialect::KaiwudbDialect;
 use super::dialect::znbase::ZNBASE;
+use crate::admission::Admission;
 use crate::cluster::KaiwudbVariant;
 use crate::engine::{MemberState, Topology, host};
 use crate::placement::replica_map::{Load, LoadError};
@@ -40,6 +41,8 @@ const JOIN_MS: u64 = 1_000;
 /// A simulated cluster. Times are milliseconds on a monotonic clock that the caller supplies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KaiwudbSim {
+    #[serde(default)]
+    pub(crate) admission: Admission,
     #[serde(rename = "branch", default, skip_serializing_if = "KaiwudbVariant::is_default")]
     variant: KaiwudbVariant,
     cluster_id: String,
@@ -130,6 +133,7 @@ impl SimulatedNode {
 impl KaiwudbSim {
     pub fn new(variant: KaiwudbVariant, cluster_id: &str, version: &str) -> Self {
         Self {
+            admission: Admission::default(),
             variant,
             cluster_id: cluster_id.to_owned(),
             version: version.to_owned(),

@@ -149,7 +149,7 @@ pub fn pending_changes(
         let mut current = topology.settings.iter();
         let (name, current) = current.find(|(name, _)| name.eq_ignore_ascii_case(setting))?;
         let value = normalize(value);
-        let is_fixed = FIXED.iter().any(|(fixed, _)| fixed == name);
+        let is_fixed = FIXED.iter().any(|fixed| fixed.name.matches(name));
         let displayed = display_value(value, current);
         (!is_fixed && !displayed.eq_ignore_ascii_case(current)).then(|| {
             let change = alter(name, value, displayed, current, &topology.edition)?;

@@ -9,6 +9,7 @@ use crate::engine::{
     Alert, CountKey, CountKind, DatabaseKeys, EngineCount, EngineInfo, EngineTerms, Exporter,
     Monitoring, Panel, RoleTitle,
 };
+use crate::engine::{BootstrapMethod, Rebalancing};
 use crate::placement::separation::Separation;
 use crate::statement::Statement;
 use crate::tdengine::{
@@ -107,7 +108,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     known_settings: settings::KNOWN,
     // `cfgGetItem` compares names case-insensitively (taosdata/TDengine,
     // `source/util/src/tconfig.c`).
-    setting_names_ignore_case: true,
+    setting_spelling: settings::SPELLING,
     fixed_settings: settings::FIXED,
     reserved_settings: settings::RESERVED,
     has_only_global_settings: false,
@@ -118,21 +119,18 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     topology_statements: queries::topology_statements(),
     majority_probe: Statement::read(shows::CLUSTER.text),
     liveness_probe: Statement::read(shows::CLUSTER.text),
-    bootstrap_statement: None,
-    fixed_seed_variable: Some(workload::FIRST_ENDPOINT),
-    seed_variable: None,
-    empty_member_wait_variable: Some(workload::CLUSTER_ID),
+    bootstrap: BootstrapMethod::FixedSeed {
+        seed_variable: workload::FIRST_ENDPOINT,
+        cluster_id_variable: workload::CLUSTER_ID,
+    },
     zone_argument: None,
-    joins_through_seed_pool: false,
     can_remove_voters: false,
     restart_command: Some(lifecycle::restart_command()),
     leader_needs_all_names: true,
     leader_caches_addresses: false,
-    rebalances_automatically: false,
+    rebalancing: Rebalancing::Planned,
     system_replicas: None,
-    can_move_groups: true,
     needs_quorum_to_stop: false,
-    drains_compute_members: false,
     max_concurrent_moves: None,
     // The downtime and the duration of a move were observed on 3.3.6.6 to 3.3.7.5.
     move_description: "downtime: reads and writes to this vgroup fail during the move and for up \

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use crate::engine::SettingProblem;
 use crate::engine::{DiskReserve, EngineSettings, InvalidSetting, ReserveSize, Unsupported};
+use crate::engine::{FixedSetting, SettingName, SettingScope, SettingSpelling};
 use crate::tdengine::{Tdengine, globals, releases};
 
 /// The setting names that `SHOW DNODE 1 VARIABLES` lists in 3.3.7.5, plus their former `s3…` names
@@ -92,6 +93,11 @@ impl EngineSettings for Tdengine {
             _ => effects::check_switch(setting, value)
                 .or_else(|| effects::check_adapter_name(setting)),
         }
+    }
+
+    /// States before format 1.18 record no setting of TDengine.
+    fn is_newly_fixed(&self, _setting: &str) -> bool {
+        true
     }
 
     fn is_companion_setting(&self, setting: &str) -> bool {
@@ -176,21 +182,34 @@ pub fn check_support_vnodes(value: &str) -> Result<(), InvalidSetting> {
 /// The mnodes store the values that all dnodes must share. A dnode with a different value stays
 /// `offline`, with a note such as `timezone not match` (`source/dnode/mnode/impl/src/mndDnode.c` at
 /// f06cf229).
-pub const FIXED: &[(&str, &str)] = &[
-    (
+pub const FIXED: &[FixedSetting] = &[
+    cluster_wide(
         "charset",
         "existing strings are stored in the original charset, and a dnode with a different \
          charset cannot join",
     ),
-    ("locale", SHARED_REASON),
-    ("timezone", SHARED_REASON),
-    ("statusInterval", SHARED_REASON),
-    ("ttlChangeOnWrite", SHARED_REASON),
-    ("enableWhiteList", SHARED_REASON),
-    ("dataDir", "a dnode that starts with an empty directory loses its identity and its data"),
-    ("fqdn", "members identify a dnode by its original endpoint"),
-    ("serverPort", "members identify a dnode by its original endpoint"),
+    cluster_wide("locale", SHARED_REASON),
+    cluster_wide("timezone", SHARED_REASON),
+    cluster_wide("statusInterval", SHARED_REASON),
+    cluster_wide("ttlChangeOnWrite", SHARED_REASON),
+    cluster_wide("enableWhiteList", SHARED_REASON),
+    per_member(
+        "dataDir",
+        "a dnode that starts with an empty directory loses its identity and its data",
+    ),
+    per_member("fqdn", "members identify a dnode by its original endpoint"),
+    per_member("serverPort", "members identify a dnode by its original endpoint"),
 ];
+
+const fn cluster_wide(name: &'static str, reason: &'static str) -> FixedSetting {
+    FixedSetting { name: SettingName::new(name, SPELLING), scope: SettingScope::Cluster, reason }
+}
+
+const fn per_member(name: &'static str, reason: &'static str) -> FixedSetting {
+    FixedSetting { scope: SettingScope::Member, ..cluster_wide(name, reason) }
+}
+
+pub const SPELLING: SettingSpelling = SettingSpelling::Loose { variable_prefix: "TAOS_" };
 
 const SHARED_REASON: &str = "all dnodes must have the same value, so during a rolling restart the \
                              cluster would reject each restarted dnode";

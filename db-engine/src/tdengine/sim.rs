@@ -38,6 +38,7 @@ use serde::{Deserialize, Serialize};
 pub use start::Entrypoint;
 use statements::TdengineChange;
 
+use crate::admission::Admission;
 use crate::engine::{self, StopDelay};
 use crate::statement::{Answer, Statement};
 use crate::tdengine::globals;
@@ -75,6 +76,8 @@ pub struct DnodeProcess {
 /// A simulated TDengine cluster. Times are milliseconds on any monotonic clock of the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TdengineSim {
+    #[serde(default)]
+    pub(crate) admission: Admission,
     #[serde(rename = "founding")]
     bootstrap: TdengineBootstrap,
     /// The hosts, keyed by address.
@@ -102,6 +105,7 @@ impl TdengineSim {
     /// Creates a cluster that has not been bootstrapped yet.
     pub fn new(bootstrap: TdengineBootstrap) -> Self {
         Self {
+            admission: Admission::default(),
             bootstrap,
             hosts: BTreeMap::new(),
             versions: BTreeMap::new(),

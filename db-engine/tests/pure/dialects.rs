@@ -37,7 +37,7 @@ impl TestCluster {
         let mut sim = Simulated::new(&process(branch, 0), "an id", "");
         (0..nodes).for_each(|ordinal| sim.member_up(&process(branch, ordinal), 0));
         let mut fixture = Self { branch, sim, now_ms: 1_000 };
-        let bootstrap = fixture.engine().info().bootstrap_statement.clone().unwrap();
+        let bootstrap = fixture.engine().info().bootstrap.statement().cloned().unwrap();
         fixture.send(&bootstrap);
         fixture
     }

@@ -236,7 +236,7 @@ fn storage_nodes_have_topology_port_without_client_ports() {
 fn generated_settings_are_reserved() {
     let engine = driver(EngineKind::Iotdb);
     let reserved = |name: &str| engine.info().reserved_settings.iter().any(|&(it, _)| it == name);
-    let fixed = |name: &str| engine.info().fixed_settings.iter().any(|&(it, _)| it == name);
+    let fixed = |name: &str| engine.info().fixed_setting(name).is_some();
     let bare = ClusterSpec { settings: BTreeMap::new(), ..cluster() };
     for role in Role::ALL {
         let pool = PoolSpec { settings: BTreeMap::new(), ..pool(role) };

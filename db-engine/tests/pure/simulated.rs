@@ -63,7 +63,7 @@ fn bootstrapped_sim(engine: EngineKind) -> Simulated {
     for member in &members {
         sim.member_up(member, 0);
     }
-    if let Some(bootstrap) = driver(engine).info().bootstrap_statement.clone() {
+    if let Some(bootstrap) = driver(engine).info().bootstrap.statement().cloned() {
         assert_eq!(sim.answer(&members[0].address, &bootstrap, 1_000), Some(Answer::Accepted));
     }
     sim

@@ -120,7 +120,7 @@ fn stored<'a>(cluster: &'a FoundCluster<'_>, name: &str) -> Option<&'a String> {
 }
 
 fn is_fixed(cluster: &FoundCluster<'_>, name: &str) -> bool {
-    driver(cluster.database.engine).info().fixed_settings.iter().any(|(fixed, _)| *fixed == name)
+    driver(cluster.database.engine).info().fixed_setting(name).is_some()
 }
 
 /// Returns the settings that pass `is_wanted`, if all pools that have a setting have the same

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
 use tsinfra_model::diagnosis::pod::{UnboundClaim, unbound_claim, why_pod_not_ready};
@@ -198,7 +199,7 @@ fn blocking_members<'a>(
     // Without other work, only a member that is down keeps the database from being idle. A database
     // that rebalances automatically reports the replicas of such a member as pending work.
     let has_other_work = topology.temporary_busy_reason().is_some()
-        && !driver(database.engine).info().rebalances_automatically;
+        && driver(database.engine).info().rebalancing == Rebalancing::Planned;
     let awaits_idleness = fact.check(topology).is_err_and(|unmet| !unmet.is_pending());
     let needs_all_members = awaits_idleness && !has_other_work;
     let named = fact.members();

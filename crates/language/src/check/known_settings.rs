@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use db_engine::engine::Engine;
+use db_engine::engine::SettingSpelling;
 use tsinfra_model::stack::nearest::one_edit_away;
 
 /// The length of a node-type prefix such as `dn_`. IoTDB users often omit it.
@@ -26,7 +27,7 @@ impl KnownSettings {
                 candidates.entry(typed).or_default().push(name);
             }
         }
-        Self { candidates, ignores_case: engine.info().setting_names_ignore_case }
+        Self { candidates, ignores_case: engine.info().setting_spelling != SettingSpelling::Exact }
     }
 
     /// Suggests a known setting for an unknown name that differs only in case, by a missing prefix,

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use db_engine::cluster::{EngineKind, Role};
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::{CountKey, CountKind};
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{Cluster, Pool, Stack};
@@ -308,7 +309,7 @@ fn check_replication(cluster: &Cluster, findings: &ErrorLog) {
     }
     // Such a database keeps one replica on its only member, and adds the others after a scale-out.
     let members: u32 = cluster.pools.values().map(|pool| pool.nodes).sum();
-    if members == 1 && driver(cluster.engine).info().rebalances_automatically {
+    if members == 1 && driver(cluster.engine).info().rebalancing == Rebalancing::Automatic {
         return;
     }
     for count in driver(cluster.engine).info().engine_counts {

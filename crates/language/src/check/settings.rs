@@ -178,7 +178,7 @@ fn check_secrets(
     let engine = driver(cluster.engine);
     let mut others = BTreeMap::new();
     for (name, secret) in secrets {
-        let fixed = engine.info().fixed_settings.iter().map(|(setting, _)| *setting);
+        let fixed = engine.info().fixed_settings.iter().map(|setting| setting.name.as_str());
         let durability = engine.info().durability_setting;
         let mut needed = fixed.chain(durability).chain(engine.info().region_limit_setting);
         let value = secret.to_string();

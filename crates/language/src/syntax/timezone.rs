@@ -16,11 +16,10 @@ const KEY: &str = "timezone";
 pub(super) fn read(table: &TomlTable<'_>, cluster: &mut Cluster) {
     let Some(value) = table.get(KEY) else { return };
     let Some(zone) = read_zone(&value) else { return };
-    if driver(cluster.engine).info().fixed_settings.iter().any(|(name, _)| *name == KEY) {
+    if let Some(setting) = driver(cluster.engine).info().fixed_setting(KEY) {
         let tables = cluster.pools.values().map(|pool| &pool.settings).chain([&cluster.settings]);
-        if let Some(other) =
-            tables.filter_map(|settings| settings.get(KEY)).find(|other| **other != zone)
-        {
+        let zones = tables.flatten().filter(|(name, _)| setting.name.matches(name));
+        if let Some(other) = zones.map(|(_, other)| other).find(|other| **other != zone) {
             let message = format!(
                 "`timezone` conflicts with the setting `timezone`, which is {}",
                 quoted(other)

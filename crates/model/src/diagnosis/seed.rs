@@ -32,7 +32,7 @@ impl Observed {
     }
 
     fn empty_seed(&self, cluster: &Cluster, set: &ObjectKey) -> Option<&String> {
-        let variable = driver(cluster.engine).info().seed_variable?;
+        let variable = driver(cluster.engine).info().bootstrap.movable_seed_variable()?;
         let member = self.member(&cluster.name, set, 0);
         let (address, _) = member.listed?;
         // The only voter cannot serve the known database without its data. Volumes that were all

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::EngineKind;
 use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use serde::{Deserialize, Serialize};
 
 use super::step::{Action, Expect, Step, Until};
@@ -113,7 +114,7 @@ impl Effect {
     /// The effect of a data move. Only a database that routinely moves its data hides that from
     /// clients.
     pub fn data_move(engine: EngineKind, moves: MovedData) -> Self {
-        let is_hidden = driver(engine).info().rebalances_automatically;
+        let is_hidden = driver(engine).info().rebalancing == Rebalancing::Automatic;
         let writes = if is_hidden { WriteEffect::Continue } else { WriteEffect::Interrupted };
         Self { writes, moves, ..Self::HARMLESS }
     }

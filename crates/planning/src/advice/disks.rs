@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::{ScaleOut, VolumeContent};
+use db_engine::engine::Rebalancing;
 use db_engine::engine::ReserveSize;
 use forecast::{ClusterDisks, Disk, StackSamples};
 use tsinfra_model::observed::usage::STOP_PERCENT;
@@ -172,7 +173,7 @@ impl PoolVolumes<'_> {
 
     /// Returns a member to which the database has yet to move its share of the replicas.
     fn filling_member(&self) -> Option<&str> {
-        if !self.pool.engine().info().rebalances_automatically {
+        if self.pool.engine().info().rebalancing == Rebalancing::Planned {
             return None;
         }
         let members = &self.pool.members;
@@ -218,8 +219,8 @@ impl PoolVolumes<'_> {
         if self.content != VolumeContent::Data || !pool.role.stores_data() {
             return None;
         }
-        let migrates =
-            pool.declared.scale_out == ScaleOut::Migrate || !pool.engine().info().can_move_groups;
+        let migrates = pool.declared.scale_out == ScaleOut::Migrate
+            || pool.engine().info().rebalancing == Rebalancing::Automatic;
         let mode = (!migrates).then(|| "`scale_out = \"migrate\"`".to_owned());
         let current = u64::from(pool.declared.nodes);
         let smallest = self.disks.iter().map(|one| self.limit(&one.disk)).min()?.max(1);

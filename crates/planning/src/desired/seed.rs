@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::drivers::driver;
+use db_engine::engine::BootstrapMethod;
 use db_engine::engine::{Topology, host};
 use db_engine::process::environment;
 use db_engine::workload::EnvValue;
@@ -96,7 +97,8 @@ pub fn departing_seed(
     observed: &Observed,
     cluster: &Cluster,
 ) -> Option<DepartingSeed> {
-    if driver(cluster.engine).info().seed_variable.is_some() {
+    let bootstrap = &driver(cluster.engine).info().bootstrap;
+    if bootstrap.has_movable_seed() {
         return None;
     }
     let is_declared = |set: &ObjectKey| {
@@ -108,17 +110,45 @@ pub fn departing_seed(
     };
     let sets = objects().filter_map(|(key, _)| stack.names.set_of(key));
     let undeclared: BTreeSet<ObjectKey> = sets.filter(|set| !is_declared(set)).collect();
-    // A seed node is the only first member whose address the pods receive.
-    let is_named = |seed: &DepartingSeed| {
-        let mut users =
-            objects().filter(|(key, _)| matches!(key.kind, Kind::StatefulSet | Kind::Pod));
-        users.any(|(_, live)| live.value["spec"].to_string().contains(&seed.address))
-    };
-    let first_member = |stateful_set: ObjectKey| DepartingSeed {
-        address: members::address(stack, &stateful_set.name, 0),
-        stateful_set,
-    };
-    undeclared.into_iter().map(first_member).find(is_named)
+    if undeclared.is_empty() {
+        return None;
+    }
+
+    let mut named = BTreeSet::new();
+    for (key, live) in objects() {
+        let pod = match key.kind {
+            Kind::StatefulSet => live.as_set().template(),
+            Kind::Pod => live.as_pod(),
+            _ => continue,
+        };
+        named.extend(join_addresses(pod, &stack.namespace, bootstrap));
+    }
+
+    // A seed node is the only first member through which the pods join.
+    undeclared.into_iter().find_map(|stateful_set| {
+        let address = members::address(stack, &stateful_set.name, 0);
+        named.contains(&address).then_some(DepartingSeed { stateful_set, address })
+    })
+}
+
+/// Returns the addresses through which the database container of a pod joins its cluster.
+fn join_addresses(pod: PodView<'_>, namespace: &str, bootstrap: &BootstrapMethod) -> Vec<String> {
+    match bootstrap {
+        BootstrapMethod::MovableSeed { seed_variable }
+        | BootstrapMethod::FixedSeed { seed_variable, .. } => {
+            expanded_seed(pod, namespace, seed_variable).into_iter().collect()
+        }
+        BootstrapMethod::Statement { join_argument, .. } => {
+            let Some(container) = pod.main_container() else { return Vec::new() };
+
+            // The argument can be a word of a shell script.
+            let arguments = container.command().filter_map(Value::as_str);
+            let words = arguments.flat_map(str::split_whitespace);
+            let lists = words.filter_map(|word| word.strip_prefix(join_argument));
+            let endpoints = lists.flat_map(|list| list.split(','));
+            endpoints.map(|endpoint| without_port(endpoint).to_owned()).collect()
+        }
+    }
 }
 
 /// Returns another member's address for the bootstrap pool to join through, until the database
@@ -135,7 +165,7 @@ pub fn temporary_seed_address(
     pool: &Pool,
     set: &ObjectKey,
 ) -> Option<String> {
-    let variable = driver(cluster.engine).info().seed_variable?;
+    let variable = driver(cluster.engine).info().bootstrap.movable_seed_variable()?;
     let first = members::spec(stack, cluster).seed_host;
     let own = members::addresses(stack, cluster, pool);
     if !own.contains(&first) {

@@ -100,7 +100,8 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
     );
     let mut manifest = match seed::temporary_seed_address(stack, observed, cluster, pool, set) {
         Some(other) => {
-            let variable = driver(cluster.engine).info().seed_variable.unwrap_or_default();
+            let variable =
+                driver(cluster.engine).info().bootstrap.movable_seed_variable().unwrap_or_default();
             seed::with_seed_address(&manifest, variable, &other)
         }
         None => manifest,

@@ -1,6 +1,7 @@
 //! Detects faults that resemble a normal start: outages, stalled pods and replicas that stay out of
 //! sync.
 
+use db_engine::engine::Rebalancing;
 use tsinfra_model::backup::parse_time;
 use tsinfra_model::diagnosis::pod_state::readiness_changed_at;
 use tsinfra_model::diagnosis::replica::blocked_group;
@@ -81,7 +82,7 @@ pub fn degraded(cluster: &ClusterModel<'_>, observed: &Observed, now: &str) -> O
         changed.zip(parse_time(now)).is_some_and(|(at, now)| now - at < CATCH_UP_SECONDS);
     // A move takes a group out of sync for a while. A database that rebalances automatically also
     // reports lost replicas as moves, so only a recent start excuses it.
-    let is_excused = is_recent || !cluster.engine.info().rebalances_automatically;
+    let is_excused = is_recent || cluster.engine.info().rebalancing == Rebalancing::Planned;
     if !topology.busy.is_empty() || !topology.moving.is_empty() && is_excused {
         return None;
     }

@@ -2,6 +2,7 @@
 //! unattended runs report the same concerns.
 
 use db_engine::cluster::Role;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::host;
 use db_engine::replication::followers::FollowerCondition;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
@@ -92,7 +93,7 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
     let check = "The member may be waiting for a snapshot, so check its log, disk and network.";
     let are_peers_current = others.iter().all(|other| other.address == first.address)
         && cluster.topology?.follower_error(Some(&first.address)).is_none();
-    let (fix, command) = if cluster.engine.info().can_move_groups {
+    let (fix, command) = if cluster.engine.info().rebalancing == Rebalancing::Planned {
         let fix = "If the member's log has `snapshot writer opened` and no later `closed`, wait \
                    for that transfer. Otherwise rebuild the stuck replicas with:";
         (fix.to_owned(), Subcommand::Repair.into())

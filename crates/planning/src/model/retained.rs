@@ -1,5 +1,6 @@
 //! Finds the released volumes that still hold the data of members whose PVCs were deleted.
 
+use db_engine::engine::Rebalancing;
 use tsinfra_model::diagnosis::member::{MemberCondition, may_hold_data};
 use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::diagnosis::volume::VolumeCondition;
@@ -51,7 +52,7 @@ impl RetainedVolume {
             // data.
             let may_have_joined =
                 cluster.topology.is_some() || member.pod_state() != Some(PodState::Starting);
-            if cluster.engine.info().rebalances_automatically
+            if cluster.engine.info().rebalancing == Rebalancing::Automatic
                 && may_have_joined
                 && new_volume != NewVolume::Unbound
             {
@@ -170,7 +171,7 @@ fn created_at(live: &LiveObject) -> Option<&str> {
 /// True if a database admits no member on an empty volume, although all other members run. One lost
 /// member cannot cost the quorum, so the database still misses a node that was lost earlier.
 fn has_unexplained_outage(cluster: &ClusterModel<'_>) -> bool {
-    if cluster.topology.is_some() || !cluster.engine.info().rebalances_automatically {
+    if cluster.topology.is_some() || cluster.engine.info().rebalancing == Rebalancing::Planned {
         return false;
     }
     let created = cluster.members().filter(|member| !member.claims.is_empty());

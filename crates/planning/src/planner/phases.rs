@@ -462,7 +462,7 @@ fn bootstrap(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
     // New pools of a new or stopped cluster join through the seed pool. `--target` then includes
     // that pool.
     let is_stopped =
-        cluster.engine.info().joins_through_seed_pool && seed::seeds_are_stopped(cluster);
+        !cluster.engine.info().bootstrap.is_automatic() && seed::seeds_are_stopped(cluster);
     if is_stopped || seed::bootstraps_at_first_start(input, cluster) {
         let new = cluster.pools.iter().filter(|pool| !pool.has_claims() && !pool.is_seed());
         let new = new.map(|pool| &pool.stateful_set);

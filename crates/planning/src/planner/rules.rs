@@ -37,6 +37,7 @@ enum Check {
 const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(omissions::report),
     Check::Stack(shape::check_names),
+    Check::Cluster(databases::identity::check),
     Check::Stack(shape::check),
     Check::Cluster(takeover::warn_second_cluster),
     Check::Cluster(takeover::check_recorded),
@@ -78,7 +79,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Pool(failed_members::report),
     Check::Cluster(storage::lost_claims::note_retained_volumes),
     Check::Pool(missing_volumes::check),
-    Check::AfterFindings(kept_data::check),
+    Check::Stack(kept_data::check),
     Check::Cluster(|_, cluster| kept_data::warn_lost_cluster(cluster)),
     Check::Stack(kept_data::warn_dropped_clusters),
     Check::Stack(kept_data::report_deferred_scale_in),

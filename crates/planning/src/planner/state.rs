@@ -23,6 +23,7 @@ use crate::desired::seed;
 use crate::desired::spread::locality;
 use crate::model::cluster::ClusterModel;
 use crate::model::{replication, upgrade};
+use crate::planner::facts::databases::identity_record;
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::facts::databases::{database, versions};
 use crate::planner::facts::membership::deleted_members;
@@ -31,7 +32,6 @@ use crate::planner::facts::objects::ownership::{self, is_managed_or_labeled};
 use crate::planner::facts::objects::scope::changed_clusters;
 use crate::planner::facts::storage::{retained_data, stranded};
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::fixed_settings;
 
 /// Builds the inventory (the saved state) to write before the first step. It lists owned objects
 /// and those that the plan creates.
@@ -99,7 +99,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
         entry.protect = cluster.protect;
         entry.is_taking_over = false;
         if plan.purpose == PlanPurpose::Apply {
-            fixed_settings::store_in_inventory(input, cluster.name, entry);
+            identity_record::store(input, cluster.name, entry);
             entry.peers = seed::peer_addresses(input.stack, cluster.declared);
             entry.upgrade = upgrade_record(input, plan, cluster);
             entry.backups = backup_records(input, cluster.name);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::host;
 use db_engine::replication::LinkState;
 use tsinfra_model::diagnosis::replica::{ReplicaDiagnosis, ReplicaEvidence};
@@ -29,10 +30,11 @@ pub async fn read_replica_maps(
     observed: &mut Observed,
 ) -> Result<(), ReadError> {
     let databases = desired.clusters.values().map(|cluster| &cluster.database);
-    let replica_maps =
-        databases.filter(|database| !driver(database.engine).info().can_move_groups).filter_map(
-            |database| Some((database.clone(), observed.topology(&database.cluster)?.clone())),
-        );
+    let replica_maps = databases
+        .filter(|database| driver(database.engine).info().rebalancing == Rebalancing::Automatic)
+        .filter_map(|database| {
+            Some((database.clone(), observed.topology(&database.cluster)?.clone()))
+        });
     let scope = ReadScope { replica_maps: replica_maps.collect(), ..ReadScope::default() };
     if !scope.replica_maps.is_empty() {
         observed.replica_maps.extend(world.observe(&scope).await?.replica_maps);

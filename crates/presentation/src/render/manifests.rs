@@ -33,7 +33,8 @@ pub fn plain(survey: &StackSurvey) -> Vec<Value> {
     let manifest = |(key, live): (&ObjectKey, &LiveObject)| {
         let mut manifest = without_server_fields(key, &live.value);
         if let Some((cluster, ..)) = desired.pool_of(key) {
-            let variable = driver(stack.clusters[cluster].engine).info().empty_member_wait_variable;
+            let variable =
+                driver(stack.clusters[cluster].engine).info().bootstrap.cluster_id_variable();
             let id = observed
                 .stored_cluster_id(cluster)
                 .or(observed.topology(cluster).map(|topology| &*topology.cluster_id));

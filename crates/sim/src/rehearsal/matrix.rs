@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use db_engine::cluster::{Role, ScaleOut, version_numbers};
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::plan::PlanPurpose;
@@ -285,7 +286,7 @@ fn migrate(stack: &mut Stack) {
     for cluster in stack
         .clusters
         .values_mut()
-        .filter(|cluster| !driver(cluster.engine).info().rebalances_automatically)
+        .filter(|cluster| driver(cluster.engine).info().rebalancing == Rebalancing::Planned)
     {
         for pool in cluster.pools.values_mut().filter(|pool| pool.role.stores_data()) {
             pool.scale_out = ScaleOut::Migrate;

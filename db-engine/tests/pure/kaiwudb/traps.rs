@@ -13,7 +13,8 @@ use super::*;
 #[test]
 fn both_second_init_errors_mean_success() {
     let engine = driver(KWDB_KIND);
-    let Request::Grpc(init) = engine.request(&engine.info().bootstrap_statement.clone().unwrap())
+    let Request::Grpc(init) =
+        engine.request(&engine.info().bootstrap.statement().cloned().unwrap())
     else {
         panic!("a call")
     };

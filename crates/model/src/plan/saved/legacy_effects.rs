@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -160,9 +161,9 @@ fn starts_automatic_moves(plan: &Plan, until: &Until) -> bool {
         Until::Joined { cluster, addresses, .. } => {
             let Some(before) = plan.basis.databases.get(cluster) else { return false };
             addresses.iter().any(|address| !before.members.contains_key(address))
-                && plan
-                    .database(cluster)
-                    .is_some_and(|database| driver(database.engine).info().rebalances_automatically)
+                && plan.database(cluster).is_some_and(|database| {
+                    driver(database.engine).info().rebalancing == Rebalancing::Automatic
+                })
         }
         _ => false,
     }

@@ -9,3 +9,4 @@ pub mod regions;
 pub mod sizes;
 pub mod effects;
 pub mod copies;
+pub mod identity_record;

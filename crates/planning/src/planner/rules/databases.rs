@@ -9,7 +9,7 @@ pub mod versions;
 pub mod cluster_files;
 pub mod colocation;
 pub mod database_identity;
-pub mod fixed_settings;
+pub mod identity;
 pub mod database;
 pub mod database_consents;
 pub mod replica_space;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::engine::Rebalancing;
 use db_engine::engine::host;
 use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::wording::summarize_names;
@@ -44,7 +45,7 @@ fn other_holders<'a>(
     let topology = cluster.topology?;
     let stuck = stuck_followers(input.observed, &cluster.database);
     // KaiwuDB's topology has no placement, so every other member must be running.
-    if cluster.engine.info().rebalances_automatically {
+    if cluster.engine.info().rebalancing == Rebalancing::Automatic {
         let others = Vec::from_iter(topology.members.keys().filter(|other| *other != address));
         let are_running = others.iter().all(|other| topology.running(other).is_ok());
         let mut counts = topology

@@ -1,12 +1,13 @@
 //! The identity and reachability of a cluster's database.
 
 use db_engine::cluster::Role;
-use tsinfra_model::k8s::object::{ANNOTATION_DATABASE, LABEL_CLUSTER, ObjectKey};
+use tsinfra_model::k8s::object::{LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::identity::other_cluster_id;
 use tsinfra_model::plan::step::Expect;
 
 use crate::model::cluster::ClusterModel;
+use crate::model::identity::ClusterIdentity;
 use crate::model::roster::KeyedObject;
 use crate::planner::input::PlanInput;
 
@@ -27,10 +28,10 @@ pub fn inventory_id<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str>
 
 /// Returns the cluster ID in the state or, if the state was lost, on the PVCs of the seed node.
 pub fn stored_id<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str> {
-    inventory_id(input, cluster).or_else(|| {
-        let seed = input.model.cluster(cluster)?.seed_pool()?.member(0)?;
-        seed.claims.iter().find_map(|(_, claim)| claim.annotation(ANNOTATION_DATABASE))
-    })
+    match input.model.cluster(cluster) {
+        Some(declared) => ClusterIdentity::of(declared).id(),
+        None => inventory_id(input, cluster),
+    }
 }
 
 /// Returns whether the database reports a different cluster ID than the state has. If so, its

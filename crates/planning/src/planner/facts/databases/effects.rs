@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use db_engine::cluster::{Durability, EngineKind, Role};
 use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::Topology;
 use db_engine::engine::database_option::ttl_ms;
 use db_engine::workload::ZONE_VARIABLE;
@@ -126,7 +127,7 @@ pub fn moves_after_restart(
         cluster.engine.info().zone_argument.is_some()
             && pod.main_container().and_then(|main| main.variable(ZONE_VARIABLE)).is_some()
     };
-    let changes_role = cluster.engine.info().rebalances_automatically
+    let changes_role = cluster.engine.info().rebalancing == Rebalancing::Automatic
         && pod.label(LABEL_DOMAIN).is_some_and(|domain| domain != quorum_domain(pool.role));
     // A pod can have the variable and still lack a zone, if its node was not recorded yet.
     let has_zone = knows_zone(pod.as_pod())
@@ -140,7 +141,7 @@ pub fn moves_after_restart(
 
 /// Returns the effect of starting members that were down or scaled away.
 pub fn of_returning_members(cluster: &ClusterModel<'_>) -> Effect {
-    if cluster.engine.info().rebalances_automatically {
+    if cluster.engine.info().rebalancing == Rebalancing::Automatic {
         Effect::data_move(cluster.declared.engine, MovedData::UnknownAmount)
     } else {
         Effect::HARMLESS
@@ -190,7 +191,7 @@ pub fn of_stateful_set(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Effect {
         || cluster.members().any(|member| member.has_intact_data());
     // The database moves replicas to a member that was down, and away from one that starts late.
     let receives_replicas = has_data && starts_members && !starts_excluded(input, cluster, pool);
-    if cluster.engine.info().rebalances_automatically && receives_replicas {
+    if cluster.engine.info().rebalancing == Rebalancing::Automatic && receives_replicas {
         effect.moves = MovedData::UnknownAmount;
     }
     let engine = cluster.declared.engine;

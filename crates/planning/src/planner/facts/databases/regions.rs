@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::{TopologyMember, host};
 use db_engine::placement::evacuate::{self, EvacuationError};
 use db_engine::placement::fill::{self, PlacementGoal};
@@ -62,7 +63,7 @@ pub fn clusters_needing_replica_map(
             || has_storage_changes(stack, operation, desired, observed, cluster)
             || separation::required_domain(stack, name).is_some()
                 && separation::movable_replicas(observed, cluster).is_some()
-            || driver(cluster.database.engine).info().can_move_groups
+            || driver(cluster.database.engine).info().rebalancing == Rebalancing::Planned
                 && reported.members.values().any(TopologyMember::is_down_with_replicas)
     };
     desired.clusters.iter().filter(needs_replica_map).map(|(name, _)| name.clone()).collect()

@@ -3,6 +3,7 @@
 use db_engine::cluster::Role;
 use db_engine::database_change::DatabaseChange;
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::{Topology, Unsupported};
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::names;
@@ -164,7 +165,7 @@ impl<'a> DeadMember<'a> {
     /// busy at its first start.
     fn joins_automatically(&self) -> bool {
         self.pool.role == Role::Control
-            && driver(self.cluster.database.engine).info().seed_variable.is_some()
+            && driver(self.cluster.database.engine).info().bootstrap.has_movable_seed()
     }
 
     /// True if a member has new, empty volumes while the database still expects the member that
@@ -185,7 +186,7 @@ impl<'a> DeadMember<'a> {
     fn gets_new_volumes(&self, input: &PlanInput<'_>) -> bool {
         self.member.entry.is_some()
             && self.member.claims.is_empty()
-            && !self.cluster.engine.info().rebalances_automatically
+            && self.cluster.engine.info().rebalancing == Rebalancing::Planned
             && self.member.storage.iter().any(|volume| input.has_consent(&volume.key))
     }
 

@@ -27,7 +27,7 @@ pub fn missing_seed_claim<'a>(
     input: &PlanInput<'a>,
     cluster: &ClusterModel<'a>,
 ) -> Option<(ObjectKey, Vec<&'a str>)> {
-    let bootstraps_automatically = cluster.engine.info().bootstrap_statement.is_none();
+    let bootstraps_automatically = cluster.engine.info().bootstrap.is_automatic();
     let pool =
         cluster.pools.iter().find(|pool| pool.is_seed()).filter(|_| bootstraps_automatically)?;
     let first = pool.members.first()?;

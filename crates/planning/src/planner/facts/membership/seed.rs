@@ -39,7 +39,7 @@ pub fn awaits_voter_move(cluster: &ClusterModel<'_>) -> bool {
 
 /// Returns whether the member at `address` is the seed node, and can rejoin through another member.
 pub fn can_rejoin_via_peer(input: &PlanInput<'_>, cluster: &Cluster, address: &str) -> bool {
-    driver(cluster.engine).info().seed_variable.is_some()
+    driver(cluster.engine).info().bootstrap.has_movable_seed()
         && members::spec(input.stack, cluster).seed_host == address
 }
 
@@ -47,7 +47,7 @@ pub fn can_rejoin_via_peer(input: &PlanInput<'_>, cluster: &Cluster, address: &s
 /// member, and never bootstraps a cluster. This needs the cluster ID variable in the live pod
 /// template, which templates from an older tsinfra lack.
 pub fn empty_members_wait(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
-    let variable = driver(pool.cluster.engine).info().empty_member_wait_variable;
+    let variable = driver(pool.cluster.engine).info().bootstrap.cluster_id_variable();
     let Some(variable) = variable else { return false };
     let has_variable = |pod: PodView<'_>| {
         pod.main_container().is_some_and(|container| container.variable(variable).is_some())
@@ -63,7 +63,7 @@ pub fn empty_members_wait(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
 /// True if the member at `address` is the seed node, and needs the cluster ID variable to avoid
 /// bootstrapping a second cluster.
 pub fn needs_cluster_id(input: &PlanInput<'_>, cluster: &Cluster, address: &str) -> bool {
-    driver(cluster.engine).info().empty_member_wait_variable.is_some()
+    driver(cluster.engine).info().bootstrap.cluster_id_variable().is_some()
         && members::spec(input.stack, cluster).seed_host == address
 }
 
@@ -71,7 +71,7 @@ pub fn needs_cluster_id(input: &PlanInput<'_>, cluster: &Cluster, address: &str)
 /// already exists. A member that lost its data must rejoin instead, because the statement would
 /// create a second cluster.
 pub fn bootstrap_statement(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Option<Statement> {
-    let statement = cluster.engine.info().bootstrap_statement.clone()?;
+    let statement = cluster.engine.info().bootstrap.statement().cloned()?;
     let mut claims = ownership::owned_by_cluster(input, cluster.name).map(|(_, live)| live);
     let has_data = claims.any(|claim| {
         [ANNOTATION_MEMBER, ANNOTATION_REBOUND].iter().any(|name| claim.annotation(name).is_some())
@@ -87,7 +87,7 @@ pub fn bootstrap_statement(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
 /// old cluster can need each other to start, even before their volumes have PVCs again.
 pub fn bootstraps_at_first_start(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     let mut volumes = cluster.members().flat_map(|member| &member.storage);
-    cluster.engine.info().fixed_seed_variable.is_some()
+    cluster.engine.info().bootstrap.fixed_seed_variable().is_some()
         && volumes.all(|volume| volume.claim.is_none() && !has_reserved_volume(input, &volume.key))
 }
 

@@ -103,7 +103,7 @@ pub fn has_reserved_volume(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
 /// no majority. In an engine whose members all vote, such a cluster never starts.
 pub fn lost_majority<'a>(input: &PlanInput<'a>, cluster: &ClusterModel<'_>) -> Vec<&'a str> {
     let is_running = |pool: &PoolModel<'_>| pool.live.is_some() || pool.pods().next().is_some();
-    if cluster.engine.info().bootstrap_statement.is_none() || cluster.pools.iter().any(is_running) {
+    if cluster.engine.info().bootstrap.is_automatic() || cluster.pools.iter().any(is_running) {
         return Vec::new();
     }
     let (names, mut kept, mut lost) = (&input.stack.names, BTreeSet::new(), BTreeSet::new());

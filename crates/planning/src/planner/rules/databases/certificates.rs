@@ -1,70 +1,49 @@
-//! TLS rules. A cluster cannot mix members with and without certificates, and running members trust
-//! only their existing CA.
+//! Rules for the certificates with which members authenticate each other.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::k8s::views::StatefulSetView;
-use tsinfra_model::observed::certificates;
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::certificates as desired;
 use crate::model::cluster::ClusterModel;
+use crate::model::identity::ClusterIdentity;
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 
-/// Refuses TLS changes that would partition a running cluster.
+/// Refuses to issue a new CA while members run, because they trust only their existing CA.
 pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let Some(key) = cluster.engine.info().insecure_key else { return found };
-    let Some(has_tls) = is_tls_enabled(cluster) else { return found };
-    // The fix must stop all members, because any that kept running would reject the restarted ones.
-    let all = cluster.roster.stateful_sets();
-    let sets: Vec<&str> = all.map(|(key, _)| key.name.as_str()).collect();
-    let secret = desired::key(input.stack, cluster.declared);
-    let address = &cluster.address;
-    match secret {
-        Some(_) if !has_tls => found.block(
-            address,
-            Rule::Immutable,
-            "cannot enable TLS on an existing cluster. The existing members run without \
-             certificates and would reject members that use them",
-            format!("restore `{key} = true`, or declare a new cluster and migrate the data"),
-        ),
-        None if has_tls => found.block(
-            address,
-            Rule::Immutable,
-            "cannot disable TLS on an existing cluster. The existing members use certificates and \
-             would reject members without them",
-            format!("remove `{key}`, or declare a new cluster and migrate the data"),
-        ),
-        Some(secret) if !input.observed.objects.contains_key(&secret) => found.block(
-            &secret,
-            Rule::Credentials,
-            "the Secret does not exist, and the running members trust only certificates signed by \
-             the CA key that it contained",
-            format!(
-                "restore the Secret from a backup. If you have no backup, run `{kubectl}` and \
-                 apply again. Deleting the StatefulSets causes downtime until all members have \
-                 restarted on their volumes with new certificates",
-                kubectl = input
-                    .kubectl(KubectlCall::Other(format!("delete statefulset {}", sets.join(" "))))
-            ),
-        ),
-        _ => {}
+    let uses_certificates = cluster.engine.info().insecure_key.is_some()
+        && cluster.roster.has_stateful_sets()
+        && ClusterIdentity::of(cluster).has_tls() == Some(true);
+    let Some(secret) = desired::key(input.stack, cluster.declared) else { return found };
+    if !uses_certificates || input.observed.objects.contains_key(&secret) {
+        return found;
     }
-    found
-}
 
-/// Whether an existing cluster uses certificates. `None` if it has no StatefulSet.
-fn is_tls_enabled(cluster: &ClusterModel<'_>) -> Option<bool> {
-    let template = cluster.pools.iter().find_map(|pool| desired::template(&pool.live?.value))?;
-    Some(certificates::issue(template) > 0)
+    // The fix must stop all members, because any that kept running would reject the restarted ones.
+    let sets = Vec::from_iter(cluster.roster.stateful_sets().map(|(key, _)| key.name.as_str()));
+    let delete =
+        input.kubectl(KubectlCall::Other(format!("delete statefulset {}", sets.join(" "))));
+    found.block(
+        &secret,
+        Rule::Credentials,
+        "the Secret does not exist, and the running members trust only certificates signed by the \
+         CA key that it contained",
+        format!(
+            "restore the Secret from a backup. If you have no backup, run `{delete}` and apply \
+             again. Deleting the StatefulSets causes downtime until all members have restarted on \
+             their volumes with new certificates"
+        ),
+    );
+    found
 }
 
 /// Warns that a cluster re-created from its retained data will have new certificates.

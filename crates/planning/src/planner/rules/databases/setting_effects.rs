@@ -69,8 +69,7 @@ fn find_problem(pool: &PoolModel<'_>, name: &str, value: &str) -> Option<Setting
             pool.cluster.pools.values().filter(|other| engine.is_read_by(name, other.role));
         let shared = pool.cluster.settings.get(name);
         if readers.any(|reader| reader.settings.get(name).or(shared) != Some(own)) {
-            let is_fixed = pool.live.is_some()
-                && engine.info().fixed_settings.iter().any(|(fixed, _)| *fixed == name);
+            let is_fixed = pool.live.is_some() && engine.info().fixed_setting(name).is_some();
             return Some(SettingProblem::Ineffective(Unsupported::new(
                 format!("the {}s of {} ignore their own `{name}`", pool.title, pool.address),
                 if is_fixed { "remove the setting" } else { MOVE_TO_CLUSTER },

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::engine::Rebalancing;
 use db_engine::engine::host;
 use db_engine::replication::followers::FollowerCondition;
 use db_engine::topology::FollowerProgress;
@@ -23,7 +24,7 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     let mut found = Findings::default();
     for cluster in &input.model.clusters {
         if matches!(input.operation, Operation::Repair { .. })
-            && cluster.engine.info().can_move_groups
+            && cluster.engine.info().rebalancing == Rebalancing::Planned
         {
             // `check_rebuild` judges the replicas that a repair moves.
             continue;

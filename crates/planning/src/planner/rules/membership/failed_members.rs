@@ -84,7 +84,7 @@ pub fn report(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
 
 /// Whether the member would bootstrap a second cluster if it started empty.
 fn is_fixed_seed(input: &PlanInput<'_>, cluster: &Cluster, address: &str) -> bool {
-    driver(cluster.engine).info().bootstrap_statement.is_none()
+    driver(cluster.engine).info().bootstrap.is_automatic()
         && members::spec(input.stack, cluster).seed_host == address
         && !seed::can_rejoin_via_peer(input, cluster, address)
         && !seed::needs_cluster_id(input, cluster, address)

@@ -7,8 +7,9 @@ use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::deferred::was_scaled_externally;
-use crate::desired::{members, seed};
+use crate::desired::members;
 use crate::model::cluster::ClusterModel;
+use crate::model::identity::ClusterIdentity;
 use crate::model::member::MemberWorkload;
 use crate::model::pool::PoolModel;
 use crate::model::roster::RosterFilter;
@@ -58,7 +59,6 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
 /// cluster (safety rule 10).
 pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let Some(variable) = cluster.engine.info().fixed_seed_variable else { return found };
     let departing = cluster.departing_seed.as_ref().map(|seed| &seed.address);
     let wanted = members::spec(input.stack, cluster.declared).seed_host;
     let stage = cluster.seed_pool().map(|pool| SeedPoolStage::new(pool));
@@ -70,12 +70,7 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
         });
         departing == Some(seed) || is_deleted && stage == Some(SeedPoolStage::SeedJoined)
     };
-    let named = cluster.roster.stateful_sets();
-    let of_sets = named.filter_map(|(_, live)| seed::seed_address(&live.value, variable));
-    let orphaned = cluster.roster.pools().flat_map(RosterPool::orphaned_pods);
-    let of_pods = orphaned
-        .filter_map(|(_, pod)| seed::expanded_seed(pod.as_pod(), &input.stack.namespace, variable));
-    let mut seeds = of_sets.map(str::to_owned).chain(of_pods);
+    let mut seeds = ClusterIdentity::of(cluster).seeds(&input.stack.namespace).into_iter();
     let Some(first) = seeds.find(|first| *first != wanted && !is_replaced(first)) else {
         return found;
     };
@@ -170,7 +165,7 @@ fn has_stopped_member(pool: &RosterPool<'_>) -> bool {
 /// Refuses a new seed pool whose members have no old seed node to join through.
 fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
     // `check_new_voter_pool` covers an engine with a seed variable.
-    if cluster.engine.info().seed_variable.is_some() || cluster.departing_seed.is_some() {
+    if cluster.engine.info().bootstrap.has_movable_seed() || cluster.departing_seed.is_some() {
         return;
     }
     let Some(pool) = cluster.seed_pool() else { return };
@@ -198,7 +193,7 @@ fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluste
 /// Refuses a new pool of voters that has no running voter of the old pool to join through.
 fn check_new_voter_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
     let Some(pool) = cluster.seed_pool() else { return };
-    if cluster.engine.info().seed_variable.is_some()
+    if cluster.engine.info().bootstrap.has_movable_seed()
         && SeedPoolStage::new(pool) == SeedPoolStage::Absent
         && has_other_voters(input, cluster.name, None)
         && !uses_temporary_seed(input, pool)
@@ -219,7 +214,7 @@ fn check_new_voter_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &C
 /// Refuses new members that may join a second cluster. If the database responds, its ID and its
 /// member list decide instead.
 fn check_empty_seed(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
-    if cluster.topology.is_some() || cluster.engine.info().seed_variable.is_none() {
+    if cluster.topology.is_some() || !cluster.engine.info().bootstrap.has_movable_seed() {
         return;
     }
     let Some(pool) = cluster.seed_pool().filter(|pool| !uses_temporary_seed(input, pool)) else {

@@ -1,14 +1,15 @@
-//! Refuses changes to a cluster's identity, names, roles and fixed settings that no plan can
+//! Refuses a database with the wrong ID, and the changes to names and roles that no plan can
 //! perform.
 
 use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::{OutageCause, TopologyMember, host};
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::PlanPurpose;
 use tsinfra_model::plan::fix::{Fix, StackChange};
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::plan::{FieldChange, PlanPurpose};
 use tsinfra_model::wording::replica_count;
 
 use crate::desired::{DesiredCluster, labels};
@@ -18,9 +19,7 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::fixed_settings::recorded_domain;
 use crate::planner::rules::membership::{removals, seed_pool};
-use crate::planner::rules::objects::immutable;
 
 /// Refuses a database that has lost its ID or reports a different ID than the state. A seed node
 /// that lost its data can bootstrap a second cluster in place of the original (safety rule 10).
@@ -78,24 +77,11 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
     found
 }
 
-/// Refuses name clashes, and a change of `cluster_domain` for existing clusters.
+/// Refuses name clashes.
 pub fn check_names(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for clash in &input.naming.conflicts {
         found.block(&clash.address, Rule::Moved, &clash.reason, &clash.help);
-    }
-    for cluster in &input.model.clusters {
-        let is_running = cluster.pools.iter().any(|pool| pool.live.is_some());
-        let recorded = recorded_domain(cluster)
-            .filter(|domain| !is_running && **domain != input.stack.cluster_domain);
-        // The stack has one domain, so a new cluster cannot use the changed one either.
-        let original = recorded.or(input.naming.domain.as_ref());
-        let Some(domain) = original else { continue };
-        let reason = format!(
-            "the members' hostnames end in `{domain}` and cannot change after their first start"
-        );
-        let help = format!("revert `cluster_domain` to `{domain}`");
-        found.block(&cluster.address, Rule::Immutable, reason, help);
     }
     found
 }
@@ -172,7 +158,7 @@ fn check_role_change(found: &mut Findings, pool: &PoolModel<'_>) {
     let domain = pool.live.and_then(|live| live.as_set().template().metadata().label(LABEL_DOMAIN));
     let has_role = domain == Some(labels::quorum_domain(pool.role));
     let engine = driver(pool.cluster.engine);
-    if engine.info().drains_compute_members || has_role && engine.info().can_move_groups {
+    if has_role || engine.info().rebalancing == Rebalancing::Automatic {
         return;
     }
     let holder = pool.topology.and_then(|topology| topology.members.iter().find(holds));
@@ -195,55 +181,4 @@ fn check_role_change(found: &mut Findings, pool: &PoolModel<'_>) {
 pub fn undeclared_sets<'a>(cluster: &'a ClusterModel<'a>) -> impl Iterator<Item = &'a LiveObject> {
     let live = cluster.roster.stateful_sets();
     live.filter(|(key, _)| cluster.sets().all(|set| set != *key)).map(|(_, live)| live)
-}
-
-/// Refuses to change settings that the engine fixes at a cluster's first start.
-pub fn refuse_fixed_settings(
-    input: &PlanInput<'_>,
-
-    key: &ObjectKey,
-    live: &LiveObject,
-    fields: &[FieldChange],
-) -> Findings {
-    let mut found = Findings::default();
-    let cluster = live.label(LABEL_CLUSTER).and_then(|name| input.stack.clusters.get(name));
-    let (Kind::StatefulSet, Some(cluster)) = (key.kind, cluster) else { return found };
-    // Adding or removing a volume also changes derived settings. Another rule refuses the volume
-    // change.
-    let changes_volumes =
-        fields.iter().any(|field| immutable::is_claim_template_field(key.kind, &field.path));
-    let is_explicit = |setting: &str| {
-        let pools = cluster.pools.values().flat_map(|pool| pool.settings.keys());
-        cluster.settings.keys().chain(pools).any(|name| name == setting)
-    };
-
-    for (setting, reason) in driver(cluster.engine).info().fixed_settings {
-        if changes_volumes && !is_explicit(setting) {
-            continue;
-        }
-        let needle = format!(".env[name={}]", driver(cluster.engine).setting_variable(setting));
-        let edits = fields
-            .iter()
-            .filter(|field| field.path.contains(&needle) && field.drifted_by.is_none());
-        // A value that the pool has always ignored can be removed.
-        let is_read = || {
-            input.model.pool(key).is_none_or(|pool| pool.engine().is_read_by(setting, pool.role))
-        };
-        if edits.clone().any(|field| field.after.is_some() || is_read()) {
-            let help = if edits.clone().all(|field| field.before.is_none()) {
-                "remove the setting, even if it has the vendor's default value: tsinfra cannot \
-                 read the default of your image. For a different value, declare a new cluster and \
-                 migrate the data"
-            } else {
-                "revert the setting, or declare a new cluster and migrate the data"
-            };
-            found.block(
-                input.stack.cluster_address(&cluster.name),
-                Rule::Immutable,
-                format!("`{setting}` cannot change after the cluster's first start: {reason}"),
-                help,
-            );
-        }
-    }
-    found
 }

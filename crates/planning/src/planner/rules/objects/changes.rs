@@ -24,7 +24,7 @@ use crate::planner::facts::storage::expansion::SizeChange;
 use crate::planner::facts::storage::{expansion, renamed_tiers};
 use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::rules::membership::{quorum, shape};
+use crate::planner::rules::membership::quorum;
 use crate::planner::rules::objects::{immutable, reasons, refused};
 use crate::planner::rules::storage::claim_expansion;
 
@@ -162,7 +162,6 @@ fn update(
     }
     let is_refused = refuse_immutable(input, found, key, &recreation::without_recreated(&fields))
         | refuse_shrink(found, key, expansion::size_change(key, &fields))
-        | found.merge_refused(shape::refuse_fixed_settings(input, key, live, &fields))
         | found.merge_refused(quorum::refuse_unsafe_restart(input, key, live, &fields));
     match previewed.map(|previewed| &previewed.result) {
         Some(Preview::Rejected(why)) if !is_refused => {

@@ -5,14 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use db_engine::cluster::{EngineKind, Role};
+use db_engine::cluster::Role;
 use db_engine::engine::host;
-use tsinfra_model::inventory::ClusterState;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER};
 use tsinfra_model::names;
 use tsinfra_model::plan::fix::{Fix, StackChange};
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::stack::Cluster;
 use tsinfra_model::wording::{count, summarize_names};
 
 use crate::model::cluster::ClusterModel;
@@ -27,12 +25,11 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims::KeepReason;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::fixed_settings::check_fixed_settings;
 use crate::planner::rules::databases::versions;
 
 /// Reports the retained data that members will start with, and refuses changes that would lose it
 /// or could not read it.
-pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
+pub fn check(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for model in &input.model.clusters {
         if refuse_partial_data(input, &mut found, model) {
@@ -44,7 +41,9 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
         kept.iter().for_each(|pool| pool.warn_lost_members(input, &mut found));
         refuse_undeclared_pools(input, &mut found, model);
         let (cluster, Some(entry)) = (model.declared, model.state) else { continue };
-        if refuse_engine_change(&mut found, cluster, entry, model) || kept.is_empty() {
+
+        // `databases::identity` refuses a different engine, whose versions are not comparable.
+        if kept.is_empty() || entry.engine.is_some_and(|engine| engine != cluster.engine) {
             continue;
         }
         let why = format!(
@@ -55,57 +54,8 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
         );
         found.merge(versions::refuse_older(input, cluster, &entry.version, why));
         found.merge(versions::check_upgrade(input, cluster, &entry.version));
-        for pool in &kept {
-            found.merge(check_fixed_settings(earlier, model, pool.pool));
-        }
     }
     found
-}
-
-/// Refuses an engine change while StatefulSets or PVCs of the old engine exist. Returns whether a
-/// refusal was added.
-fn refuse_engine_change(
-    found: &mut Findings,
-    cluster: &Cluster,
-    entry: &ClusterState,
-    model: &ClusterModel<'_>,
-) -> bool {
-    let Some(old_engine) = entry.engine.filter(|old_engine| *old_engine != cluster.engine) else {
-        return false;
-    };
-    let exists =
-        |pool: &PoolModel<'_>| pool.live.is_some() || pool.mounted_claims().next().is_some();
-    if !model.pools.iter().any(exists) {
-        return false;
-    }
-    found.block(
-        &model.address,
-        Rule::Immutable,
-        format!(
-            "the cluster's data was written by {}, and {} cannot read it",
-            old_engine.title(),
-            cluster.engine.title()
-        ),
-        format!(
-            "revert to {}, or declare a new cluster with a different name for the new {}",
-            engine_keys(old_engine, cluster.engine),
-            if old_engine.as_str() == cluster.engine.as_str() { "dialect" } else { "engine" },
-        ),
-    );
-    true
-}
-
-/// Formats the stack file settings that switch a cluster from the engine `now` back to `engine`.
-fn engine_keys(engine: EngineKind, now: EngineKind) -> String {
-    let dialect = match engine {
-        EngineKind::Kaiwudb(branch) => format!("dialect = \"{}\"", branch.as_str()),
-        EngineKind::Iotdb | EngineKind::Tdengine => String::new(),
-    };
-    match (engine.as_str() == now.as_str(), engine.dialect()) {
-        (true, _) => dialect,
-        (false, None) => format!("engine = \"{engine}\""),
-        (false, Some(_)) => format!("engine = \"{engine}\" and {dialect}"),
-    }
 }
 
 /// Refuses to restore a cluster that has only part of its data. Returns whether a
@@ -170,7 +120,7 @@ fn refuse_undeclared_pools(
     // During a seed pool migration, two pools have data, but a stack can have only one seed pool.
     // If any member still names the old seed node, the old pool must return as the seed pool.
     let joined_seed_pool = cluster.seed_pool().filter(|pool| {
-        cluster.engine.info().seed_variable.is_none()
+        !cluster.engine.info().bootstrap.has_movable_seed()
             && cluster.departing_seed.is_none()
             && pool.members.iter().any(|member| member.has_intact_data())
     });

@@ -2,6 +2,7 @@
 
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use tsinfra_model::k8s::object::{
     ANNOTATION_DATABASE, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK, ObjectKey,
 };
@@ -131,7 +132,7 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
                 && members::has_known_member_id(input, cluster, claim) => {}
             // Any member may hold the majority of a range. A decommissioned one that starts again
             // stays decommissioned.
-            None if driver(pool.cluster.engine).info().rebalances_automatically
+            None if driver(pool.cluster.engine).info().rebalancing == Rebalancing::Automatic
                 && members::has_known_member_id(input, cluster, claim) => {}
             Some(false) => found.block_with_fixes(
                 key,
@@ -176,10 +177,9 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
     // A member writes nothing until it is admitted, and the members of another pool keep running
     // without the seed pool.
     let has_data = |claim: &LiveObject| {
-        engine.info().bootstrap_statement.is_none()
-            || claim.annotation(ANNOTATION_DATABASE).is_some()
+        engine.info().bootstrap.is_automatic() || claim.annotation(ANNOTATION_DATABASE).is_some()
     };
-    if engine.info().joins_through_seed_pool && shape::undeclared_sets(cluster).next().is_some() {
+    if !engine.info().bootstrap.is_automatic() && shape::undeclared_sets(cluster).next().is_some() {
         return;
     }
     let old: Vec<ObjectKey> = storing

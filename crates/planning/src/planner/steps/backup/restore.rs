@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::host;
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::task::{
@@ -59,7 +60,7 @@ pub fn cluster(
     }
     after.extend(cluster.pools.iter().flat_map(waits::join_steps));
     let verified = steps(input, plan, cluster, request, after);
-    if !cluster.engine.info().rebalances_automatically {
+    if cluster.engine.info().rebalancing == Rebalancing::Planned {
         return verified;
     }
     let because = "the restored rows need all their replicas before clients are admitted";

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::engine::Rebalancing;
 use db_engine::engine::{GroupMove, host};
 use db_engine::replication::followers::FollowerCondition;
 use tsinfra_model::diagnosis::replica::stuck_followers;
@@ -18,7 +19,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::stuck_replicas::{self, SpareMember};
 
 pub(super) fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
-    if !cluster.engine.info().can_move_groups {
+    if cluster.engine.info().rebalancing == Rebalancing::Automatic {
         return;
     }
     let stuck = stuck_followers(input.observed, &cluster.database);

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
+use db_engine::engine::Rebalancing;
 use db_engine::topology::is_majority;
 use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::plan::effect::{Effect, Reversibility, WriteEffect};
@@ -64,7 +65,7 @@ impl Blockage {
             return Some(Self { problem: "needs all members for its upgrade", because });
         }
         if !stuck_followers(input.observed, &cluster.database).is_empty()
-            && cluster.engine.info().can_move_groups
+            && cluster.engine.info().rebalancing == Rebalancing::Planned
         {
             let because = "a stuck replica can be rebuilt only while its other replicas run";
             return Some(Self { problem: "has a stuck replica", because });

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::engine::Rebalancing;
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::effect::Effect;
@@ -105,7 +106,7 @@ impl<'a> Relocation<'a> {
             .map(|volume| (volume.key.clone(), member.address.clone()))
             .collect();
         label_claims::step(input, plan, cluster, pool, claims, joined);
-        let outcome = if cluster.engine.info().rebalances_automatically {
+        let outcome = if cluster.engine.info().rebalancing == Rebalancing::Automatic {
             "The database then rebalances data onto it"
         } else {
             "To move data back onto it, set `scale_out = \"migrate\"` and run `tsinfra apply STACK`"

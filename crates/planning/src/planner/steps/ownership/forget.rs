@@ -133,7 +133,7 @@ fn warn_ejected(input: &PlanInput<'_>, plan: &mut PlanDraft, released: &BTreeSet
             continue;
         }
         let (address, database) = (&cluster.address, &cluster.database);
-        if cluster.engine.info().empty_member_wait_variable.is_some() {
+        if cluster.engine.info().bootstrap.cluster_id_variable().is_some() {
             plan.findings.note(format!(
                 "Warning: the pods of {address} read the cluster ID from the state, which this \
                  plan deletes. Without the ID, a first member that loses its volume during a full \

@@ -26,8 +26,9 @@ use tsinfra_model::world::DryRunRequest;
 
 use crate::desired::{Desired, members};
 use crate::planner::draft::{PlanDraft, create_id};
+use crate::planner::facts::databases::identity_record;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::{database_identity, fixed_settings};
+use crate::planner::rules::databases::database_identity;
 use crate::planner::rules::membership::shape;
 use crate::planner::rules::objects::takeover;
 use crate::planner::state;
@@ -110,7 +111,7 @@ impl Takeover<'_, '_> {
         let entry = self.inventory.clusters.entry(cluster.name.clone()).or_default();
         let has_begun = std::mem::replace(&mut entry.is_taking_over, true);
         entry.protect = desired.clusters.get(&cluster.name).is_some_and(|wanted| wanted.protect);
-        fixed_settings::store_in_inventory(self.input, &cluster.name, entry);
+        identity_record::store(self.input, &cluster.name, entry);
         self.plan.findings.merge(shape::check_identity(self.input));
         // Nothing else may delay the StatefulSet of pods that an interrupted takeover left without
         // one.

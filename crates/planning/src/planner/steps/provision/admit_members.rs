@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
+use db_engine::engine::Rebalancing;
 use db_engine::statement::Statement;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::effect::{Effect, MovedData};
@@ -86,7 +87,7 @@ fn admit(
     };
     let database = cluster.database.clone();
     let action = Action::Execute { member: pod.clone(), database, statement };
-    let moves = if cluster.engine.info().rebalances_automatically {
+    let moves = if cluster.engine.info().rebalancing == Rebalancing::Automatic {
         MovedData::UnknownAmount
     } else {
         MovedData::None

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::host;
 use tsinfra_model::diagnosis::node::NodeCondition;
 use tsinfra_model::diagnosis::pod_state::failing_probe_since;
@@ -141,7 +142,9 @@ pub fn wait_for_missing_members(
                 let may_be_empty = topology.out_of_sync.contains(first)
                     && !topology.catching_up.contains(first)
                     && topology.unknown.is_empty();
-                let fix = if cluster.engine.info().rebalances_automatically || !may_be_empty {
+                let fix = if cluster.engine.info().rebalancing == Rebalancing::Automatic
+                    || !may_be_empty
+                {
                     ""
                 } else {
                     " If this persists, the member has lost its data (for example, because its \

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
 use db_engine::database_change::DatabaseCondition;
+use db_engine::engine::Rebalancing;
 use tsinfra_model::plan::step::{Step, StepName, Until};
 use tsinfra_model::wording::count;
 
@@ -18,7 +19,7 @@ use crate::planner::steps::waits;
 /// for the first scale-out of a single member.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     for cluster in &input.model.clusters {
-        if cluster.engine.info().rebalances_automatically {
+        if cluster.engine.info().rebalancing == Rebalancing::Automatic {
             for pool in cluster.storage_pools() {
                 add_rebalance_wait(input, plan, cluster, pool);
             }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::engine::Rebalancing;
 use db_engine::engine::host;
 use db_engine::placement::evacuate::evacuate_with_widest_separation;
 use db_engine::placement::fill::PlacementGoal;
@@ -31,7 +32,7 @@ pub fn plan_moves(
             holding.insert(host(address));
         }
     }
-    if holding.is_empty() || !cluster.engine.info().can_move_groups {
+    if holding.is_empty() || cluster.engine.info().rebalancing == Rebalancing::Automatic {
         return None;
     }
     let Ok((outcome, separation)) = evacuate_with_widest_separation(&layout, TOLERANCE) else {

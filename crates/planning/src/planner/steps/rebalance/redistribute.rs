@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
+use db_engine::engine::Rebalancing;
 use db_engine::placement::evacuate::EvacuationError;
 use db_engine::placement::rounds::Rounds;
 use tsinfra_model::observed::ReplicaMapView;
@@ -70,7 +71,7 @@ pub fn forecast_evacuation(
         if departing.is_empty() || !regions::may_move(input, cluster) || !shrinks && is_postponed {
             return None;
         }
-        let chooses_targets = cluster.engine.info().can_move_groups;
+        let chooses_targets = cluster.engine.info().rebalancing == Rebalancing::Planned;
         let context = RegionContext { chooses_targets, ..*context };
         let result = regions::impact(&context, departing);
         let can_empty = matches!(&result, Ok((RegionImpact { moving: Some(_), .. }, Some(moves)))
@@ -209,8 +210,10 @@ fn drain(
     // No other move runs during a drain. This call only adds the notes about skipped moves.
     let with_counts = RegionContext { future_groups: &group_counts, ..*context };
     due_moves(plan, &with_counts, departing);
-    let context =
-        RegionContext { chooses_targets: cluster.engine.info().can_move_groups, ..*context };
+    let context = RegionContext {
+        chooses_targets: cluster.engine.info().rebalancing == Rebalancing::Planned,
+        ..*context
+    };
     let refuse = |error: &EvacuationError| {
         // Another rule may have refused this removal already.
         if !removals::is_refused(&plan.findings, &context) {

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
+use db_engine::engine::Rebalancing;
 use db_engine::engine::TopologyMember;
 use db_engine::engine::host;
 use tsinfra_model::k8s::fields;
@@ -161,7 +162,7 @@ impl<'a> MemberReplacement<'a> {
             waits::wait_rolled_out(plan, pool, pool.replicas(), because, after);
         }
         let engine = failed.cluster.engine.info();
-        if engine.rebalances_automatically && pool.role.stores_data() {
+        if engine.rebalancing == Rebalancing::Automatic && pool.role.stores_data() {
             // The new member receives replicas, even if the old one had none left.
             join.effect = Effect::data_move(pool.cluster.engine, MovedData::UnknownAmount);
         }
@@ -170,7 +171,7 @@ impl<'a> MemberReplacement<'a> {
             self.work.removal.as_ref().is_some_and(|(removal, ..)| removal.is_data_loss());
         let outcome = if loses_data {
             "The data that had no other replica is not rebuilt"
-        } else if engine.rebalances_automatically {
+        } else if engine.rebalancing == Rebalancing::Automatic {
             "The other members rebuild the lost replicas, and the database then rebalances data \
              onto the empty member"
         } else {
@@ -311,7 +312,9 @@ fn seed_from_peer(
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     let (pool, seed) = (failed.pool, failed.address.as_str());
-    let Some((live, variable)) = pool.live.zip(pool.engine().info().seed_variable) else {
+    let Some((live, variable)) =
+        pool.live.zip(pool.engine().info().bootstrap.movable_seed_variable())
+    else {
         return after;
     };
     if uses_temporary_seed(input, pool) {

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::engine::Rebalancing;
 use db_engine::engine::{Topology, host};
 use db_engine::placement::layout::MoveRole;
 use db_engine::placement::replica_map::ReplicaMap;
@@ -113,7 +114,9 @@ fn removed<'a>(
 ) -> Option<(&'a Topology, BTreeSet<String>)> {
     let topology = cluster.topology?;
     let engine = cluster.engine;
-    if !engine.info().can_move_groups || engine.info().replica_separation == Separation::Zones {
+    if engine.info().rebalancing == Rebalancing::Automatic
+        || engine.info().replica_separation == Separation::Zones
+    {
         return None;
     }
     let sets = cluster.pools.iter().map(|pool| pool.stateful_set.name.as_str());

@@ -1,6 +1,7 @@
 //! Whether a cluster's replicas could be, and should be, moved to separate nodes or zones.
 
 use db_engine::drivers::driver;
+use db_engine::engine::Rebalancing;
 use db_engine::placement::layout::MoveRole;
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::placement::separation_loss::FailureDomain;
@@ -20,7 +21,8 @@ pub fn movable_replicas<'a>(
         map.layout.members().iter().filter(|member| member.move_role == MoveRole::Balanced).count();
     let has_choice =
         map.layout.groups().any(|group| (2..targets).contains(&map.layout.holders(group).len()));
-    (has_choice && driver(cluster.database.engine).info().can_move_groups).then_some(map)
+    (has_choice && driver(cluster.database.engine).info().rebalancing == Rebalancing::Planned)
+        .then_some(map)
 }
 
 /// Returns the failure domain across which a cluster's `spread` key requires replicas to be
