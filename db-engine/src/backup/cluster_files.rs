@@ -19,6 +19,9 @@ pub trait ClusterFiles: Sync {
         version.strip_prefix(self.series()).is_some_and(|rest| rest.starts_with('.'))
     }
 
+    /// The unit that only the metadata voters have.
+    fn voter_unit(&self) -> &'static str;
+
     /// What no such backup contains, as noun phrases.
     fn omissions(&self) -> &'static [&'static str];
 

@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::choice::{BackupChoiceError, ChosenBackup};
 use super::format_time;
 use super::manifest::BackupManifest;
+use super::recorded_pools::RecordedPools;
 use super::summary::BackupSummary;
 use crate::stack::DatabaseRestore;
 use crate::wording::summarize_names;
@@ -42,6 +43,8 @@ pub struct BackupContents {
     /// The shape of each database, if the engine reserves capacity for it.
     #[serde(skip)]
     pub shapes: BTreeMap<String, DatabaseShape>,
+    #[serde(skip)]
+    pub pools: RecordedPools,
     /// The objects that the restore does not bring back.
     pub omitted: Vec<Omission>,
 }
@@ -118,6 +121,7 @@ impl BackupContents {
         });
         Self {
             shapes: shapes.collect(),
+            pools: RecordedPools::new(manifest),
             oldest_rows: oldest_rows.collect(),
             omitted: manifest.not_restorable(part),
             chosen,

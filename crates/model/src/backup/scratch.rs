@@ -57,7 +57,11 @@ pub fn stack(
     for tier in original.storage.values().filter(|tier| used.contains(&tier.name)) {
         let directory =
             backup.drill_path.as_ref().map(|path| format!("{path}/{name}-{}", tier.name));
-        let relocated = relocate(tier, directory).ok_or_else(|| NoDrillPath(tier.name.clone()))?;
+        let declared = original.clusters.get(&cluster.name).unwrap_or(cluster);
+        let demand =
+            VolumeDemand { copy: volumes_on(cluster, tier), declared: volumes_on(declared, tier) };
+        let relocated =
+            relocate(tier, directory, demand).ok_or_else(|| NoDrillPath(tier.name.clone()))?;
         storage.insert(tier.name.clone(), relocated);
     }
     let copy = Cluster {
@@ -126,6 +130,12 @@ pub fn consents(consents: &[String], original: &str, copy: &Stack) -> Vec<String
     copied.chain(consents.iter().cloned()).collect()
 }
 
+/// Returns the consent that lets a copy stop all of its members for an upgrade. A copy has no
+/// clients.
+pub fn upgrade_consent(copy: &Stack) -> String {
+    ResourceAddress::cluster(&copy.name).to_string()
+}
+
 /// Returns a pool whose pods get no traffic of the original, and never take its place on a node.
 fn isolate(pool: &Pool, jobs: &JobOptions) -> Pool {
     let pod = PodOptions {
@@ -137,22 +147,43 @@ fn isolate(pool: &Pool, jobs: &JobOptions) -> Pool {
     Pool { inherited: None, pod, ..pool.clone() }
 }
 
-/// Moves the volumes of a local tier to new directories, which start with `directory`.
-fn relocate(tier: &Tier, directory: Option<String>) -> Option<Tier> {
+/// The number of volumes that a copy and its original need on one tier. A backup from before a
+/// scale-in has more members than the stack.
+#[derive(Clone, Copy)]
+struct VolumeDemand {
+    copy: u32,
+    declared: u32,
+}
+
+fn volumes_on(cluster: &Cluster, tier: &Tier) -> u32 {
+    let mut volumes = 0;
+    for pool in cluster.pools.values() {
+        for (_, storage) in pool.storage() {
+            volumes += if storage.tier == tier.name { pool.nodes } else { 0 };
+        }
+    }
+    volumes
+}
+
+/// Moves the volumes of a local tier to new directories, which start with `directory`. The same
+/// nodes get more directories if the copy needs more volumes.
+fn relocate(tier: &Tier, directory: Option<String>, demand: VolumeDemand) -> Option<Tier> {
     let kind = match tier.kind.clone() {
         TierKind::Csi { .. } | TierKind::CsiClass { .. } => return Some(tier.clone()),
         TierKind::Local(volumes) => {
             let directory = directory?;
-            let moved = volumes
-                .into_iter()
-                .enumerate()
-                .map(|(at, volume)| LocalVolume { path: format!("{directory}-{at}"), ..volume });
+            let needed = if demand.copy > demand.declared { demand.copy as usize } else { 0 };
+            let count = volumes.len().max(needed);
+            let moved =
+                volumes.into_iter().cycle().take(count).enumerate().map(|(at, volume)| {
+                    LocalVolume { path: format!("{directory}-{at}"), ..volume }
+                });
             TierKind::Local(moved.collect())
         }
         TierKind::LocalOnNodes { labels, per_node, capacity, .. } => TierKind::LocalOnNodes {
             labels,
             path: format!("{}-{{index}}", directory?),
-            per_node,
+            per_node: per_node.saturating_mul(demand.copy.div_ceil(demand.declared.max(1)).max(1)),
             capacity,
         },
     };

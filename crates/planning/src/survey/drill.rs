@@ -1,7 +1,8 @@
-//! Derives the temporary stacks of a drill from a cluster as it runs now.
+//! Derives the temporary stacks of a drill from a backup, and from its cluster as it runs now.
 
 use db_engine::cluster::VolumeContent;
 use db_engine::drivers::driver;
+use tsinfra_model::backup::contents::BackupContents;
 use tsinfra_model::backup::scratch::{self, NoDrillPath};
 use tsinfra_model::diagnosis::claim::ClaimDiagnosis;
 use tsinfra_model::diagnosis::node::NodeCondition;
@@ -11,26 +12,65 @@ use tsinfra_model::stack::{BackupAt, BackupSpec, Cluster, LocalVolume, Stack, Ti
 use super::StackSurvey;
 
 pub struct DrillStacks {
-    /// The copy with the version and the pool sizes that run now.
-    pub current: Stack,
+    /// The copy that receives the backup. It has the pools and the release of a backup of data
+    /// directories. For any other backup, it has the version and the pool sizes that run now.
+    pub restored: Stack,
+    /// The copy with the pools of `restored`, and the release that runs now.
+    pub upgraded: Stack,
     /// The copy as the stack declares it.
     pub changed: Stack,
 }
 
 impl DrillStacks {
-    /// Returns `None` if `stack` does not declare the backup's cluster.
+    /// Returns `None` if `stack` does not declare the backup's cluster. Without `contents`, the
+    /// stacks are good only for their deletion.
     pub fn new(
         stack: &Stack,
         survey: &StackSurvey,
         backup: &BackupSpec,
-        at: BackupAt,
+        contents: Option<&BackupContents>,
     ) -> Result<Option<Self>, NoDrillPath> {
         let Some(declared) = stack.clusters.get(&backup.cluster) else { return Ok(None) };
         let declared = with_real_sizes(declared, survey);
         let stack = &without_down_nodes(with_static_tiers_as_local(stack, survey, backup), survey);
-        let copy = |cluster: &Cluster| scratch::stack(stack, backup, cluster, at.clone());
-        Ok(Some(Self { current: copy(&as_running(&declared, survey))?, changed: copy(&declared)? }))
+
+        let mut upgraded = as_running(&declared, survey);
+        let mut restored = upgraded.clone();
+        if let Some(contents) = contents.filter(|contents| !contents.pools.is_empty()) {
+            upgraded = contents.pools.shape(&upgraded);
+            restored = with_release(upgraded.clone(), &contents.chosen.backup.version);
+        }
+
+        let at =
+            contents.map_or(BackupAt::Latest, |found| BackupAt::Id(found.chosen.backup.id.clone()));
+        Ok(Some(Self {
+            restored: scratch::stack(stack, backup, &restored, at.clone())?,
+            upgraded: scratch::stack(stack, backup, &upgraded, at.clone())?,
+            changed: scratch::stack(stack, backup, &declared, at)?,
+        }))
     }
+
+    /// Returns the consent for the upgrade from the backup's release to the running one, which the
+    /// user has already confirmed for the cluster itself. `None` within one release series.
+    pub fn upgrade_consent(&self) -> Option<String> {
+        let from = self.restored.clusters.values().next()?;
+        let to = self.upgraded.clusters.values().next()?;
+        let files = driver(from.engine).info().backups?.cluster_files()?;
+
+        let changes_series = files.supports(&from.version) && !files.supports(&to.version);
+        changes_series.then(|| scratch::upgrade_consent(&self.upgraded))
+    }
+}
+
+/// A tag of the stack's own changes only if it contains the version.
+fn with_release(mut cluster: Cluster, version: &str) -> Cluster {
+    match &mut cluster.image.tag {
+        Some(tag) if !tag.contains(&cluster.version) => return cluster,
+        Some(tag) => *tag = tag.replace(&cluster.version, version),
+        None => {}
+    }
+    version.clone_into(&mut cluster.version);
+    cluster
 }
 
 /// Removes the local volumes on Kubernetes nodes that are not Ready. No Job could prepare the

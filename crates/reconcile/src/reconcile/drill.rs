@@ -112,7 +112,7 @@ impl Reconciler<'_> {
     ) -> Result<ReconcileEnd, PlanError> {
         let stack = original.planning.stack;
         let survey = survey::observe(self.world, stack, |_| ()).await?;
-        let copies = DrillStacks::new(stack, &survey, backup, BackupAt::Latest).ok().flatten();
+        let copies = DrillStacks::new(stack, &survey, backup, None).ok().flatten();
         let Some(copies) = copies
             .filter(|_| scratch::leftovers(stack, &survey.observed, &backup.name).next().is_some())
         else {
@@ -151,10 +151,8 @@ impl DrillRun<'_> {
         let (stack, backup) = (original.planning.stack, drill.backup);
         let survey =
             survey::observe(reconciler.world, stack, |_| ()).await.map_err(PlanError::from)?;
-        let copies = |at: BackupAt| DrillStacks::new(stack, &survey, backup, at);
-        let Some(original_names) =
-            copies(BackupAt::Latest)?.and(survey.stack.backups.get(&backup.name))
-        else {
+        let copies = DrillStacks::new(stack, &survey, backup, None)?;
+        let Some(original_names) = copies.and(survey.stack.backups.get(&backup.name)) else {
             return Ok(ReconcileEnd::Refused);
         };
         let source = Box::new(backup.source(&stack.name, drill.at.clone()));
@@ -173,7 +171,7 @@ impl DrillRun<'_> {
             QuietRun { end, .. } => return Ok(self.fail(end, None).await),
         };
         let id = contents.chosen.backup.id.clone();
-        let Some(copies) = copies(BackupAt::Id(id.clone()))? else {
+        let Some(copies) = DrillStacks::new(stack, &survey, backup, Some(&contents))? else {
             return Ok(ReconcileEnd::Refused);
         };
         let known = KnownBackups::read(&survey.stack, &survey.observed, original_names);
@@ -212,9 +210,10 @@ impl DrillRun<'_> {
         lookup: BackupLookup,
     ) -> Result<CopyOutcome, PlanError> {
         let Self { reconciler, original, drill, on_part, .. } = self;
-        let DrillStacks { current, changed } = copies;
-        let consents =
+        let DrillStacks { restored, upgraded, changed } = copies;
+        let mut consents =
             scratch::consents(original.planning.consents, &drill.backup.cluster, changed);
+        consents.extend(copies.upgrade_consent().filter(|_| drill.with_plan));
         let planning = PlanRequest { consents: &consents, ..original.planning.clone() };
         let selection = Selection {
             lookups: Some([(changed.name.clone(), lookup)].into()),
@@ -256,7 +255,11 @@ impl DrillRun<'_> {
             return Ok(CopyOutcome { end, has_started: false, restore_seconds: None });
         }
         on_part("Restoring the backup into a temporary stack.");
-        let mut end = parts.apply(current).await;
+        let mut end = parts.apply(restored).await;
+        if drill.with_plan && restored != upgraded && matches!(end, Ok(ReconcileEnd::Complete)) {
+            on_part("Upgrading the restored copy to the release that the cluster runs.");
+            end = parts.apply(upgraded).await;
+        }
         if drill.with_plan && matches!(end, Ok(ReconcileEnd::Complete)) {
             on_part("Applying the stack's changes to the restored copy.");
             end = parts.apply(changed).await;

@@ -9,7 +9,8 @@ use tsinfra_model::backup::scratch;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
-use tsinfra_model::stack::{BackupAt, BackupRequest, Stack};
+use tsinfra_model::stack::{BackupRequest, Stack};
+use tsinfra_planning::survey::PlanRequest;
 use tsinfra_planning::survey::drill::DrillStacks;
 use tsinfra_planning::survey::{self, PlanError};
 
@@ -19,6 +20,7 @@ use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimit
 pub(super) struct TemporaryCopy {
     stack: Stack,
     lookup: BackupLookup,
+    upgrade_consent: Option<String>,
 }
 
 impl Reconciler<'_> {
@@ -36,8 +38,7 @@ impl Reconciler<'_> {
         let mut lookups = request.selection.lookups.iter().flat_map(|lookups| lookups.values());
         let Some(lookup @ BackupLookup::Found(contents)) = lookups.next() else { return Ok(None) };
         let chosen = &contents.chosen.backup;
-        let Some(recorded) = chosen.recorded_cluster() else { return Ok(None) };
-        if !plan.refusals.is_empty() {
+        if chosen.recorded_cluster().is_none() || !plan.refusals.is_empty() {
             return Ok(None);
         }
         let original = request.planning.stack;
@@ -49,20 +50,15 @@ impl Reconciler<'_> {
             .as_ref()
             .and_then(|(_, name)| original.backups.get(name))
             .ok_or_else(no_copy)?;
-        let copies = DrillStacks::new(original, &survey, backup, BackupAt::Id(chosen.id.clone()))?
-            .ok_or_else(no_copy)?;
-        let mut stack = scratch::open_to(
-            copies.current,
-            original,
-            original.clusters.get(cluster).ok_or_else(no_copy)?,
-        );
-        for copy in
-            stack.clusters.values_mut().filter(|copy| recorded.missing_pools(copy).is_empty())
-        {
-            // The copy need not grow, but the reader's client needs a server of its own release.
-            copy.pools = recorded.shape(copy).pools;
-        }
-        Ok(Some(TemporaryCopy { stack, lookup: lookup.clone() }))
+        let copies =
+            DrillStacks::new(original, &survey, backup, Some(contents))?.ok_or_else(no_copy)?;
+        let reader = original.clusters.get(cluster).ok_or_else(no_copy)?;
+
+        // The copy starts with the backup's release, but the reader's client needs a server of its
+        // own release.
+        let upgrade_consent = copies.upgrade_consent();
+        let stack = scratch::open_to(copies.upgraded, original, reader);
+        Ok(Some(TemporaryCopy { stack, lookup: lookup.clone(), upgrade_consent }))
     }
 
     /// The approval of `plan`, which describes the copy, also covers the copy's plans.
@@ -70,7 +66,7 @@ impl Reconciler<'_> {
         &self,
         request: &ReconcileRequest<'_>,
         plan: Plan,
-        TemporaryCopy { stack, lookup }: &TemporaryCopy,
+        TemporaryCopy { stack, lookup, upgrade_consent }: &TemporaryCopy,
     ) -> Result<(Plan, ReconcileEnd), PlanError> {
         let plan = missing::refuse(self.world, &plan).await.into_owned();
         (self.on_event)(ReconcileEvent::Planned(&plan));
@@ -93,6 +89,8 @@ impl Reconciler<'_> {
             lookups: Some([(stack.name.clone(), lookup.clone())].into()),
             ..Selection::default()
         };
+        let consents = [request.planning.consents, upgrade_consent.as_slice()].concat();
+        let planning = PlanRequest { consents: &consents, ..request.planning.clone() };
         let parts = DrillParts {
             reconciler: Reconciler {
                 limits,
@@ -101,7 +99,7 @@ impl Reconciler<'_> {
                 on_event: &on_event,
                 ..*self
             },
-            original: &ReconcileRequest { selection, ..request.clone() },
+            original: &ReconcileRequest { planning, selection, ..request.clone() },
             command: request.planning.operation.command().unwrap_or_default(),
             on_part: &|_| (),
         };

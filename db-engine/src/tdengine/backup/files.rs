@@ -85,6 +85,10 @@ impl ClusterFiles for TdengineFiles {
         Ok(members)
     }
 
+    fn voter_unit(&self) -> &'static str {
+        MNODE
+    }
+
     fn metadata_units(&self) -> &'static [&'static str] {
         &[DNODE, MNODE]
     }

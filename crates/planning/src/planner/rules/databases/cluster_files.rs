@@ -194,7 +194,8 @@ pub fn check_install(
                 "the backup has members in pools that the cluster lacks: {}",
                 summarize_names(&missing)
             ),
-            "declare those pools with their old roles. You can remove them after the restore",
+            "declare those pools with their old roles. A stack has only one seed pool, so give an \
+             old or a new seed pool the role `storage`. You can remove the pools after the restore",
         ));
     }
     found.merge(warn_vgroup_counts(input, cluster));
@@ -272,7 +273,10 @@ pub fn check_copy(
             )
         })?;
     let copy = scratch::open_to(copy, input.stack, cluster.declared);
-    let pools = recorded.shape(original).pools;
+    let pools = match restores::found_backup(input, cluster.name) {
+        Some(contents) => contents.pools.shape(original).pools,
+        None => recorded.shape(original).pools,
+    };
     let volumes =
         pools.values().map(|pool| pool.data.size.bytes().saturating_mul(pool.nodes.into()));
     found.note(format!(
