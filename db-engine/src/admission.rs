@@ -57,7 +57,10 @@ impl Admission {
 
             let default =
                 DEFAULTS.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
-            let Some(value) = setting.value_in(variables.clone()).or(default) else { continue };
+            // Without the setting, a dnode uses the time zone of its container.
+            let inherited = process.env.get("TZ").filter(|_| name == "timezone");
+            let own = setting.value_in(variables.clone()).or(inherited.map(String::as_str));
+            let Some(value) = own.or(default) else { continue };
             if self.settings.get(name).is_some_and(|first| first != value) {
                 return false;
             }
