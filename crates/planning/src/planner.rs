@@ -41,7 +41,8 @@ use crate::planner::rules::databases::{
 };
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{
-    capacity, down_members, failed_members, health, memory, quorum, region_memory, restarts, shape,
+    capacity, compute_pools, down_members, failed_members, health, memory, quorum, region_memory,
+    restarts, shape,
 };
 use crate::planner::rules::objects::{
     admission, consent, job_images, omissions, partial_plans, renamed, warnings,
@@ -216,6 +217,7 @@ fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
         draft.findings = renamed::consolidate(input, std::mem::take(&mut draft.findings));
         draft.findings.merge(warnings::report(input, &draft.findings));
     }
+    draft.findings.merge(compute_pools::warn(input, draft));
     draft.findings.merge(database_consents::warn_weaker_durability(draft));
     draft.findings.merge(job_images::report(draft));
     // Unused consents are known only after all rules have run.

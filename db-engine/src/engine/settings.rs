@@ -49,6 +49,11 @@ pub trait EngineSettings {
         false
     }
 
+    /// True if queries fail with this setting while any compute member is down.
+    fn needs_all_compute_members(&self, _setting: &str, _value: &str) -> bool {
+        false
+    }
+
     /// True for a fixed setting that older states do not record, even if it is set.
     fn is_newly_fixed(&self, _setting: &str) -> bool {
         false

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use crate::engine::SettingProblem;
 use crate::engine::{DiskReserve, EngineSettings, InvalidSetting, ReserveSize, Unsupported};
 use crate::engine::{FixedSetting, SettingName, SettingScope, SettingSpelling};
-use crate::tdengine::{Tdengine, globals, releases};
+use crate::tdengine::{Tdengine, globals, releases, workload};
 
 /// The setting names that `SHOW DNODE 1 VARIABLES` lists in 3.3.7.5, plus their former `s3…` names
 /// (taosdata/TDengine, `docs/en/14-reference/01-components/01-taosd.md`) and those in `tglobal.c`
@@ -93,6 +93,11 @@ impl EngineSettings for Tdengine {
             _ => effects::check_switch(setting, value)
                 .or_else(|| effects::check_adapter_name(setting)),
         }
+    }
+
+    /// Policies 2 and 3 also send work to offline qnodes (observed on 3.3.6.6).
+    fn needs_all_compute_members(&self, setting: &str, value: &str) -> bool {
+        setting.eq_ignore_ascii_case(workload::QUERY_POLICY) && ["2", "3"].contains(&value)
     }
 
     /// States before format 1.18 record no setting of TDengine.

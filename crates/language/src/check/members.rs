@@ -56,7 +56,7 @@ fn check_client_endpoint(cluster: &Cluster, findings: &ErrorLog) {
     }
     findings.report_conflict(error.help(
         "a `compute` pool can have `nodes = 0` only if a `mixed` pool or another `compute` pool \
-         has members. Set `nodes` to 1 or more. To shut the whole cluster down, run `tsinfra stop`",
+         has members. Set `nodes` to 1 or more, or give a storage pool the role `mixed`. To shut the whole cluster down, run `tsinfra stop`",
     ));
 }
 

@@ -214,6 +214,12 @@ impl fmt::Display for StackChange {
                 "put [{pool}] back into the stack, with the role `storage` if it was the seed pool"
             ),
             Self::AddVolumes(tier) => write!(f, "add volumes to {tier}"),
+            // A stack cannot have a table with a module's address.
+            Self::SetReplicas { cluster, database, replicas } if cluster.is_in_module() => write!(
+                f,
+                "set `replica = {replicas}` for the database `{database}` of {cluster}, in the \
+                 module's inputs or its source"
+            ),
             Self::SetReplicas { cluster, database, replicas } => {
                 write!(f, "set `replica = {replicas}` in [{cluster}.database.{database}]")
             }

@@ -69,6 +69,13 @@ impl ResourceAddress {
     }
 }
 
+impl ResourceAddress {
+    pub fn is_in_module(&self) -> bool {
+        let (Self::Cluster(name) | Self::Pool(name, _) | Self::Tier(name)) = self;
+        name.contains('.')
+    }
+}
+
 impl fmt::Display for ResourceAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Cluster(name) | Self::Pool(name, _) | Self::Tier(name)) = self;

@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::fix::{Fix, StackChange, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::summarize_names;
 
 use super::{Advice, command_for_plan};
 use crate::desired::DesiredPool;
+use crate::model::tolerance::SEPARATE_POOLS;
 use crate::model::tolerance::deployment::{Deployment, PlacedGroup};
 use crate::model::tolerance::loss::LossImpact;
 use crate::model::tolerance::{FailureTolerance, Survival};
@@ -72,6 +74,12 @@ pub(super) fn next(
                 format!("{problem} The stack has pending changes, which may fix this."),
                 command_for_plan(plan),
             )
+        } else if spread == Spread::Node && deployment.has_colocated_pools(&impact) {
+            let why = format!(
+                "{problem} Members of different pools share a node. {SEPARATE_POOLS}. To accept \
+                 the risk, {give_up}. Then check the plan:"
+            );
+            after_edits(why, vec![give_up], Subcommand::Plan)
         } else if deployment.is_colocated(&impact) {
             let why = format!(
                 "{problem} Replicas or voters share a {domain}, and no apply can separate them \

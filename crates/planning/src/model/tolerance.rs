@@ -110,3 +110,7 @@ fn survival<'a>(deployment: &'a Deployment<'a>, held: &[Vec<usize>], kind: Sprea
         (None, None, None) => Survival::Survives,
     }
 }
+
+/// The fix for replicas that share a node because their members are in different pools.
+pub const SEPARATE_POOLS: &str = "To keep the replicas apart, give each pool its own nodes with \
+                                  `pod.node_selector`, or create the cluster with `spread = \"zone\"`";

@@ -151,6 +151,76 @@ fn retained_pools_return_after_destroy() {
 }
 
 #[test]
+fn compute_members_return_without_their_volumes() {
+    let scratch =
+        "storage.scratch = { kind = 'csi', provisioner = 'a.example', reclaim = 'delete' }";
+    let text = changed(SEPARATE, "[cluster.power]", &format!("{scratch}\n[cluster.power]"));
+    let tdengine = changed(
+        &text,
+        "nodes = 2, storage = { tier = 'ssd'",
+        "nodes = 2, storage = { tier = 'scratch'",
+    );
+    let iotdb = changed(
+        &tdengine,
+        "'tdengine'\nversion = '3.3.6.6'\ndatabase.metering = { replica = 3, vgroups = 2 }",
+        "'iotdb'\nversion = '2.0.5'",
+    );
+
+    for text in [tdengine, iotdb] {
+        let (world, stack) = (running(&text), stack(&text));
+        let id = topology(&world, &stack).cluster_id;
+        destroy_all(&world, &stack);
+        rest(&world, 600);
+
+        let mut replaced = Vec::new();
+        for _ in 0..5 {
+            let next = plan(&world, &stack);
+            assert!(next.refusals.is_empty(), "{:#?}", next.refusals);
+            let outcome = run(&world, &next);
+            assert!(outcome.is_complete(&next), "{outcome:#?}");
+            replaced.extend(next.replaces);
+            if next.follow_up.is_none() {
+                break;
+            }
+        }
+
+        assert_eq!(replaced, ["power-query-0", "power-query-1"], "{text}");
+        assert!(topology(&world, &stack).all_running());
+        assert_eq!(topology(&world, &stack).cluster_id, id);
+        assert!(plan(&world, &stack).is_empty(), "{}", notes(&world, &text));
+        assert!(returns_after_crash(&world));
+    }
+}
+
+#[test]
+fn plan_warns_about_what_clients_lose_with_a_compute_member() {
+    let policy = format!("{SEPARATE}tdengine.settings.queryPolicy = 3\n");
+    let smaller = |text: &str| changed(text, "'compute', nodes = 2", "'compute', nodes = 1");
+
+    let warned = notes(&running(&policy), &smaller(&policy));
+    assert!(warned.contains("With `queryPolicy = 3`, queries fail"), "{warned}");
+    assert!(warned.contains("only power-query-0 serves the clients"), "{warned}");
+    assert!(!notes(&running(SEPARATE), &smaller(SEPARATE)).contains("queryPolicy"));
+}
+
+#[test]
+fn only_members_with_vnodes_cause_downtime_of_single_replicas() {
+    let text = changed(SEPARATE, "replica = 3", "replica = 1");
+    let world = running(&text);
+    for (role, is_warned) in [("compute", false), ("control", false), ("storage", true)] {
+        let larger = format!("role = '{role}', resources = {{ cpu = '3', memory = '8Gi' }},");
+        let found = notes(&world, &changed(&text, &format!("role = '{role}',"), &larger));
+        assert_eq!(found.contains("cannot be read or written"), is_warned, "{role}: {found}");
+    }
+}
+
+#[test]
+fn control_members_that_do_not_vote_are_not_called_permanent() {
+    let larger = changed(SEPARATE, "'control', nodes = 3", "'control', nodes = 5");
+    assert!(!notes(&running(SEPARATE), &larger).contains("added but not removed"));
+}
+
+#[test]
 fn stopped_pools_start_together() {
     let (world, stack) = (running(SEPARATE), stack(SEPARATE));
     apply_all(&world, &Task::stop(&stack, None));

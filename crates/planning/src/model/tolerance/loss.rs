@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::engine::EngineTerms;
 use db_engine::topology::is_majority;
+use tsinfra_model::names;
 use tsinfra_model::wording::{count, format_thousands, summarize_names};
 
 use super::deployment::{Deployment, PeerLag, PlacedGroup};
@@ -106,6 +107,18 @@ impl<'a> Deployment<'a> {
         let mut groups = impact.unwritable.iter().chain(&impact.without_replica);
         impact.lost_quorum.is_some() && several(&self.voters)
             || groups.any(|group| several(&group.holders))
+    }
+
+    /// True if the failing members belong to several pools. `spread` applies to each pool
+    /// separately, and KaiwuDB, which has no voters, places its replicas without tsinfra.
+    pub fn has_colocated_pools(&self, impact: &LossImpact<'_>) -> bool {
+        let groups = impact.unwritable.iter().chain(&impact.without_replica);
+        let mut pools_of_groups = groups.map(|group| {
+            let holders = group.holders.iter().map(|holder| self.members[*holder].name);
+            let failing = holders.filter(|name| impact.members.contains(name));
+            BTreeSet::from_iter(failing.filter_map(|name| Some(names::split_address(name)?.0)))
+        });
+        self.voters.is_empty() && pools_of_groups.any(|pools| pools.len() > 1)
     }
 
     /// Adds the writes that a group's failing members have not copied to any of the members that

@@ -4,6 +4,7 @@ pub mod departures;
 pub mod replacements;
 pub mod forced_removals;
 pub mod capacity;
+pub mod compute_pools;
 pub mod memory;
 pub mod region_memory;
 pub mod removals;

@@ -5,6 +5,7 @@ use db_engine::engine::EngineTerms;
 use serde_json::{Value, json};
 use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::{capitalized, summarize_names};
+use tsinfra_planning::model::tolerance::SEPARATE_POOLS;
 use tsinfra_planning::model::tolerance::deployment::{Deployment, PlacedGroup};
 use tsinfra_planning::model::tolerance::loss::LossImpact;
 use tsinfra_planning::model::tolerance::outage::AssumedOutage;
@@ -55,13 +56,16 @@ pub(super) fn text(deployment: &Deployment<'_>, spread: Option<Spread>) -> Strin
     text.extend(reason(survival, deployment.terms).map(|why| detail(&format!("{label}{why}"))));
     let kind = if tolerance.node == Survival::Survives { Spread::Zone } else { Spread::Node };
     if let Survival::Fails { impact, .. } = survival
-        && spread.is_none()
         && deployment.is_colocated(impact)
     {
         let domain = kind.as_str();
-        text += &detail(&format!(
-            "Replicas or voters share a {domain}. To keep them apart, set `spread = \"{domain}\"`."
-        ));
+        if kind == Spread::Node && deployment.has_colocated_pools(impact) {
+            text += &detail(&format!("Members of different pools share a node. {SEPARATE_POOLS}."));
+        } else if spread.is_none() {
+            text += &detail(&format!(
+                "Replicas or voters share a {domain}. To keep them apart, set `spread = \"{domain}\"`."
+            ));
+        }
     }
     text + &already_down(deployment)
 }

@@ -15,7 +15,7 @@ use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
 use crate::planner::facts::membership::members::{regains_members, with_future_members};
-use crate::planner::facts::membership::seed;
+use crate::planner::facts::membership::{emptied_compute, seed};
 use crate::planner::facts::objects::nodes::{
     PodNodeState, has_node_local_volumes, is_lost_with_node, is_volume_on_down_node, node_state,
 };
@@ -36,9 +36,15 @@ pub struct DeadMember<'a> {
 impl<'a> DeadMember<'a> {
     /// Returns the members that an apply has to replace.
     pub fn all(input: &PlanInput<'a>) -> Vec<Self> {
-        let pods =
-            input.declared_lost().into_iter().filter(|_| input.purpose() == PlanPurpose::Apply);
-        pods.filter_map(|pod| Self::from_pod(input, pod)).collect()
+        if input.purpose() != PlanPurpose::Apply {
+            return Vec::new();
+        }
+
+        let mut pods = input.declared_lost();
+        if pods.is_empty() {
+            pods.extend(emptied_compute::next_to_replace(input));
+        }
+        pods.into_iter().filter_map(|pod| Self::from_pod(input, pod)).collect()
     }
 
     pub(crate) fn from_pod(input: &PlanInput<'a>, pod: ObjectKey) -> Option<Self> {
@@ -366,11 +372,10 @@ pub fn lost_members<'a>(
     input: &'a PlanInput<'_>,
     pool: &'a PoolModel<'a>,
 ) -> impl Iterator<Item = &'a String> {
-    let is_lost = |address: &&String| {
-        names::ordinal_of(address).is_some_and(|ordinal| {
-            is_lost_with_node(input, pool, ordinal)
-                || is_skipped_by_scale_out(input, &pool.stateful_set, ordinal)
-        })
+    let is_lost = |member: &&MemberModel<'_>| {
+        is_lost_with_node(input, pool, member.ordinal)
+            || is_skipped_by_scale_out(input, &pool.stateful_set, member.ordinal)
+            || emptied_compute::is_emptied(input, pool, member)
     };
-    pool.addresses().iter().filter(is_lost)
+    pool.members.iter().filter(is_lost).map(|member| &member.address)
 }

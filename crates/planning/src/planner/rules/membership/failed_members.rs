@@ -23,6 +23,7 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::dead_member::{
     DeadMember, ReplacementStatus, is_skipped_by_scale_out, lost_members, member_being_replaced,
 };
+use crate::planner::facts::membership::emptied_compute;
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::nodes::{
@@ -259,12 +260,15 @@ pub fn note_stuck_pods(input: &PlanInput<'_>, cluster: &str) -> Findings {
 /// expects the old members.
 fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
     for pool in input.model.pools() {
+        announce_compute_replacements(input, found, pool);
+
         let all = pool
             .members
             .iter()
             .filter_map(|member| DeadMember::from_pod(input, member.key.clone()));
         let needs_replacement = |lost: &DeadMember<'_>| {
-            lost.needs_replacement(input) && !input.is_declared_lost(&lost.pod)
+            let is_automatic = emptied_compute::is_emptied(input, pool, lost.member);
+            lost.needs_replacement(input) && !input.is_declared_lost(&lost.pod) && !is_automatic
         };
         for lost in all.filter(needs_replacement) {
             let name = &lost.pod.name;
@@ -292,6 +296,30 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
                 .with_fixes([Subcommand::Replace(name.clone())]);
             found.refuse(&pool.address, Rule::Replace, refusal);
         }
+    }
+}
+
+fn announce_compute_replacements(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    pool: &PoolModel<'_>,
+) {
+    let is_emptied = |member: &&MemberModel<'_>| emptied_compute::is_emptied(input, pool, member);
+    let mut emptied = Vec::from_iter(pool.members.iter().filter(is_emptied));
+    if emptied.is_empty() {
+        return;
+    }
+
+    let current = member_being_replaced(input, &pool.cluster.name);
+    emptied.retain(|member| current.as_ref() != Some(&member.key));
+    let names = Vec::from_iter(emptied.iter().map(|member| member.key.name.as_str()));
+    if !names.is_empty() {
+        let text = format!(
+            "The database may still expect the deleted volumes of {}. A compute member holds no \
+             rows, so the next plans replace these members one at a time.",
+            wording::summarize_names(&names)
+        );
+        found.defer_for([&pool.stateful_set], text);
     }
 }
 

@@ -227,17 +227,18 @@ pub fn warn_permanent_members(input: &PlanInput<'_>, changes: &Changes) -> Findi
         let is_scale_out = |field: &FieldChange| {
             field.path == ".spec.replicas"
                 && field.drifted_by.is_none()
-                && number(&field.after) > number(&field.before)
+                && number(&field.before) < Some(u64::from(pool.cluster.voters))
         };
         let change = changes.get(&pool.stateful_set);
         if change.is_some_and(|change| {
             change.operation != ChangeOperation::Create && change.fields.iter().any(is_scale_out)
         }) {
-            let (address, members) = (&pool.address, pool.replicas());
+            // The pool's other members do not vote, so they can leave again.
+            let (address, members) = (&pool.address, pool.cluster.voters);
             let message = format!(
                 "{}s can be added but not removed. After this apply, you cannot set `nodes` in \
                  {address} below {members}.",
-                pool.title
+                pool.engine().info().terms.voter
             );
             found.note_for([&pool.stateful_set], message);
         }

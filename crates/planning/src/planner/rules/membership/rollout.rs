@@ -10,6 +10,7 @@ use tsinfra_model::wording::count;
 
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterFilter;
 use crate::model::roster::RosterPool;
 use crate::planner::facts::databases::versions::degraded_consent;
 use crate::planner::facts::membership::members;
@@ -88,7 +89,11 @@ pub fn warn_downtime(topology: &Topology, pool: &RosterPool<'_>, restarts: usize
     let mut found = Findings::default();
     let affected = topology.databases.iter().filter(|(_, database)| database.replicas < 3);
     let affected: Vec<String> = affected.map(|(name, _)| format!("`{name}`")).collect();
-    if restarts > 0 && !affected.is_empty() {
+
+    // A compute or control member has replicas only until they have moved away.
+    let mut entries = pool.all_members(RosterFilter::Listed).filter_map(|member| member.entry);
+    let has_replicas = pool.role.stores_data() || entries.any(|entry| entry.regions > 0);
+    if has_replicas && restarts > 0 && !affected.is_empty() {
         found.note(format!(
             "Warning: downtime. While a {} restarts, its data in {} cannot be read or written, \
              because the remaining replicas do not form a quorum.",

@@ -10,18 +10,24 @@ use crate::planner::input::PlanInput;
 const MAX_LISTED_VOLUMES: usize = 6;
 
 /// Returns advice for a storage tier whose unused volumes are all `Released`, and the `--consent`
-/// values for wiping them.
+/// values for wiping them. The tier lacks `missing` volumes.
 pub fn fix_with_consents(
     input: &PlanInput<'_>,
     tier: &Tier,
     released: &[&ObjectKey],
+    missing: usize,
 ) -> (String, Vec<String>) {
     let can_be_wiped = |key: &&&ObjectKey| why_not_wipeable(input, tier, key).is_none();
     let consents = released.iter().filter(can_be_wiped).map(ToString::to_string).collect();
-    (recycling_help(input, tier, released), consents)
+    (recycling_help(input, tier, released, missing), consents)
 }
 
-fn recycling_help(input: &PlanInput<'_>, tier: &Tier, released: &[&ObjectKey]) -> String {
+fn recycling_help(
+    input: &PlanInput<'_>,
+    tier: &Tier,
+    released: &[&ObjectKey],
+    missing: usize,
+) -> String {
     let mut wipeable = Vec::new();
     let mut others = Vec::new();
     for key in released {
@@ -36,6 +42,11 @@ fn recycling_help(input: &PlanInput<'_>, tier: &Tier, released: &[&ObjectKey]) -
         if more > 0 {
             list.push(format!("and {more} more"));
         }
+    };
+    let (how_many, separator) = match missing {
+        0 | 1 => (String::new(), " or "),
+        _ if wipeable.len() <= missing => (String::new(), " "),
+        _ => (format!("{missing} of "), ", "),
     };
     more(&mut wipeable);
     more(&mut others);
@@ -58,9 +69,9 @@ fn recycling_help(input: &PlanInput<'_>, tier: &Tier, released: &[&ObjectKey]) -
             };
             format!(
                 "add volumes to the tier. Alternatively, if the data on a released volume is no \
-                 longer needed (no other copy is known), wipe and reuse the volume with {} (or \
+                 longer needed (no other copy is known), wipe and reuse the volume with {how_many}{} (or \
                  {manual_help}){others}",
-                wipeable.join(" or ")
+                wipeable.join(separator)
             )
         }
     }

@@ -162,7 +162,8 @@ fn shortage_refusal(supply: &TierVolumes<'_>, input: &PlanInput<'_>, tier: &Tier
     };
     let (why, (help, consents)) = if !supply.released.is_empty() {
         let why = format!("Data from deleted PVCs remains on {}", join_keys(&supply.released));
-        (why, released_volumes::fix_with_consents(input, tier, &supply.released))
+        let missing = supply.needed.len().saturating_sub(supply.free.len());
+        (why, released_volumes::fix_with_consents(input, tier, &supply.released, missing))
     } else if !supply.on_down_nodes.is_empty() {
         let why = format!("The node that hosts {} is down", join_keys(&supply.on_down_nodes));
         (why, ("recover the node, or add volumes to the tier".to_owned(), Vec::new()))

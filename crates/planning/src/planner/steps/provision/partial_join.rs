@@ -74,9 +74,14 @@ pub fn wait_for_survivors(
     let lost: BTreeSet<&String> = lost_members(input, pool).collect();
     plan.findings.merge(failed_members::refuse_if_seed_down(input, cluster, pool));
     let others = pool.addresses().iter().filter(|address| !lost.contains(address)).cloned();
+    let others = BTreeSet::from_iter(others);
+    if others.is_empty() {
+        return;
+    }
+
     let because = "only members whose nodes are up can start";
     let timeout = ready_seconds(pool) + JOIN_TIMEOUT_SECONDS;
-    let step = waits::running_step(input, pool, others.collect(), because, timeout);
+    let step = waits::running_step(input, pool, others, because, timeout);
     waits::add_join(plan, pool, step);
 }
 
