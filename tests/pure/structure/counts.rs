@@ -59,11 +59,13 @@ fn step_edits(sources: &[Source]) -> Vec<String> {
         ".steps.retain(",
     ];
     let find = |source: &Source| match source.path.as_str() {
-        // `order_after` looks up a step's dependencies to add to them, and only `phases.rs` may call it.
+        // `order_after` looks up a step's dependencies to add to them, and only `phases` may call it.
         "crates/planning/src/planner/draft_steps.rs" => {
             source.find(&Vec::from_iter(edits.into_iter().filter(|it| !it.contains("get_mut"))))
         }
-        "crates/planning/src/planner/phases.rs" => source.find(&edits),
+        "crates/planning/src/planner/phases.rs"
+        | "crates/planning/src/planner/phases/cluster.rs"
+        | "crates/planning/src/planner/phases/members.rs" => source.find(&edits),
         _ => [source.find(&edits), source.find(&[".order_after("])].concat(),
     };
     sources.iter().filter(|it| it.is_in(PLANNER)).flat_map(find).collect()

@@ -60,61 +60,77 @@ impl<'a> DeadMember<'a> {
         input: &PlanInput<'a>,
     ) -> Result<ReplacementStatus<'a>, ReplacementError> {
         let topology = self.cluster.topology.ok_or(ReplacementError::Unreachable)?;
-        let (pod, member) = (self.member.pod, self.member.entry);
-        let has_new_volumes = self.has_new_volumes(input);
-        let claims = self.claims(input);
-        let is_force_removed =
-            claims.iter().any(|(_, live)| live.label(LABEL_FORCE_REMOVED).is_some());
-        let is_ready = pod.is_some_and(|pod| pod.pod_state().passes_probe());
-        let had_joined = self.member.has_intact_data();
-        match member {
-            Some(member) if is_ready && member.is_active() => {
-                return Ok(ReplacementStatus::Running);
-            }
-            Some(_) if self.is_empty_seed(input) => {}
-            // The member was removed, so the running pod is no longer part of the database.
-            None if is_ready && (is_force_removed || had_joined && self.joins_automatically()) => {}
-            // A joining pod becomes Ready before the database lists it.
-            None if is_ready && self.joins_automatically() => {
-                return Err(ReplacementError::MayBeJoining);
-            }
-            _ if is_ready => return Err(ReplacementError::NotListedAsRunning),
-            _ => {}
-        }
-        // The pod runs outside the database cluster, so deleting its data loses nothing.
-        let is_outside = match member {
-            Some(_) => self.is_empty_seed(input),
-            None => is_ready && (had_joined || is_force_removed) && self.joins_automatically(),
-        };
-        // With new volumes, the old data is already gone, so the location of the volumes does not
-        // matter.
-        if is_outside || has_new_volumes {
-            self.check_stateful_set()?;
-        } else {
-            self.check_replaceable(input)?;
-            if !is_force_removed && !self.is_predecessor(input) {
-                return Ok(ReplacementStatus::Starting);
-            }
-        }
-        let mut receiving_pools = Vec::new();
-        let removal = match member {
-            Some(member) => {
-                receiving_pools = self.receiving_pools(input, topology);
-                let removal = self.plan_removal(input, topology, &receiving_pools)?;
-                if !removal.has_consent {
-                    return Err(ReplacementError::DataLoss(Box::new(removal)));
+
+        let standing = self.standing(input);
+        match standing {
+            Standing::Running => return Ok(ReplacementStatus::Running),
+            Standing::MayBeJoining => return Err(ReplacementError::MayBeJoining),
+            Standing::NotListedAsRunning => return Err(ReplacementError::NotListedAsRunning),
+            // The old data is gone or unused, so the location of the volumes does not matter.
+            Standing::OutsideCluster | Standing::OnNewVolumes => self.check_stateful_set()?,
+            Standing::Down => {
+                self.check_replaceable(input)?;
+                if !self.is_force_removed(input) && !self.is_predecessor(input) {
+                    return Ok(ReplacementStatus::Starting);
                 }
-                Some((removal, member.id, member.regions))
             }
-            None => None,
-        };
+        }
+
         // A pod with new volumes joins as soon as the database drops its predecessor.
-        Ok(ReplacementStatus::Lost(ReplacementWork {
-            removal,
-            receiving_pools,
-            claims,
-            pod: pod.filter(|_| !has_new_volumes),
-        }))
+        let pod = self.member.pod.filter(|_| !self.has_new_volumes(input));
+        let mut work = ReplacementWork {
+            removal: None,
+            receiving_pools: Vec::new(),
+            claims: self.claims(input),
+            pod,
+        };
+
+        if let Some(entry) = self.member.entry {
+            work.receiving_pools = self.receiving_pools(input, topology);
+            let removal = self.plan_removal(input, topology, &work.receiving_pools)?;
+            if !removal.has_consent {
+                return Err(ReplacementError::DataLoss(Box::new(removal)));
+            }
+            work.removal = Some((removal, entry.id, entry.regions));
+        }
+        Ok(ReplacementStatus::Lost(work))
+    }
+
+    fn standing(&self, input: &PlanInput<'a>) -> Standing {
+        let is_ready = self.member.pod.is_some_and(|pod| pod.pod_state().passes_probe());
+        let Some(entry) = self.member.entry else {
+            return if is_ready { self.standing_of_unlisted_pod(input) } else { Standing::Down };
+        };
+
+        if is_ready && entry.is_active() {
+            Standing::Running
+        } else if self.is_empty_seed(input) {
+            Standing::OutsideCluster
+        } else if is_ready {
+            Standing::NotListedAsRunning
+        } else if self.has_new_volumes(input) {
+            Standing::OnNewVolumes
+        } else {
+            Standing::Down
+        }
+    }
+
+    /// The standing of a ready pod that the database does not list.
+    fn standing_of_unlisted_pod(&self, input: &PlanInput<'a>) -> Standing {
+        let is_force_removed = self.is_force_removed(input);
+        if !self.joins_automatically() {
+            return if is_force_removed { Standing::Down } else { Standing::NotListedAsRunning };
+        }
+
+        // A joining pod becomes Ready before the database lists it. One that has joined before was
+        // removed since.
+        let was_removed = is_force_removed || self.member.has_intact_data();
+        if was_removed { Standing::OutsideCluster } else { Standing::MayBeJoining }
+    }
+
+    /// True if an earlier run has started to replace the member.
+    fn is_force_removed(&self, input: &PlanInput<'a>) -> bool {
+        self.claims(input).iter().any(|(_, live)| live.label(LABEL_FORCE_REMOVED).is_some())
     }
 
     /// Plans the forced removal of a lost member from its database, or returns why the removal is
@@ -269,6 +285,22 @@ impl<'a> DeadMember<'a> {
             || volumes.any(|volume| is_volume_on_down_node(input, &volume.value))
             || self.member.pod.is_some_and(|pod| node_state(input, pod) == PodNodeState::Down)
     }
+}
+
+/// How a member's pod relates to its database.
+#[derive(Clone, Copy)]
+enum Standing {
+    Running,
+    /// The pod is ready and new, and the database does not list it yet.
+    MayBeJoining,
+    /// The pod is ready, but the database does not report the member as running.
+    NotListedAsRunning,
+    /// The pod runs outside the database cluster, so deleting its data loses nothing.
+    OutsideCluster,
+    /// The pod has empty volumes, while the database expects the member that used the old ones.
+    OnNewVolumes,
+    /// The member does not run, or an earlier run has already removed it.
+    Down,
 }
 
 pub enum ReplacementError {
