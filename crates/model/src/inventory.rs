@@ -93,6 +93,23 @@ pub struct InventoryItem {
     pub opens_repository: bool,
 }
 
+impl Inventory {
+    /// True if the PVC with this UID replaces one that a pool migration had yet to delete. The
+    /// migration deletes a PVC only after its pod has gone, so it never causes a new one.
+    pub fn was_recreated_in_migration(
+        &self,
+        names: &NameIndex,
+        claim: &ObjectKey,
+        uid: &str,
+    ) -> bool {
+        let set = names.set_of_claim(claim).and_then(|set| self.items.get(&set));
+        let is_new = |item: &InventoryItem| {
+            item.is_deleting && !item.released && !item.uid.is_empty() && item.uid != uid
+        };
+        set.is_some_and(|set| set.is_deleting) && self.items.get(claim).is_some_and(is_new)
+    }
+}
+
 impl InventoryItem {
     /// Updates an object's record in the state from the live object. A different UID resets the
     /// record. `is_deleting` is cleared unless the object is terminating, because the deletion was

@@ -285,7 +285,9 @@ impl LiveObject {
     pub fn is_rolling(&self) -> bool {
         // With `OnDelete`, Kubernetes never updates `currentRevision`.
         if !self.has_rolling_update() {
-            return self.as_set().updated_replicas() != self.as_set().created_replicas();
+            // Kubernetes omits `updatedReplicas` if it is 0, but not `replicas`.
+            let set = self.as_set();
+            return set.updated_replicas().unwrap_or(0) != set.created_replicas().unwrap_or(0);
         }
         let newest = self.as_set().update_revision();
         newest.is_some() && newest != self.as_set().current_revision()

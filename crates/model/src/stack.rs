@@ -487,11 +487,8 @@ impl Stack {
 
     /// True if a password or a repository is read from the Secret with this name.
     pub fn uses_secret(&self, secret: &str) -> bool {
-        let has_password = |cluster: &Cluster| {
-            cluster.credentials.as_deref() == Some(secret)
-                || cluster.users.values().any(|user| user.secret == secret)
-        };
-        self.clusters.values().any(has_password) || self.opens_repository(secret)
+        self.clusters.values().any(|cluster| cluster.uses_secret(secret))
+            || self.opens_repository(secret)
     }
 
     pub fn storage_class(&self, tier: &Tier) -> String {
@@ -546,6 +543,12 @@ impl Pool {
 }
 
 impl Cluster {
+    /// True if the Secret holds the password of the administrator or of a user.
+    pub fn uses_secret(&self, secret: &str) -> bool {
+        self.credentials.as_deref() == Some(secret)
+            || self.users.values().any(|user| user.secret == secret)
+    }
+
     /// Returns the Prometheus exporter of a pool's members, or the setting that prevents a scrape.
     pub fn exporter(&self, pool: &Pool) -> Result<Exporter, Unsupported> {
         if let Some(collector) = self.collector() {

@@ -5,7 +5,9 @@ pub mod backups;
 mod certificates;
 pub mod checked;
 pub mod disks;
+mod lost_data;
 mod nodes;
+mod problem;
 mod scaled_away;
 mod upgrade;
 pub mod replication;
@@ -22,16 +24,16 @@ use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::k8s::scheduling::zone_of_volume;
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use tsinfra_model::observed::Observed;
-use tsinfra_model::plan::drift::DriftKind;
 use tsinfra_model::plan::fix::{Fix, KubectlCall, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::redact::log_tail;
-use tsinfra_model::plan::step::{Action, Step};
+use tsinfra_model::plan::step::Action;
 use tsinfra_model::plan::{Connection, Plan};
 use tsinfra_model::stack::Stack;
 
-use crate::health::cluster::{outage, partly_stopped, rejected_login};
-use crate::health::problems::{self, HealthProblem};
+use self::problem::ProblemAdvisor;
+use crate::health::cluster::outage;
+use crate::health::problems::HealthProblem;
 use crate::model::concerns::memory_fix;
 use crate::model::retained::RetainedVolume;
 use crate::planner::facts::objects::ownership;
@@ -63,9 +65,6 @@ impl StatusAlert {
         format!("{} `{}`.", self.advice.why, self.advice.command)
     }
 }
-
-/// The sentence that precedes the command for a member that may still recover.
-const IF_NO_RECOVERY: &str = " If the member will not recover, run:";
 
 impl Advice {
     fn new(stack: &Stack, invocation: &Invocation, why: String, fix: impl Into<Fix>) -> Self {
@@ -100,14 +99,24 @@ pub fn next(
 ) -> Option<Advice> {
     let StackSurvey { stack, observed, .. } = survey;
     let lease = observed.objects.get(&StackLock::key(&stack.namespace, &stack.name));
-    if let Some(lock) = lease.and_then(StackLock::from_lease) {
-        return if is_holder_alive(&lock, now) {
-            outage_during(&lock, survey, invocation)
-        } else {
-            Some(after_dead_holder(stack, &lock, invocation))
-        };
+    let lock = lease.and_then(StackLock::from_lease);
+    if let Some(lock) = lock.as_ref().filter(|lock| is_holder_alive(lock, now)) {
+        return outage_during(lock, survey, invocation);
     }
-    let for_problem = next_for_problem(survey, plan, invocation, now);
+
+    let for_problem = ProblemAdvisor { survey, plan, invocation, now }.next();
+    let for_problem = lost_data::with_restore(survey, invocation, for_problem);
+    if let Some(lock) = lock {
+        // Repeating the command does not help while its plan is refused.
+        let is_refused = plan.is_some_and(|plan| !plan.refusals.is_empty());
+        return Some(after_dead_holder(
+            stack,
+            &lock,
+            invocation,
+            for_problem.filter(|_| is_refused),
+        ));
+    }
+
     if for_problem.is_none() && is_ejected(survey) {
         let why = "The stack has no state and manages none of these members, as after `tsinfra \
                    eject`. It takes no backups. To manage the members again, run:";
@@ -130,123 +139,6 @@ fn is_ejected(StackSurvey { stack, desired, observed, .. }: &StackSurvey) -> boo
         })
     };
     observed.inventory.is_none() && sets.peek().is_some() && sets.all(is_released)
-}
-
-/// Returns the next command for the most serious problem with a member or a database, while no
-/// command holds the lock.
-fn next_for_problem(
-    survey: &StackSurvey,
-    plan: Option<&Plan>,
-    invocation: &Invocation,
-    now: &str,
-) -> Option<Advice> {
-    let advice = |why: String, command: Subcommand| {
-        Some(Advice::new(&survey.stack, invocation, why, command))
-    };
-    if let Some(address) = partly_stopped(survey) {
-        let why = invocation.expand_commands(&format!(
-            "{address} is partly stopped. To finish the stop, run `tsinfra stop STACK {address}`. \
-             To start the cluster, run:"
-        ));
-        return advice(why, Subcommand::Start(address.to_string()));
-    }
-    if let Some(advice) = backups::awaited_files(survey, invocation) {
-        return Some(advice);
-    }
-    if let Some(why) = rejected_login(survey) {
-        return advice(format!("{why}. Then run:"), Subcommand::Apply);
-    }
-    let problem = problems::first(survey, now);
-    // An expired certificate explains an outage, and an expiring one matters more than a member
-    // that is starting.
-    let is_minor = problem.as_ref().is_none_or(|problem| problem.is_transient)
-        || !survey.observed.expired.is_empty();
-    if let Some(advice) = certificates::next(survey, invocation, now).filter(|_| is_minor) {
-        return Some(advice);
-    }
-    if let Some(advice) = scaled_away::next(survey, invocation) {
-        return Some(advice);
-    }
-    if let Some(plan) =
-        plan.filter(|_| problem.as_ref().is_none_or(|problem| problem.is_explained_by_plan))
-    {
-        let mut deleted = plan.drift.iter().filter(|drift| drift.kind == DriftKind::Deleted);
-        if let Some(deleted) = deleted.find(|drift| plan.changes.contains_key(&drift.object)) {
-            let why = format!("{} was deleted outside tsinfra.", deleted.object);
-            return Some(apply_or_review(&survey.stack, why, plan, invocation));
-        }
-    }
-    let Some(problem) = problem else {
-        let moves = plan.filter(|_| !survey.desired.pods_to_move.is_empty());
-        let why = "Members share a node or a zone, although the stack sets `spread`.";
-        return replication::next(survey, invocation)
-            .or_else(|| advice(why.to_owned(), command_for_plan(moves?)));
-    };
-    let HealthProblem { member, why, is_transient, is_explained_by_plan, .. } = &problem;
-    let model = survey.model();
-    if let Some(advice) =
-        member.as_ref().and_then(|pod| nodes::next(survey, &model, pod, why, invocation))
-    {
-        return Some(advice);
-    }
-    let Some(plan) = plan.filter(|_| !is_explained_by_plan) else {
-        return advice(format!("{why}."), Subcommand::Plan);
-    };
-    if let Some(pod) = member
-        && let Some(advice) = scaled_away::restore_kept_member(survey, plan, pod, invocation)
-    {
-        return Some(advice);
-    }
-    let remedy = member.as_ref().and_then(|pod| Some((pod, plan.remedies.get(&pod.name)?)));
-    let command = remedy.and_then(|(member, remedy)| remedy.fix.steps(&member.name));
-    // The member appears to be starting, but will never recover without intervention.
-    let refused = remedy.and_then(|(_, remedy)| remedy.refused.as_ref()).filter(|_| *is_transient);
-    if let Some((refused, fixes)) = refused.zip(command.clone()) {
-        return Some(Advice::in_steps(&survey.stack, invocation, format!("{refused}."), fixes));
-    }
-    // No step waits for a missing member, so it will not recover, whatever its pod's status.
-    let is_missing = member.as_ref().is_some_and(|pod| plan.missing.contains(&pod.name));
-    let is_transient = *is_transient && !is_missing;
-    let spare =
-        member.as_ref().and_then(|pod| nodes::spare_zone(survey, &model, pod)).unwrap_or_default();
-    if let Some(fixes) = command
-        && !is_transient
-    {
-        let problem = format!("{why}.{spare}");
-        let advice = Advice::in_steps(
-            &survey.stack,
-            invocation,
-            format!("{problem}{IF_NO_RECOVERY}"),
-            fixes,
-        );
-        return Some(Advice { problem: Some(problem), ..advice });
-    }
-    if is_missing && let Some(note) = remedy.and_then(|(_, remedy)| remedy.fix.note()) {
-        return advice(
-            format!("{why}. {}{spare}", invocation.expand_commands(note)),
-            Subcommand::Plan,
-        );
-    }
-    if let Some(refusal) = plan.refusals.first() {
-        let refused = format!("{}: {}", refusal.address, refusal.reason);
-        let why = invocation.expand_commands(&format!("{why}. The plan is refused for {refused}."));
-        return advice(why, Subcommand::Plan);
-    }
-    if is_transient {
-        return None;
-    }
-    let diagnosis = diagnosis(survey, invocation, &problem);
-    // No statement makes room for a pod.
-    let needs_node =
-        plan.changes.is_empty() && matches!(diagnosis.fixes.first(), Some(Fix::AddNode(_)));
-    if needs_node || plan.steps.values().all(Step::is_passive) {
-        return Some(diagnosis);
-    }
-    let mut advice = apply_or_review(&survey.stack, format!("{why}."), plan, invocation);
-    if diagnosis.fixes != advice.fixes && plan.changes.is_empty() {
-        let _ = write!(advice.why, " If an apply does not help, run `{}`.", diagnosis.command);
-    }
-    Some(advice)
 }
 
 /// Suggests an apply, or a plan if [`command_for_plan`] requires a review first.
@@ -308,8 +200,13 @@ fn is_holder_alive(lock: &StackLock, now: &str) -> bool {
 
 /// Suggests the next command after the process that held the stack lock died. Only `apply` is
 /// suggested again. For any other command the advice is `plan`, because the lock does not record
-/// which part of the stack was targeted.
-fn after_dead_holder(stack: &Stack, lock: &StackLock, invocation: &Invocation) -> Advice {
+/// which part of the stack was targeted. `obstacle` is the advice for a problem that blocks an apply.
+fn after_dead_holder(
+    stack: &Stack,
+    lock: &StackLock,
+    invocation: &Invocation,
+    obstacle: Option<Advice>,
+) -> Advice {
     // The Lease's content is untrusted and must not be printed verbatim.
     let (command, next) = match lock.purpose.as_str() {
         "apply" => ("an apply", Subcommand::Apply),
@@ -318,7 +215,12 @@ fn after_dead_holder(stack: &Stack, lock: &StackLock, invocation: &Invocation) -
     };
     let StackLock { holder, renewed, .. } = lock;
     let why = format!("{holder} started {command}, but has not renewed its lock since {renewed}.");
-    Advice::new(stack, invocation, why, next)
+    match obstacle {
+        Some(obstacle) if next != Subcommand::PlanDestroy => {
+            Advice { why: format!("{why} {}", obstacle.why), ..obstacle }
+        }
+        Some(_) | None => Advice::new(stack, invocation, why, next),
+    }
 }
 
 /// Returns the advice for a problem that no apply fixes. An apply would only time out.
@@ -407,7 +309,8 @@ pub fn warnings(stack: &Stack, observed: &Observed) -> Vec<String> {
     let service = |name: &String| ObjectKey::namespaced(Kind::Service, &stack.namespace, name);
     let mut exposed = stack.clone();
     exposed.clusters.retain(|name, _| observed.objects.contains_key(&service(name)));
-    login::exposed_default_passwords(&exposed).collect()
+    let passwords = login::exposed_default_passwords(&exposed);
+    passwords.chain(backups::recent_copies(stack, observed)).collect()
 }
 
 /// Returns the old volumes on which failed members can start again.

@@ -4,6 +4,7 @@ pub mod budgets;
 pub mod certificates;
 pub mod deferred;
 pub mod seed;
+pub mod image_version;
 pub mod labels;
 pub mod members;
 mod model;
@@ -11,6 +12,7 @@ pub mod naming;
 mod object;
 pub mod pending_restart;
 pub mod pod;
+mod postponed_upgrade;
 pub mod preparation;
 pub mod protection;
 pub mod rbac;
@@ -56,6 +58,7 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
     let hosts = TierHosts::new(stack, observed);
     let allows_keepalive = pod::keepalive::is_allowed(observed);
     let mut clusters = BTreeMap::new();
+    let mut postponed_upgrades = BTreeSet::new();
     let mut tier_users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for cluster in stack.clusters.values() {
         objects.extend(services::objects(stack, observed, cluster));
@@ -64,7 +67,13 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
         objects.extend(certificates::object(stack, observed, cluster));
         for pool in cluster.pools.values() {
             let set = &stack.stateful_set(&cluster.name, &pool.name);
-            let input = PoolInput { stack, observed, cluster, pool, set, allows_keepalive };
+            let source = postponed_upgrade::cluster_for_pool(stack, observed, cluster, pool, set);
+            if matches!(source, Cow::Owned(_)) {
+                postponed_upgrades.insert(set.clone());
+            }
+
+            let input =
+                PoolInput { stack, observed, cluster: &source, pool, set, allows_keepalive };
             objects.insert(set.clone(), stateful_set::object(input, &hosts));
             for (_, storage) in pool.storage() {
                 tier_users.entry(storage.tier.clone()).or_default().insert(cluster.name.clone());
@@ -88,6 +97,7 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
         clusters,
         foreign_classes,
         deferred,
+        postponed_upgrades,
         pods_to_move,
         names,
     };

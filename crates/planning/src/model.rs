@@ -9,6 +9,7 @@ pub mod roster;
 pub mod pool;
 pub mod cluster;
 pub mod identity;
+pub mod irrecoverable;
 pub mod upgrade;
 pub mod replication;
 pub mod retained;

@@ -1,5 +1,13 @@
 //! Compares desired with observed objects to determine the changes, their order and the refusals.
 //! The planner is pure.
+//!
+//! [`plan_selection`] makes one of three plans, and tries them in this order:
+//!
+//! 1. An ownership plan takes over objects that the stack does not manage yet.
+//! 2. A recovery plan repairs a database that no other step could work with.
+//! 3. The requested plan, in `plan_request`. The operation adds its steps (`phases::operation`), the
+//!    safeguards go before them, the rules review the whole draft, and `finish` reduces it to the
+//!    selection.
 
 pub mod timeouts;
 pub mod input;
@@ -42,7 +50,7 @@ use crate::planner::rules::databases::{
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{
     capacity, compute_pools, down_members, failed_members, health, memory, quorum, region_memory,
-    restarts, shape,
+    restarts, rollout, shape,
 };
 use crate::planner::rules::objects::{
     admission, consent, job_images, omissions, partial_plans, renamed, warnings,
@@ -203,6 +211,7 @@ fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
     if input.operation.converges() {
         draft.findings.merge(restarts::refuse_other_changes(input, draft));
         draft.findings.merge(restarts::note_pending(input, draft));
+        draft.findings.merge(rollout::note_postponed_upgrades(input));
         draft.findings.merge(restarts::note_replaced_templates(input, draft));
         draft.findings.merge(setting_changes::report(input, draft));
         draft.findings.merge(region_memory::refuse(input, &draft.changes));
@@ -232,6 +241,8 @@ fn build(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
 /// Completes a plan whose steps and refusals are final.
 fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     state::record_progress(input, &mut plan);
+    consent::redirect_to_apply(input, &mut plan.refusals);
+
     let continues = input.operation.has_follow_ups()
         || input.operation.is_restart()
         || !plan.recovering.is_empty();

@@ -305,8 +305,9 @@ impl<'a> Member<'a> {
                 .is_some_and(|content| VolumeContent::ESSENTIAL.contains(&content))
         });
         let has_new_uid = |key: &ObjectKey, claim: &LiveObject| {
-            let item = observed.inventory.as_ref().and_then(|state| state.items.get(key));
-            item.is_some_and(|item| item.is_recreated_as(claim.uid()))
+            let Some(state) = &observed.inventory else { return false };
+            state.items.get(key).is_some_and(|item| item.is_recreated_as(claim.uid()))
+                || state.was_recreated_in_migration(observed.names(), key, claim.uid())
         };
         claims.iter().all(|(_, claim)| claim.annotation(ANNOTATION_MEMBER).is_none())
             && claims.iter().all(|(key, claim)| has_different_volume(observed, key, claim))

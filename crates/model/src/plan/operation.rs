@@ -148,6 +148,20 @@ impl Operation {
         }
     }
 
+    /// False if the operation's command has no `--consent` flag.
+    pub fn takes_consents(&self) -> bool {
+        !matches!(
+            self,
+            Self::Restart { .. }
+                | Self::Repair { .. }
+                | Self::Maintenance { task: Maintenance::Start(_), .. }
+                | Self::Refresh
+                | Self::Eject { .. }
+                | Self::Adopt
+                | Self::Forget
+        )
+    }
+
     /// Returns the command line, unless it follows from the plan.
     pub fn command(&self) -> Option<&str> {
         match self {

@@ -181,6 +181,23 @@ pub fn has_abandoned_drill(
         .is_some_and(|since| observed.time.saturating_sub(since) > DRILL_START_SECONDS)
 }
 
+/// Describes the temporary copies that a running command may still need.
+pub(super) fn recent_copies(stack: &Stack, observed: &Observed) -> Vec<String> {
+    let describe = |backup: &BackupSpec| {
+        let since = idle_drill_since(stack, observed, backup)?;
+        (observed.time.saturating_sub(since) <= DRILL_START_SECONDS).then(|| {
+            format!(
+                "Stack `{}` is a temporary copy for a drill or a restore of {}. If no such command \
+                 is running, remove the copy with `{}`.",
+                scratch::name(stack, &backup.name),
+                backup.address(),
+                Subcommand::CleanUpDrill(backup.name.clone())
+            )
+        })
+    };
+    stack.backups.values().filter_map(describe).collect()
+}
+
 fn abandoned_drill(
     survey: &StackSurvey,
     invocation: &Invocation,
@@ -191,8 +208,8 @@ fn abandoned_drill(
             &survey.stack,
             invocation,
             format!(
-                "A drill of {} has left its copy, stack `{}`, which uses as many resources as the \
-                 cluster. Unless that drill is still running, remove the copy:",
+                "A drill or a restore of {} has left its copy, stack `{}`, which uses as many \
+                 resources as the cluster. Unless that command is still running, remove the copy:",
                 backup.address(),
                 scratch::name(&survey.stack, &backup.name)
             ),

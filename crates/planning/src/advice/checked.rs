@@ -6,7 +6,8 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Plan, Refusal};
 use tsinfra_model::stack::Stack;
 
-use super::{Advice, IF_NO_RECOVERY};
+use super::Advice;
+use super::problem::IF_NO_RECOVERY;
 
 impl Advice {
     /// Returns the member that the suggested command replaces, if any.

@@ -222,7 +222,8 @@ impl PoolVolumes<'_> {
         let migrates = pool.declared.scale_out == ScaleOut::Migrate
             || pool.engine().info().rebalancing == Rebalancing::Automatic;
         let mode = (!migrates).then(|| "`scale_out = \"migrate\"`".to_owned());
-        let current = u64::from(pool.declared.nodes);
+        // The usage is that of the running members, whatever size the stack already declares.
+        let current = u64::from(pool.live_size());
         let smallest = self.disks.iter().map(|one| self.limit(&one.disk)).min()?.max(1);
         let mut usable = smallest as f64;
         if let Some(replica) = self.largest_replica_needs() {

@@ -57,7 +57,7 @@ fn omitted_member(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<Om
             Some(_) if last.intent == MemberIntent::Surplus => {
                 StackChange::SetNodes { pool: address, nodes: last.ordinal.saturating_add(1) }
             }
-            None if was_scaled_externally(live) => StackChange::RestorePool(address),
+            None if was_scaled_externally(live) => cluster.restore_pool(address),
             Some(_) | None => return None,
         };
         Some(OmittedMember { pod: last.key.name.clone(), change })
@@ -71,7 +71,7 @@ fn omitted_pool(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<Omit
     pools.find_map(|pool| {
         Some(OmittedMember {
             pod: last_stopped_member(survey, pool)?.key.name.clone(),
-            change: StackChange::RestorePool(survey.stack.pool_address(cluster.name, &pool.name)),
+            change: cluster.restore_pool(survey.stack.pool_address(cluster.name, &pool.name)),
         })
     })
 }
@@ -120,7 +120,7 @@ fn declaration_of_deleted(survey: &StackSurvey, pod: &ObjectKey) -> Option<Stack
     model.clusters.iter().find_map(|cluster| {
         cluster.topology?.on_host(&pod.name)?;
         let pool = set.name.strip_prefix(&names::cluster_prefix(cluster.name, false))?;
-        Some(StackChange::RestorePool(survey.stack.pool_address(cluster.name, pool)))
+        Some(cluster.restore_pool(survey.stack.pool_address(cluster.name, pool)))
     })
 }
 

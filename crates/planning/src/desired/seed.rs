@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::cluster::VolumeContent;
 use db_engine::drivers::driver;
 use db_engine::engine::BootstrapMethod;
 use db_engine::engine::{Topology, host};
@@ -185,7 +186,9 @@ pub fn temporary_seed_address(
             (host(seed_address) != host(&first)).then(|| seed_address.to_owned())
         }
         None => {
-            let topology = topology?;
+            let Some(topology) = topology else {
+                return peer_of_lost_seed(stack, observed, cluster, pool, set);
+            };
             // A member above the declared size of this pool will be removed.
             let is_surplus = |address: &str| {
                 let pod = ObjectKey::namespaced(Kind::Pod, &stack.namespace, host(address));
@@ -198,4 +201,27 @@ pub fn temporary_seed_address(
             others.find(|(_, voter)| voter.is_active()).map(|(address, _)| address.clone())
         }
     }
+}
+
+/// Returns a peer for a seed node whose volume is gone, in a pool that has lost its StatefulSet. The
+/// other members must be a majority, so that the database can respond and replace the seed node.
+fn peer_of_lost_seed(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &Cluster,
+    pool: &Pool,
+    set: &ObjectKey,
+) -> Option<String> {
+    let claim = stack.names.claim(set, VolumeContent::Data, 0);
+    let is_lost = observed.lost_claims_of(set).contains(&&claim);
+    if !is_lost || observed.objects.volumes_for(&claim).next().is_some() {
+        return None;
+    }
+
+    let has_data = |ordinal: &u32| {
+        observed.member(&cluster.name, set, *ordinal).claim_with_member_id().is_some()
+    };
+    let peers = Vec::from_iter((1..pool.nodes).filter(has_data));
+    let has_quorum = 2 * peers.len() > pool.nodes as usize;
+    peers.first().filter(|_| has_quorum).map(|peer| members::address(stack, &set.name, *peer))
 }

@@ -10,6 +10,7 @@ use tsinfra_model::inventory::ClusterState;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::{DatabaseView, Observed};
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, Stack};
 
@@ -135,5 +136,19 @@ impl Deref for ClusterModel<'_> {
 
     fn deref(&self) -> &DesiredCluster {
         self.desired
+    }
+}
+
+impl ClusterModel<'_> {
+    /// Returns the edit that declares a pool again. Once members of the declared seed pool
+    /// run, the user must keep that pool too, and a stack has only one seed pool.
+    pub fn restore_pool(&self, pool: ResourceAddress) -> StackChange {
+        let is_running = self.seed_pool().is_some_and(|new| new.has_workload() && new.has_claims());
+        let has_two_seed_pools = self.departing_seed.is_some() && is_running;
+        if has_two_seed_pools {
+            StackChange::RestoreBesideSeedPool(pool)
+        } else {
+            StackChange::RestorePool(pool)
+        }
     }
 }

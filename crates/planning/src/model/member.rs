@@ -162,6 +162,13 @@ impl<'a> MemberModel<'a> {
         self.data == VolumeData::Intact
     }
 
+    /// True if the PVC with the member's data was deleted outside tsinfra, and the member has not
+    /// joined the database with a new one.
+    pub fn has_lost_claim(&self) -> bool {
+        let is_missing = self.storage.iter().any(|volume| volume.is_claim_lost);
+        is_missing || self.had_other_claim() && !self.has_intact_data() && !self.is_healthy()
+    }
+
     /// True if the member has joined with its PVCs, and the database no longer lists it.
     pub fn has_left(&self) -> bool {
         self.has_intact_data() && self.is_unlisted()

@@ -11,6 +11,7 @@ use tsinfra_model::plan::fix::{Fix, KubectlCall};
 
 use super::cluster::ClusterModel;
 use super::member::MemberModel;
+use super::volume::VolumeData;
 
 pub struct RetainedVolume {
     pub pod: ObjectKey,
@@ -40,7 +41,12 @@ impl RetainedVolume {
         let mut found = Vec::new();
         let ids = cluster.topology.zip(observed.stored_cluster_id(cluster.name));
         let is_other_database = ids.is_some_and(|(topology, known)| topology.cluster_id != known);
-        for member in cluster.members().filter(|member| !member.is_healthy() || is_other_database) {
+        for member in cluster.members() {
+            let is_other_database = is_other_database || is_in_second_cluster(cluster, member);
+            if member.is_healthy() && !is_other_database {
+                continue;
+            }
+
             let new_volume = if member.has_replaced_volumes() {
                 if is_other_database { NewVolume::OtherDatabase } else { NewVolume::Empty }
             } else if awaits_volumes(observed, member) {
@@ -153,6 +159,22 @@ impl RetainedVolume {
             "{rebind} {warning}Then delete its new PVC and its pod: `{claim} --wait=false` and `{pod}`."
         )
     }
+}
+
+/// True if an empty ConfigNode has joined the cluster that an empty seed node had bootstrapped. The
+/// database reports it under the old ID, because it responds at the old address. A member that has
+/// really joined again has the highest ID.
+fn is_in_second_cluster(cluster: &ClusterModel<'_>, member: &MemberModel<'_>) -> bool {
+    let Some(entry) = member.entry.filter(|_| member.data == VolumeData::Replaced) else {
+        return false;
+    };
+    let joins_through_seed = cluster.engine.info().bootstrap.has_movable_seed()
+        && cluster.pool_of(&member.address).is_some_and(|pool| pool.is_seed());
+
+    let mut intact = cluster.members().filter(|other| other.has_intact_data());
+    joins_through_seed
+        && member.is_healthy()
+        && intact.any(|other| other.entry.is_some_and(|other| other.id > entry.id))
 }
 
 fn released_volumes<'a>(

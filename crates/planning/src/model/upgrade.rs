@@ -5,15 +5,12 @@ use std::collections::BTreeMap;
 use db_engine::cluster::version_numbers;
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::summary::BackupFlag;
-use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::upgrade::{UpgradeBackup, UpgradeProgress};
 use tsinfra_model::stack::Stack;
 
 use super::cluster::ClusterModel;
-
-/// The minimum number of components in a version, as in `3.3.7`.
-const VERSION_PARTS: usize = 3;
+pub use crate::desired::image_version::{pod_version, tag_version, version_of};
 
 /// Returns the upgrade that has changed a StatefulSet, but has not brought up all members yet.
 pub fn unfinished(
@@ -132,11 +129,6 @@ pub fn has_own_numbers(observed: &Observed, cluster: &ClusterModel<'_>) -> bool 
     tags.peek().is_some() && tags.all(|tag| tag.is_some_and(differs))
 }
 
-/// Returns the version in the image of a pod or a pod template.
-pub fn pod_version(pod: PodView<'_>) -> Option<&str> {
-    version_of(pod.main_container()?.image()?)
-}
-
 /// Returns the version in a pod's image, if the container has started at least once.
 pub fn started_version(pod: &LiveObject) -> Option<&str> {
     let status = pod.as_pod().main_status()?;
@@ -149,20 +141,4 @@ pub fn started_version(pod: &LiveObject) -> Option<&str> {
 pub fn possibly_started_version(pod: &LiveObject) -> Option<&str> {
     started_version(pod)
         .or_else(|| pod_version(pod.as_pod()).filter(|_| !pod.as_pod().lacks_image()))
-}
-
-/// Returns the version in an image's tag, if there is one.
-pub fn version_of(image: &str) -> Option<&str> {
-    let (_, tag) = image.split('@').next()?.rsplit_once(':')?;
-    tag_version(tag)
-}
-
-/// Returns the version at the start of a tag, such as `2.0.5` for `v2.0.5-standalone@sha256:...`.
-pub fn tag_version(tag: &str) -> Option<&str> {
-    let tag = tag.strip_prefix('v').unwrap_or(tag);
-    let numbers = tag
-        .split(|character: char| !character.is_ascii_digit() && character != '.')
-        .next()?
-        .trim_end_matches('.');
-    (version_numbers(numbers).len() >= VERSION_PARTS).then_some(numbers)
 }

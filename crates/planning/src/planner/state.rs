@@ -390,6 +390,13 @@ fn refresh_items(
         let may_lack_data = key.kind == Kind::PersistentVolumeClaim
             && !input.stack.names.is_log_claim(key)
             && live.annotation(ANNOTATION_MEMBER).is_none();
+        let state = input.observed.inventory.as_ref();
+        if state.is_some_and(|state| {
+            state.was_recreated_in_migration(&input.stack.names, key, live.uid())
+        }) {
+            // Someone else deleted the PVC that the migration was going to delete.
+            item.is_deleting = false;
+        }
         item.update_claim(live.uid(), live.is_terminating(), may_lack_data);
 
         if let Some(object) = input.desired.objects.get(key)

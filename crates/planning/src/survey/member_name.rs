@@ -12,10 +12,11 @@ use super::StackSurvey;
 pub enum MemberNameError {
     /// The member exists, but the stack does not declare its pool.
     #[error(
-        "cannot replace `{0}` because the stack no longer declares its pool. Add the pool back to \
-         the stack first"
+        "cannot replace `{name}` because the stack no longer declares its pool. To force-remove a lost \
+         member from that pool, run `tsinfra apply STACK --consent {0}`",
+        name = .0.name
     )]
-    UndeclaredPool(String),
+    UndeclaredPool(ObjectKey),
     #[error("member `{name}` does not exist in the stack; {}", suggestion(.near.as_deref()))]
     NotFound { name: String, near: Option<String> },
 }
@@ -53,7 +54,8 @@ pub(super) fn resolve(survey: &StackSurvey, name: &str) -> Result<NamedMember, M
                 || stack.names.member_of_claim(key) == Some(name))
     };
     if observed.objects.iter().any(belongs_to_member) {
-        return Err(MemberNameError::UndeclaredPool(name.to_owned()));
+        let pod = ObjectKey::namespaced(Kind::Pod, &stack.namespace, name);
+        return Err(MemberNameError::UndeclaredPool(pod));
     }
     let near = nearest(name, members().map(|(_, member)| member.key.name.as_str()));
     Err(MemberNameError::NotFound { name: name.to_owned(), near: near.map(str::to_owned) })

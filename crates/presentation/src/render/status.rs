@@ -22,6 +22,7 @@ use tsinfra_model::plan::colocation;
 use tsinfra_model::plan::region_impact::leaders::LeaderCounts;
 use tsinfra_model::plan::upgrade::UpgradeProgress;
 use tsinfra_model::stack::Stack;
+use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::wording::{capitalized, count};
 use tsinfra_planning::advice::disks::forecast::{ClusterDisks, Disk, StackSamples};
 use tsinfra_planning::advice::replication::health;
@@ -337,7 +338,8 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed, paint: Paint)
     let mut text = format!("Stack `{}` in namespace `{}`\n", stack.name, stack.namespace);
     text.push_str(&lock(stack, observed).map_or_else(String::new, |lock| held_by(&lock)));
     let samples = StackSamples::read(stack, observed);
-    for cluster in &Model::new(stack, desired, observed).clusters {
+    let model = Model::new(stack, desired, observed);
+    for cluster in &model.clusters {
         let (name, engine) = (cluster.address.name(), cluster.database.engine);
         let terms = cluster.engine.info().terms;
         let line = format!("Cluster `{name}` ({engine}): {}", database_line(cluster, observed));
@@ -365,10 +367,35 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed, paint: Paint)
             text.push_str(&reasons);
         }
     }
+    for (address, members) in undeclared_clusters(stack, &model) {
+        let line = format!(
+            "Cluster `{}` is not in the stack, but still has the pods {}. An apply deletes the \
+             cluster, and requires --consent {address}.",
+            address.name(),
+            members.join(", ")
+        );
+        text.push_str(&format!("\n{}\n", wrap(&escape_untrusted(&line), "", "  ")));
+    }
     for warning in advice::warnings(stack, observed) {
         text.push_str(&format!("\n{}\n", wrap(&warning, "Warning: ", "      ")));
     }
     paint.labels(&text) + &notes(&interference_warnings(stack, desired, observed))
+}
+
+/// Returns the clusters that the stack owns but no longer declares, with the names of their pods.
+fn undeclared_clusters<'a>(
+    stack: &Stack,
+    model: &'a Model<'_>,
+) -> Vec<(ResourceAddress, Vec<&'a str>)> {
+    let mut found = Vec::new();
+    for roster in model.rosters().filter(|roster| model.cluster(roster.name).is_none()) {
+        let pods = roster.managed_pools().flat_map(|pool| pool.pods());
+        let names = Vec::from_iter(pods.map(|(key, _)| key.name.as_str()));
+        if !names.is_empty() {
+            found.push((stack.cluster_address(roster.name), names));
+        }
+    }
+    found
 }
 
 pub fn notes(notes: &[String]) -> String {
@@ -416,8 +443,12 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
             }),
         )
     });
+    let undeclared = undeclared_clusters(stack, &model).into_iter();
+    let undeclared =
+        undeclared.map(|(address, pods)| (address.name().to_owned(), json!({ "pods": pods })));
     json!({
         "format_version": super::json::FORMAT_VERSION,
+        "undeclared_clusters": serde_json::Map::from_iter(undeclared),
         "stack": stack.name,
         "namespace": stack.namespace,
         "lock": lock(stack, observed).as_ref().map(super::json::lock),

@@ -54,7 +54,7 @@ pub struct SimCluster {
     /// The databases whose PVCs were deleted, but whose data may remain on released volumes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stranded_databases: BTreeMap<String, Arc<Simulated>>,
-    /// The application users of each database, by its cluster ID.
+    /// The application users of each database, by its key and its cluster ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub users: BTreeMap<String, SimUsers>,
     /// Warning events, oldest first.

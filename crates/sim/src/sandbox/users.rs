@@ -9,7 +9,7 @@ use tsinfra_model::observed::users::{TestedPassword, UserScope, UserView};
 use tsinfra_model::observed::{DatabaseScope, DatabaseView};
 
 use super::api_server::SimApiError;
-use super::cluster::{SimCluster, SimUser, database_key};
+use super::cluster::{SimCluster, SimUser, SimUsers, database_key};
 use super::databases;
 use super::values::text;
 
@@ -40,9 +40,23 @@ fn cluster_id(cluster: &SimCluster, scope: &DatabaseScope) -> Result<String, Out
     }
 }
 
+/// A cluster that is restored from data files has the ID of the original, but its own users.
+fn users_key(namespace: &str, cluster: &str, id: &str) -> String {
+    format!("{}/{id}", database_key(namespace, cluster))
+}
+
+impl SimCluster {
+    /// Returns the users of the database with this cluster ID.
+    pub fn users_of(&self, namespace: &str, cluster: &str, id: &str) -> Option<&SimUsers> {
+        // The sandbox files of earlier releases have only the ID as the key.
+        self.users.get(&users_key(namespace, cluster, id)).or_else(|| self.users.get(id))
+    }
+}
+
 pub(super) fn view(cluster: &SimCluster, scope: &UserScope) -> UserView {
     let id = cluster_id(cluster, &scope.database);
-    let simulated = id.as_ref().ok().and_then(|id| cluster.users.get(id));
+    let DatabaseScope { namespace, cluster: name, .. } = &scope.database;
+    let simulated = id.as_ref().ok().and_then(|id| cluster.users_of(namespace, name, id));
     let find = |name: &str| simulated?.get(name);
     let mut existing = DatabaseUsers::default();
     for name in scope.names() {
@@ -79,7 +93,8 @@ pub(super) fn adopt(cluster: &mut SimCluster, scope: &DatabaseScope, id: &str, v
         let accepted = tested.filter(|tested| tested.status == PasswordStatus::Accepted);
         let password = accepted.map(|tested| password(cluster, scope, &tested.secret));
         let password = password.unwrap_or_default();
-        let users = cluster.users.entry(id.to_owned()).or_default();
+        let users =
+            cluster.users.entry(users_key(&scope.namespace, &scope.cluster, id)).or_default();
         users.insert(name.clone(), SimUser { password, privileges });
     }
 }
@@ -96,7 +111,8 @@ pub(super) fn execute(
         Ok(id) => id,
         Err(outage) => return Some(Err(rejected(outage.message))),
     };
-    let mut users = cluster.users.get(&id).cloned().unwrap_or_default();
+    let mut users =
+        cluster.users_of(&scope.namespace, &scope.cluster, &id).cloned().unwrap_or_default();
     match (parsed, users.get_mut(name)) {
         (UserStatement::Create { secret }, None) => {
             let password = password(cluster, scope, secret);
@@ -115,7 +131,7 @@ pub(super) fn execute(
             user.privileges.retain(|held| !privileges.contains(held));
         }
     }
-    cluster.users.insert(id, users);
+    cluster.users.insert(users_key(&scope.namespace, &scope.cluster, &id), users);
     cluster.revision += 1;
     let database = database_key(&scope.namespace, &scope.cluster);
     cluster.record(&database, |activity| activity.writes.push(statement.redacted()));

@@ -25,6 +25,9 @@ pub(super) struct Host {
     pub(super) password: Option<String>,
     #[serde(default, skip_serializing_if = "Entrypoint::is_vendor")]
     pub(super) entrypoint: Entrypoint,
+    /// The host of the container's `firstEp`, if it is not the cluster's first seed node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) seed: Option<String>,
     pub(super) up: bool,
     /// The start time of the container.
     #[serde(default)]

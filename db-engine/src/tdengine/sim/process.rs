@@ -67,6 +67,11 @@ impl Simulation for TdengineSim {
                 None => Entrypoint::Vendor,
             },
         };
+
+        // A pool migration gives the members another seed node.
+        let seed = process.env.get("TAOS_FIRST_EP").map(|endpoint| strip_port(endpoint));
+        let own_seed = seed.filter(|seed| *seed != self.bootstrap.seed).map(str::to_owned);
+        self.hosts.entry(process.address.clone()).or_default().seed = own_seed;
         Self::member_up(self, &dnode, now_ms);
     }
 

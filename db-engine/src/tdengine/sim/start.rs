@@ -76,15 +76,19 @@ impl TdengineSim {
     fn bootstraps(&self, address: &str) -> bool {
         let entrypoint = self.hosts.get(address).map(|host| host.entrypoint);
         let is_recorded = entrypoint == Some(Entrypoint::Tsinfra { has_cluster_id: true });
-        address == self.bootstrap.seed
+        address == self.seed_of(address)
             && (self.clusters.is_empty() && !self.awaits_files
-                || !is_recorded && self.running_seed().is_none())
+                || !is_recorded && self.running_seed(address).is_none())
+    }
+
+    fn seed_of(&self, address: &str) -> &str {
+        self.hosts.get(address).and_then(|host| host.seed.as_ref()).unwrap_or(&self.bootstrap.seed)
     }
 
     /// Checks ordinals 0 to 2 of the seed node's pool, and returns the cluster index of the first
     /// member that is running.
-    fn running_seed(&self) -> Option<usize> {
-        let seed = &self.bootstrap.seed;
+    fn running_seed(&self, address: &str) -> Option<usize> {
+        let seed = self.seed_of(address);
         (0..3).find_map(|ordinal| {
             let host = self.hosts.get(&seed.replacen("-0.", &format!("-{ordinal}."), 1))?;
             Some(host.taosd_ms.and(host.identity())?.cluster)
@@ -93,7 +97,8 @@ impl TdengineSim {
 
     /// Registers an empty member and starts its taosd. Returns `false` if the member has to wait.
     fn join(&mut self, address: &str, now_ms: u64) -> bool {
-        let (Some(index), Some(host)) = (self.running_seed(), self.hosts.get_mut(address)) else {
+        let (Some(index), Some(host)) = (self.running_seed(address), self.hosts.get_mut(address))
+        else {
             return false;
         };
         let cluster = &mut self.clusters[index];

@@ -31,15 +31,19 @@ fn with_one_compute_member() -> Stack {
     stack(&changed(SEPARATE, "'compute', nodes = 2", "'compute', nodes = 1"))
 }
 
-/// Kills every database process, and returns whether the cluster then responds again.
 fn returns_after_crash(world: &Sandbox) -> bool {
+    is_available_after_crash(world, &stack(SEPARATE))
+}
+
+/// Kills every database process, and returns whether the cluster then responds again.
+fn is_available_after_crash(world: &Sandbox, stack: &Stack) -> bool {
     world.modify_cluster(|cluster| {
         for pod in cluster.keys_of(Kind::Pod) {
             cluster.crash(&pod, Duration::from_secs(1));
         }
     });
     rest(world, 600);
-    let survey = block_on(survey::observe(world, &stack(SEPARATE), |_| ())).unwrap();
+    let survey = block_on(survey::observe(world, stack, |_| ())).unwrap();
     matches!(survey.observed.databases["power"], DatabaseView::Available(_))
 }
 
@@ -188,7 +192,7 @@ fn compute_members_return_without_their_volumes() {
         assert!(topology(&world, &stack).all_running());
         assert_eq!(topology(&world, &stack).cluster_id, id);
         assert!(plan(&world, &stack).is_empty(), "{}", notes(&world, &text));
-        assert!(returns_after_crash(&world));
+        assert!(is_available_after_crash(&world, &stack));
     }
 }
 

@@ -32,8 +32,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         | Operation::Restart { .. }
         | Operation::Replace { .. }
         | Operation::Drill { .. } => converge(input, plan),
-        Operation::Destroy => destroy(input, plan),
-        Operation::EndDrill { .. } => end_drill(input, plan),
+        Operation::Destroy => destroy(input, plan, selection),
+        Operation::EndDrill { .. } => end_drill(input, plan, selection),
         Operation::Refresh => refresh(input, plan),
         Operation::Adopt => adopt::steps(input, plan, selection),
         Operation::Forget | Operation::Eject { .. } => forget::steps(input, plan, selection),
@@ -57,17 +57,19 @@ fn converge(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     apply(input, plan);
 }
 
-fn destroy(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+fn destroy(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) {
     plan.findings.merge(drift::report(input, Changes::new()).1);
-    delete_objects::destroy_stack(input, plan);
+    delete_objects::destroy_stack(input, plan, selection);
     plan.findings.merge(interrupted_destroy::warn_partial_retention(input, &plan.changes));
     plan.findings.merge(certificates::warn_deleted(input, &plan.changes));
     helper_job::delete_leftovers(input, plan, &BTreeSet::new());
 }
 
 /// Wipes the local volumes of a drill's temporary stack, once a destroy has deleted its members.
-fn end_drill(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    let Some(jobs) = wipe_scratch::steps(input, plan) else { return destroy(input, plan) };
+fn end_drill(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) {
+    let Some(jobs) = wipe_scratch::steps(input, plan) else {
+        return destroy(input, plan, selection);
+    };
     helper_job::delete_leftovers(input, plan, &jobs);
 }
 

@@ -35,6 +35,28 @@ pub fn describe(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, address: &str
     }
 }
 
+/// Names the other copy of a whole cluster's data, as a clause.
+pub fn of_cluster(input: &PlanInput<'_>, cluster: &str) -> String {
+    match backups(input.stack, input.observed, cluster).pop() {
+        Some(backup) => {
+            format!("the only known copy is backup {}, which lacks later rows", backup.id)
+        }
+        None => "no other copy is known".to_owned(),
+    }
+}
+
+/// The other copy of the data of a member that has left its database, as a clause.
+pub const OF_FORMER_MEMBER: &str =
+    "the other members have a copy only if its member was drained or replaced";
+
+/// True if each of the member's replicas has a copy on another running member.
+pub fn has_peers(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, address: &str) -> bool {
+    let has_no_replicas = cluster.topology.is_some_and(|topology| {
+        topology.members.get(address).is_some_and(|entry| entry.regions == 0)
+    });
+    has_no_replicas || other_holders(input, cluster, address).is_some()
+}
+
 /// Returns the running members that share a group with this one, or `None` if a group has no such
 /// member, or the placement is unknown.
 fn other_holders<'a>(

@@ -51,6 +51,10 @@ pub fn of_statement(
             let current = topology.databases.get(database);
             of_replicas(current.map_or(*replicas, |current| current.replicas), *replicas)
         }
+        // The only member keeps one replica of each range, whatever the setting is.
+        DatabaseCondition::DefaultReplicas { .. } if cluster.members().count() == 1 => {
+            Effect::HARMLESS
+        }
         DatabaseCondition::DefaultReplicas { replicas } => {
             of_replicas(topology.default_replicas, *replicas)
         }

@@ -12,6 +12,7 @@ use tsinfra_model::plan::step::{Expect, Until};
 use crate::desired::members;
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
+use crate::model::roster::RosterFilter;
 use crate::model::roster::RosterPool;
 use crate::planner::facts;
 use crate::planner::facts::membership::members::{
@@ -109,11 +110,34 @@ impl<'a> ShrinkingPool<'a> {
         let (lost, others): (Vec<u32>, Vec<u32>) =
             ordinals.partition(|ordinal| self.is_lost(input, *ordinal));
         for ordinal in lost.into_iter().chain(others) {
-            members.push(self.plan_departure(input, &mut topology, ordinal)?);
+            match self.plan_departure(input, &mut topology, ordinal) {
+                Ok(member) => members.push(member),
+                Err(error @ DepartureError::Engine(_)) => {
+                    return Err(self.blocking_member(input, &topology).unwrap_or(error));
+                }
+                Err(error) => return Err(error),
+            }
         }
         members.sort_by_key(|member| std::cmp::Reverse(member.ordinal));
         departing_members.extend(members);
         Ok(departing_members)
+    }
+
+    /// Returns the error of a departing member that is down and can be force-removed. Such a member
+    /// keeps every other one from leaving, so its error has the fix.
+    fn blocking_member(
+        &self,
+        input: &PlanInput<'_>,
+        topology: &Topology,
+    ) -> Option<DepartureError> {
+        let departing = self.pool.all_members(RosterFilter::Surplus);
+        let mut down = departing.filter(|member| {
+            topology.members.contains_key(&member.address) && !member.may_respond()
+        });
+        down.find_map(|member| match self.removal(input, topology, &member.address, &member.key) {
+            Err(error @ DepartureError::NeedsForce(..)) => Some(error),
+            Ok(_) | Err(_) => None,
+        })
     }
 
     /// Returns whether a member is not Ready and will not recover: it lost its node, the user

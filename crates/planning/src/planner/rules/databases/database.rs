@@ -108,8 +108,10 @@ pub fn defer_unsafe_changes(
 /// Whether this plan or an unfinished rollout restarts a pool's members.
 fn is_restarting(input: &PlanInput<'_>, planned: &Changes, pool: &RosterPool<'_>) -> bool {
     let change = planned.get(&pool.stateful_set);
-    change.is_some_and(|change| any_restarts_members(input, &pool.stateful_set, &change.fields))
-        || is_rolling(input, pool)
+    let has_new_template = change
+        .is_some_and(|change| any_restarts_members(input, &pool.stateful_set, &change.fields));
+    let has_pods = pool.pods().next().is_some();
+    has_pods && has_new_template || is_rolling(input, pool)
 }
 
 /// Predicts a database's topology once all members have joined, starting from the current or a

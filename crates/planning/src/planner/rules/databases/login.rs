@@ -13,6 +13,7 @@ use tsinfra_model::stack::{Cluster, ExposeKind, Stack};
 use crate::desired::certificates;
 use crate::desired::members::password;
 use crate::model::cluster::ClusterModel;
+use crate::model::irrecoverable::restore_help;
 use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Changes, Findings};
@@ -136,9 +137,12 @@ pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
              password. A new password would not match the existing database",
             cluster.address
         );
-        let help = "restore the Secret from a backup, or create it with the keys `user` and \
-                    `password` and the current password. If the database is down and has the \
-                    default password, apply once without `credentials`";
+        let help = format!(
+            "restore the Secret from a copy, or create it with the keys `user` and `password` and \
+             the current password. If the database is down and has the default password, apply \
+             once without `credentials`. If the password is lost, {}",
+            restore_help(input.stack, input.observed, cluster.name)
+        );
         found.block(secret, Rule::Credentials, reason, help);
     }
     found

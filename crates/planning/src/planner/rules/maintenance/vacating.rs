@@ -14,6 +14,7 @@ use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::model::roster::Roster;
+use crate::planner::facts::databases::copies;
 use crate::planner::facts::membership::destinations::{Destinations, NoDestination};
 use crate::planner::facts::membership::members;
 use crate::planner::facts::membership::residents::{Resident, VacatedNode};
@@ -50,7 +51,7 @@ pub fn check<'a>(
             continue;
         }
         if is_pinned && is_voter(resident) {
-            found.refuse(&pool.address, Rule::Vacate, voter_refusal(resident));
+            found.refuse(&pool.address, Rule::Vacate, voter_refusal(input, resident));
             continue;
         }
         if !is_pinned {
@@ -193,20 +194,29 @@ pub fn is_voter(resident: &Resident<'_>) -> bool {
 
 /// Refuses to re-create a voter, because the quorum would be smaller until the new member has
 /// joined (safety rule 3).
-fn voter_refusal(resident: &Resident<'_>) -> RefusalDraft {
+fn voter_refusal(input: &PlanInput<'_>, resident: &Resident<'_>) -> RefusalDraft {
     let Resident { cluster, pool, member, .. } = *resident;
     let (name, voter) = (&member.key.name, cluster.engine.info().terms.voter);
-    let fix = match pool.role {
-        Role::Control => format!(
-            "replace [{}] with a new pool whose tier has no volume on this node, and apply. The \
-             new {voter}s join before the old ones leave",
-            pool.address
-        ),
-        _ => format!(
-            "to remove the node permanently, switch it off and run `tsinfra replace STACK \
-             {name}`, which lowers the redundancy until the member is rebuilt"
-        ),
-    };
+
+    let mut fix = format!(
+        "replace [{}] with a new pool whose tier has no volume on this node, and apply. The new \
+         {voter}s join before the old ones leave",
+        pool.address
+    );
+    if pool.role != Role::Control {
+        let keeps_quorum = cluster.topology.is_some_and(|topology| topology.voters.len() > 2);
+        fix += &if keeps_quorum && copies::has_peers(input, cluster, &member.address) {
+            format!(
+                ". Alternatively, switch the node off and run `tsinfra replace STACK {name}`, \
+                 which lowers the redundancy until the member is rebuilt"
+            )
+        } else {
+            format!(
+                ". Do not remove the node before that, because no other member can rebuild {name}"
+            )
+        };
+    }
+
     RefusalDraft::new(
         format!(
             "{name} has a local volume on the node and is a voting {voter}. Re-creating it would \

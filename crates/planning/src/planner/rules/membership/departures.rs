@@ -24,7 +24,7 @@ pub fn refusal(
     let keep_members =
         StackChange::SetNodes { pool: address.clone(), nodes: shrinking.current_replicas };
     let cancel = if pool.is_retired() {
-        StackChange::RestorePool(address.clone())
+        shrinking.cluster.restore_pool(address.clone())
     } else {
         keep_members.clone()
     };

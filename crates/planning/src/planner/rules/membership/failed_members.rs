@@ -310,6 +310,9 @@ fn announce_compute_replacements(
         return;
     }
 
+    // A new member gets its compute role from the plan after its replacement.
+    found.follow_up([&pool.stateful_set]);
+
     let current = member_being_replaced(input, &pool.cluster.name);
     emptied.retain(|member| current.as_ref() != Some(&member.key));
     let names = Vec::from_iter(emptied.iter().map(|member| member.key.name.as_str()));

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::scheduling::NodeMismatch;
 use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
@@ -16,6 +17,7 @@ use crate::planner::facts::storage::free_volumes::node_capacity;
 use crate::planner::facts::storage::free_volumes::node_capacity::NodeCapacity;
 use crate::planner::findings::{Findings, RefusalDraft, consent_flags};
 use crate::planner::input::PlanInput;
+use crate::planner::rules::storage::released_volumes;
 
 /// Refuses new members if no single node has all the local volumes that they need. Earlier checks
 /// cover the overall totals.
@@ -42,7 +44,7 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
                 stock.or_insert_with(|| AvailableVolumes::new(input, local, &free_volumes::free));
             if !stock.has_obvious_capacity(input, pool)
                 && let Some(refusal) =
-                    capacity_refusal(&NodeCapacity::new(input, pool, stock), &addresses)
+                    capacity_refusal(input, &NodeCapacity::new(input, pool, stock), &addresses)
             {
                 found.refuse(&pool.stateful_set, Rule::Volumes, refusal);
             }
@@ -56,6 +58,7 @@ const MAX_LISTED_NODES: usize = 3;
 /// Returns a refusal if the nodes lack volumes for all new members. `addresses` names the storage
 /// tiers that the members use.
 fn capacity_refusal(
+    input: &PlanInput<'_>,
     nodes: &NodeCapacity<'_>,
     addresses: &BTreeSet<String>,
 ) -> Option<RefusalDraft> {
@@ -80,11 +83,14 @@ fn capacity_refusal(
             }
         };
         let consents = nodes.volumes_to_wipe();
+        let volumes =
+            Vec::from_iter(consents.iter().filter_map(|key| key.parse::<ObjectKey>().ok()));
         let help = match consents.as_slice() {
             [] => help.to_owned(),
             consents => format!(
                 "{help}. Alternatively, if the data on the released volumes is no longer needed \
-                 (no other copy is known), wipe and reuse those volumes on one node with {}",
+                 ({}), wipe and reuse those volumes on one node with {}",
+                released_volumes::describe_copy(input, &volumes),
                 consent_flags(consents)
             ),
         };

@@ -10,6 +10,9 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::fix::{Fix, StackChange, Subcommand};
 use tsinfra_model::plan::rule::Rule;
 
+use crate::model::irrecoverable::IrrecoverableLoss;
+use crate::model::irrecoverable::MemberLoss;
+use crate::model::irrecoverable::restore_help;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::copies;
@@ -78,7 +81,18 @@ pub fn refusal(
             };
             RefusalDraft::from(unsupported).with_fixes([larger])
         }
-        ReplacementError::Engine(unsupported) => unsupported.into(),
+        ReplacementError::Engine(mut unsupported) => {
+            // Each member's replacement would wait for the other's.
+            let mut others = lost.cluster.members().filter(|other| other.key != lost.pod);
+            if let Some(other) = others.find(|other| MemberLoss::of(other).is_some()) {
+                unsupported.help += &format!(
+                    ". {} has lost its data too. If neither member can be recovered or replaced, {}",
+                    other.key.name,
+                    restore_help(input.stack, input.observed, lost.name)
+                );
+            }
+            unsupported.into()
+        }
         ReplacementError::DataLoss(removal) => {
             let refusal = data_loss_refusal(&removal, None);
             let copy = copies::describe(input, lost.cluster, &lost.address);
@@ -95,6 +109,14 @@ pub fn removal_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Option<R
 /// Refuses to replace a member while its database is down. Suggests `apply --target`, because a
 /// full apply may be refused too.
 fn unreachable_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> RefusalDraft {
+    if let Some(loss) = IrrecoverableLoss::find(input.observed, lost.cluster) {
+        let restore = restore_help(input.stack, input.observed, lost.name);
+        return RefusalDraft::new(
+            loss.describe(),
+            format!("recover that data if you can. Otherwise, {restore}"),
+        );
+    }
+
     let gone = lost.cluster.pools.iter().filter(|pool| pool.live.is_none());
     let deleted = gone.min_by_key(|pool| pool.role != Role::Control);
     let help = match deleted {

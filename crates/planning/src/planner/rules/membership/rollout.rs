@@ -104,6 +104,19 @@ pub fn warn_downtime(topology: &Topology, pool: &RosterPool<'_>, restarts: usize
     found
 }
 
+pub fn note_postponed_upgrades(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    for set in &input.desired.postponed_upgrades {
+        let text = format!(
+            "The members of `{}` keep their version until the lost member is replaced. A later \
+             apply finishes the upgrade.",
+            set.name
+        );
+        found.defer_for([set], text);
+    }
+    found
+}
+
 /// Notes that the members that remain after a scale-in get the new pod template only in the next
 /// plan.
 pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> Findings {

@@ -131,6 +131,13 @@ fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Fi
         return found;
     }
     let old = input.stack.pool_address(cluster.name, &old.name);
+    let fix = cluster.restore_pool(old.clone());
+    let edit = match fix {
+        StackChange::RestoreBesideSeedPool(_) => {
+            format!("declare {old} again with the role `storage`, keep the new pool")
+        }
+        _ => format!("declare {old} instead of the new pool"),
+    };
     found.block_with_fixes(
         &cluster.address,
         Rule::Founder,
@@ -141,10 +148,10 @@ fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Fi
             host(&departing.address)
         ),
         format!(
-            "declare {old} instead of the new pool, and recover the database first (see `tsinfra \
-             status STACK`). If you only renamed the pool, add a [[moved]] block"
+            "{edit}, and recover the database first (see `tsinfra status STACK`). If you only \
+             renamed the pool, add a [[moved]] block"
         ),
-        [StackChange::RestorePool(old)],
+        [fix],
     );
     found
 }

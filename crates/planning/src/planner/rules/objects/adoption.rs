@@ -10,6 +10,8 @@ use tsinfra_model::plan::selection::Address;
 use tsinfra_model::world::Preview;
 
 use crate::desired::unattended;
+use crate::model::cluster::ClusterModel;
+use crate::model::roster::RosterPool;
 use crate::planner::facts::objects::{ownership, recreation};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
@@ -106,6 +108,65 @@ pub fn check_eject(input: &PlanInput<'_>) -> Findings {
     let help = "remove `[unattended]`, and the backups' `schedule` and `drill`, from the stack. Then \
                 run `tsinfra apply STACK`";
     Findings::blocked(cron_job, Rule::Declared, reason, help)
+}
+
+/// Refuses to eject while only the state, which an eject deletes, shows what a cluster needs.
+pub fn check_unfinished_work(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    for cluster in &input.model.clusters {
+        let is_leaving = |pool: &&RosterPool<'_>| {
+            pool.has_workload() && pool.item.is_some_and(|item| item.is_deleting)
+        };
+        for pool in cluster.roster.retired_pools().filter(is_leaving) {
+            found.block(
+                input.stack.pool_address(cluster.name, &pool.name),
+                Rule::Unapplied,
+                "an apply has started to drain this pool, and has not finished",
+                "run `tsinfra apply STACK` first",
+            );
+        }
+
+        for pool in cluster.pools.iter().filter(|pool| pool.has_orphans()) {
+            let reason = "the pool's StatefulSet was deleted, so nothing would manage its pods";
+            found.block(&pool.address, Rule::Unapplied, reason, "run `tsinfra apply STACK` first");
+        }
+
+        for member in cluster.members().filter(|member| member.has_lost_claim()) {
+            found.block(
+                &member.key,
+                Rule::Unapplied,
+                "the member's PVC was deleted. Without the state, nothing shows that the member \
+                 lacks its data",
+                "recover or replace the member first (see `tsinfra status STACK`)",
+            );
+        }
+    }
+    found
+}
+
+/// Refuses to adopt an ejected cluster without one of its running pools. No later plan would drain,
+/// restart or upgrade those members.
+pub fn refuse_omitted_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    // With a state, the user has forgotten such a pool on purpose.
+    if input.observed.inventory.is_some() {
+        return found;
+    }
+
+    let omitted = cluster.roster.pools().filter(|pool| pool.declaration().is_none());
+    for pool in omitted.filter(|pool| pool.pods().next().is_some()) {
+        let address = input.stack.pool_address(cluster.name, &pool.name);
+        let fix = cluster.restore_pool(address.clone());
+        found.block_with_fixes(
+            address,
+            Rule::Unapplied,
+            "the pool's members run, but the stack does not declare the pool, so they would stay \
+             unmanaged",
+            format!("{fix}, and remove the pool after the adoption"),
+            [fix],
+        );
+    }
+    found
 }
 
 /// Refuses to forget a resource that the stack still declares.

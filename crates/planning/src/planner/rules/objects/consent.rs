@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::PlanPurpose;
+use tsinfra_model::plan::Refusal;
+use tsinfra_model::plan::fix::consent_flags;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::bytes;
 
@@ -142,4 +144,18 @@ pub fn report_unlabeled_claims(
         }
     }
     found
+}
+
+/// Says which command takes a refusal's consents, if the running command has no `--consent`.
+pub fn redirect_to_apply(input: &PlanInput<'_>, refusals: &mut [Refusal]) {
+    if input.operation.takes_consents() {
+        return;
+    }
+
+    for refusal in refusals.iter_mut().filter(|refusal| !refusal.consents.is_empty()) {
+        refusal.help += &format!(
+            ". This command takes no --consent, so first run `tsinfra apply STACK {}`",
+            consent_flags(&refusal.consents)
+        );
+    }
 }

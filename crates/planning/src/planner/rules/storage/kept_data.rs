@@ -20,6 +20,7 @@ use crate::model::roster::RosterFilter;
 use crate::model::roster::RosterPool;
 use crate::model::volume::VolumeData;
 use crate::planner::facts;
+use crate::planner::facts::databases::copies;
 use crate::planner::facts::membership::deleted_members;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims::KeepReason;
@@ -87,8 +88,9 @@ fn refuse_partial_data(
         ),
         format!(
             "to start with an empty database, delete the remaining PVCs ({}) or give the cluster \
-             a different name. No other copy of their data is known",
-            summarize_names(&kept)
+             a different name. Of their data, {}",
+            summarize_names(&kept),
+            copies::of_cluster(input, cluster.name)
         ),
         fixes,
     );
@@ -147,8 +149,9 @@ fn refuse_undeclared_pools(
             ),
             format!(
                 "put [{address}] back into the stack, or delete the pool's PVCs if you do not \
-                 need their data (no other copy is known).{role_advice} To rename the pool, apply \
-                 it under its old name first, then add a [[moved]] block"
+                 need their data ({}).{role_advice} To rename the pool, apply it under its old \
+                 name first, then add a [[moved]] block",
+                copies::of_cluster(input, cluster.name)
             ),
             [fix],
         );

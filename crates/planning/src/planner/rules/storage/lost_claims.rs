@@ -11,6 +11,7 @@ use tsinfra_model::plan::rule::Rule;
 use crate::model::cluster::ClusterModel;
 use crate::model::retained::RetainedVolume;
 use crate::model::roster::RosterPool;
+use crate::planner::facts::databases::copies;
 use crate::planner::facts::membership::dead_member;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::missing_volumes::{IncompleteMember, has_stateful_set};
@@ -190,10 +191,11 @@ pub fn leftover_data_refusal(input: &PlanInput<'_>, claims: &[ObjectKey]) -> Ref
     } else {
         ""
     };
+    let copy = copies::of_cluster(input, pool.map_or("", |(cluster, _, _)| cluster));
     RefusalDraft::new(
         reason,
         format!(
-            "{restore_help}. If the data is no longer needed (no other copy is known), \
+            "{restore_help}. If the data is no longer needed ({copy}), \
              {discard_help}{new_cluster_help}"
         ),
     )

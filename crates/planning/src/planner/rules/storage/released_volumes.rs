@@ -1,9 +1,12 @@
 //! Explains how to reuse released volumes, and why some cannot be wiped.
 
+use std::collections::BTreeSet;
+
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::stack::{Recycle, Tier};
 
 use crate::desired::preparation;
+use crate::planner::facts::databases::copies;
 use crate::planner::facts::storage::recycling::{WipeObstacle, why_not_wipeable};
 use crate::planner::input::PlanInput;
 
@@ -52,11 +55,12 @@ fn recycling_help(
     more(&mut others);
     let manual_help =
         "delete the volume and wipe its directory manually, so that the next apply re-creates it";
+    let copy = describe_copy(input, released.iter().copied());
     let manual = tier.recycle == Recycle::Manual;
     match (manual, wipeable.is_empty()) {
         (true, _) => format!(
             "add volumes to the tier. Alternatively, if the data on a released volume is no \
-             longer needed (no other copy is known), {manual_help}"
+             longer needed ({copy}), {manual_help}"
         ),
         (false, true) => format!(
             "add volumes to the tier. None of the released volumes can be wiped: {}",
@@ -69,11 +73,32 @@ fn recycling_help(
             };
             format!(
                 "add volumes to the tier. Alternatively, if the data on a released volume is no \
-                 longer needed (no other copy is known), wipe and reuse the volume with {how_many}{} (or \
+                 longer needed ({copy}), wipe and reuse the volume with {how_many}{} (or \
                  {manual_help}){others}",
                 wipeable.join(separator)
             )
         }
+    }
+}
+
+/// Names the other copy of the data on released volumes, as a clause.
+pub fn describe_copy<'a>(
+    input: &PlanInput<'_>,
+    volumes: impl IntoIterator<Item = &'a ObjectKey>,
+) -> String {
+    let cluster_of = |volume: &ObjectKey| {
+        let claim = input.observed.objects.get(volume)?.claim_ref()?;
+        let set = input.stack.names.set_of_claim(&claim)?;
+        Some(input.model.roster_pool(&set)?.cluster_name)
+    };
+    let clusters = BTreeSet::from_iter(volumes.into_iter().map(cluster_of));
+
+    match Vec::from_iter(clusters).as_slice() {
+        [Some(cluster)] if input.observed.topology(cluster).is_some() => {
+            copies::OF_FORMER_MEMBER.to_owned()
+        }
+        [Some(cluster)] => copies::of_cluster(input, cluster),
+        _ => "tsinfra cannot tell whether another copy exists".to_owned(),
     }
 }
 

@@ -15,6 +15,8 @@ use tsinfra_model::wording::summarize_names;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::model::roster::RosterPool;
+use crate::planner::facts::databases::copies;
+use crate::planner::facts::databases::copies::OF_FORMER_MEMBER;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::{deleted_members, members, missing_seed};
 use crate::planner::facts::objects::ownership;
@@ -61,6 +63,7 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
             (claim.label(LABEL_CLUSTER), claim.label(LABEL_POOL))
             && (owner, other) != (pool.cluster.name.as_str(), pool.name.as_str())
         {
+            let copy = copies::of_cluster(input, owner);
             let owner = input.stack.pool_address(owner, other);
             found.block(
                 key,
@@ -70,8 +73,7 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
                      same PVC names",
                     pool.title
                 ),
-                "rename the pool, or delete the PVC if you do not need its data (no other copy is \
-                 known)",
+                format!("rename the pool, or delete the PVC if you do not need its data ({copy})"),
             );
         }
     }
@@ -142,8 +144,10 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
                      is named after is not in the database",
                     pool.title
                 ),
-                "delete the PVC if you do not need its data (no other copy is known), then plan \
-                 again",
+                format!(
+                    "delete the PVC if you do not need its data ({OF_FORMER_MEMBER}), then plan \
+                     again"
+                ),
                 [Fix::delete(key)],
             ),
             None => found.block(
@@ -241,7 +245,8 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
             ),
             format!(
                 "restore the PVCs of the {title}s, or delete the old cluster's remaining {remains} \
-                 if you do not need their data (no other copy is known)"
+                 if you do not need their data ({})",
+                copies::of_cluster(input, cluster.name)
             ),
             sets.into_iter().chain(&old).map(Fix::delete),
         );
@@ -283,7 +288,8 @@ fn check_missing_seed_claim(
         ),
         format!(
             "{restore_help}. Alternatively, delete all PVCs of the cluster if you do not need \
-             their data (no other copy is known)"
+             their data ({})",
+            copies::of_cluster(input, cluster.name)
         ),
         lost_claims::rebind_calls(input, std::slice::from_ref(&claim)),
     );
@@ -306,7 +312,7 @@ pub fn refuse_dropped_member(
             pool.title, claim.name
         ),
         format!(
-            "if you do not need that data (no other copy is known), delete {claim} and then \
+            "if you do not need that data ({OF_FORMER_MEMBER}), delete {claim} and then \
              {pod}. The pod then starts empty, as a new {}",
             pool.title
         ),

@@ -14,6 +14,7 @@ use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::world::Preview;
 
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberWorkload;
 use crate::model::pool::PoolModel;
 use crate::model::replication::unrepaired;
 use crate::model::roster::KeyedObject;
@@ -29,6 +30,9 @@ use crate::planner::steps::restart::handover;
 use crate::planner::steps::teardown::remove::expect_same;
 use crate::planner::steps::waits;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
+
+/// The number of voters that a pool with enough members has by default.
+const QUORUM_SIZE: u32 = 3;
 
 /// Why a database needs all of its members before any other change.
 struct Blockage {
@@ -97,8 +101,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
     let planned = plan.steps.all().len();
     cluster.pools.iter().for_each(|pool| restore_members(input, plan, cluster, pool, &blockage));
     let sets = cluster.sets();
-    // A restarted leader would hang again on the names of a pool that has lost its StatefulSet.
-    let lacks_pool = cluster.pools.iter().any(|pool| pool.live.is_none() && pool.item.is_some());
+    // A restarted leader would hang again on the names of the members that have no pods.
+    let lacks_pool = cluster.pools.iter().any(|pool| match pool.live {
+        Some(_) => members::was_scaled_externally(pool) && has_stopped_member(pool),
+        None => pool.item.is_some(),
+    });
     if plan.steps.all().len() == planned
         && topology.is_none()
         && !lacks_pool
@@ -110,6 +117,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
         restart_suspects(plan, cluster, pool);
     }
     plan.steps.all().len() > planned
+}
+
+fn has_stopped_member(pool: &PoolModel<'_>) -> bool {
+    let mut all = pool.all_members(RosterFilter::All);
+    all.any(|member| member.workload == MemberWorkload::ScaledAway && member.has_intact_data())
 }
 
 /// Scales a manually scaled-down StatefulSet back up, and changes nothing else. A restarted member
@@ -169,7 +181,10 @@ fn restart_suspects(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, pool: &Poo
         let since = pod.as_pod().started_at().map(str::to_owned);
         let until = Until::Restarted { object, uid, since };
         let title = format!("restart the process of {} {} inside its pod", pool.title, key.name);
-        let effect = Effect::restart(WriteEffect::Interrupted, Reversibility::Reversible);
+        // The database may still serve the clients that are connected to other members.
+        let writes =
+            if pool.cluster.voters == 1 { WriteEffect::Stopped } else { WriteEffect::Interrupted };
+        let effect = Effect::restart(writes, Reversibility::Reversible);
         let because = "it may be an elected leader that is stuck";
         let step =
             Step::immediate(action, effect, title, because, after, pool.ready_within_seconds);
@@ -201,7 +216,9 @@ fn restart_suspects(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, pool: &Poo
 /// The pods that may run a stuck database leader, oldest first. Of several, the newest is excluded: either
 /// its unresolved DNS name caused the hang, or the pod has restarted since the hang began.
 fn suspects<'a>(pool: &'a PoolModel<'a>) -> Vec<KeyedObject<'a>> {
-    let voters = pool.cluster.voters;
+    // The stack's number of voters follows its pool size, which may await a scale-in.
+    let may_have_more_voters = pool.live_size() >= QUORUM_SIZE && pool.declared.nodes < QUORUM_SIZE;
+    let voters = if may_have_more_voters { QUORUM_SIZE } else { pool.cluster.voters };
     let members = pool.all_members(RosterFilter::All).filter(|member| member.ordinal < voters);
     let with_pods = Vec::from_iter(members.filter_map(|member| Some((member, member.pod?))));
 

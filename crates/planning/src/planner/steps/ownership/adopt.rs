@@ -81,6 +81,12 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         relabel(plan, key, live, "adopt", because, labels);
         adopted.insert(key.clone(), live);
     }
+    for cluster in &input.model.clusters {
+        if cluster.sets().any(|set| adopted.contains_key(set)) {
+            plan.findings.merge(adoption::refuse_omitted_pools(input, cluster));
+        }
+    }
+
     let mut inventory = state::current(input);
     for (key, live) in &adopted {
         let mut item = InventoryItem { uid: live.uid().to_owned(), ..InventoryItem::default() };

@@ -46,6 +46,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     let because = if is_eject { "the stack is ejected" } else { "the stack no longer declares it" };
     if is_eject {
         plan.findings.merge(adoption::check_eject(input));
+        plan.findings.merge(adoption::check_unfinished_work(input));
     }
     for (key, live) in ownership::releasable(input) {
         if !selection.selects(key, &parts)

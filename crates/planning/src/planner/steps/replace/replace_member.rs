@@ -178,7 +178,9 @@ impl<'a> MemberReplacement<'a> {
             "The other members rebuild and keep the lost replicas, so the empty member receives \
              only new data"
         };
-        let has_replicas = failed.pool.role != Role::Control;
+        // A compute member can still hold the replicas that it got before its exclusion.
+        let had_regions = self.work.removal.as_ref().is_some_and(|(_, _, regions)| *regions > 0);
+        let has_replicas = pool.role.stores_data() || pool.role == Role::Compute && had_regions;
         let outcome = if has_replicas { format!(" {outcome}.") } else { String::new() };
         plan.findings.note(format!("{} will rejoin as an empty member.{outcome}", failed.pod.name));
         if has_replicas && engine.replication.is_some() {

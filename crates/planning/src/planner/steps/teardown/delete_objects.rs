@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use tsinfra_model::k8s::kinds::KindPhase;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::effect::Effect;
+use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, PodShutdown, Step, StepId, StepName, Until};
-use tsinfra_model::plan::{ChangeOperation, PlanPurpose};
+use tsinfra_model::stack::Cluster;
 
 use crate::desired::members::password;
 use crate::model::roster::RosterPool;
@@ -17,6 +19,7 @@ use crate::planner::facts::databases::certificates;
 use crate::planner::facts::membership::members::DOMAIN_CONTROL;
 use crate::planner::facts::membership::{durations, members, retired_pools};
 use crate::planner::facts::objects::ownership;
+use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::facts::storage::claims::{self, DeletionEffect, is_held_for_claim};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{failed_members, grace_wait};
@@ -33,13 +36,15 @@ const DISCARD_GRACE_SECONDS: i64 = 10;
 /// Deletes everything that the stack owns: members first, then their dependencies. Each tier
 /// decides whether its PVCs and volumes are kept. Deleting a whole cluster needs consent but no
 /// drain.
-pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) {
     let clusters: BTreeSet<String> = ownership::owned(input)
         .filter_map(|(_, live)| live.label(LABEL_CLUSTER).map(str::to_owned))
         .collect();
+    let mut passwords = Vec::new();
     for cluster in &clusters {
         let before = plan.steps.all().len();
-        delete_cluster(input, plan, cluster, STACK_DESTROYED);
+        let stopped = delete_cluster(input, plan, cluster, STACK_DESTROYED);
+        passwords.push((cluster, stopped));
         if plan.steps.all().len() > before {
             plan.findings.merge(consent::check_protection(input, cluster));
             // Another file with the same stack name may declare it.
@@ -54,6 +59,23 @@ pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             }
         }
     }
+
+    // Whether a cluster still needs a password is known only once all PVCs are planned.
+    let scope = PlanScope::new(input, selection);
+    let remains = |cluster: &Cluster| {
+        let mut objects = ownership::owned_by_cluster(input, &cluster.name);
+        let is_selected = scope.includes(input.stack.cluster_address(&cluster.name).name());
+        objects.any(|(key, _)| {
+            matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim)
+                && !(is_selected && is_deleted(plan, key))
+        })
+    };
+    let remaining =
+        Vec::from_iter(input.stack.clusters.values().filter(|cluster| remains(cluster)));
+    for (cluster, stopped) in passwords {
+        delete_passwords(input, plan, cluster, &remaining, STACK_DESTROYED, &stopped);
+    }
+
     let leftovers: Vec<_> = ownership::owned(input)
         .filter(|(key, live)| {
             live.label(LABEL_CLUSTER).is_none() && key.kind.info().phase == KindPhase::Storage
@@ -99,7 +121,11 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     for cluster in &clusters {
         plan.findings.merge(consent::check_protection(input, cluster));
         plan.findings.merge(consent::check_deletion(input, cluster));
-        delete_cluster(input, plan, cluster, "the stack no longer declares its cluster");
+
+        let because = "the stack no longer declares its cluster";
+        let stopped = delete_cluster(input, plan, cluster, because);
+        let remaining = Vec::from_iter(input.stack.clusters.values());
+        delete_passwords(input, plan, cluster, &remaining, because, &stopped);
     }
     let because = "the stack no longer declares it";
     let is_standalone = |(key, live): &(&ObjectKey, &LiveObject)| {
@@ -127,8 +153,14 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     delete_storage::steps(input, plan, &storage, because);
 }
 
-/// Deletes a cluster's members, then its supporting objects, then its PVCs.
-fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, because: &str) {
+/// Deletes a cluster's members, then its supporting objects, then its PVCs. Returns the steps after
+/// which no member runs.
+fn delete_cluster(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &str,
+    because: &str,
+) -> BTreeSet<StepId> {
     let of_cluster: Vec<(&ObjectKey, &LiveObject)> =
         ownership::owned_by_cluster(input, cluster).collect();
     let sets: Vec<_> = of_cluster.iter().filter(|(key, _)| key.kind == Kind::StatefulSet).collect();
@@ -170,9 +202,9 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
         delete(plan, key, live, because, stopped.clone());
     }
     purge_data::delete_claims(input, plan, &of_cluster, &stopped);
-    delete_passwords(input, plan, &of_cluster, because, &stopped);
     plan.findings.merge(failed_members::note_stuck_pods(input, cluster));
     plan.findings.merge(consent::report_unlabeled_claims(input, &sets));
+    stopped
 }
 
 /// True if the data of these StatefulSets is deleted with them, so that no member needs to shut
@@ -235,15 +267,21 @@ fn is_password(live: &LiveObject) -> bool {
     password::generated_for(&live.value).is_some()
 }
 
-/// Deletes the generated passwords among a cluster's `objects`, unless retained volumes or another
-/// cluster need them. The cluster's PVCs must already be planned.
+fn is_deleted(plan: &PlanDraft, key: &ObjectKey) -> bool {
+    plan.changes.get(key).is_some_and(|change| change.operation == ChangeOperation::Delete)
+}
+
+/// Deletes a cluster's generated passwords, unless retained volumes or one of the `remaining`
+/// clusters need them. The cluster's PVCs must already be planned.
 fn delete_passwords(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    objects: &[(&ObjectKey, &LiveObject)],
+    cluster: &str,
+    remaining: &[&Cluster],
     because: &str,
     stopped: &BTreeSet<StepId>,
 ) {
+    let objects = Vec::from_iter(ownership::owned_by_cluster(input, cluster));
     for &(key, live) in objects.iter().filter(|(_, live)| is_password(live)) {
         // A StatefulSet can also use PVCs that the stack does not own.
         let sets = objects.iter().filter(|(key, _)| key.kind == Kind::StatefulSet);
@@ -253,16 +291,16 @@ fn delete_passwords(
             .map(|(key, _)| key)
             .filter(|key| key.kind == Kind::PersistentVolumeClaim)
             .collect();
-        let is_deleted = |key: &&ObjectKey| {
-            plan.changes.get(*key).is_some_and(|change| change.operation == ChangeOperation::Delete)
-        };
+        let is_shared =
+            remaining.iter().any(|other| other.name != cluster && other.uses_secret(&key.name));
+
         if input.stack.opens_repository(&key.name)
             || input.state_item(key).is_some_and(|item| item.opens_repository)
         {
             keep(plan, key, live, "it opens a backup repository");
-        } else if !claims.iter().all(is_deleted) {
+        } else if !claims.iter().all(|claim| is_deleted(plan, claim)) {
             keep(plan, key, live, "the cluster's retained volumes need its password");
-        } else if input.purpose() == PlanPurpose::Apply && input.stack.uses_secret(&key.name) {
+        } else if is_shared {
             keep(plan, key, live, "another cluster uses it");
         } else {
             let after = claims

@@ -1,0 +1,66 @@
+//! The advice for members that have lost more data than a replacement can rebuild.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::plan::fix::Subcommand;
+use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::wording::summarize_names;
+
+use super::Advice;
+use crate::model::irrecoverable::{IrrecoverableLoss, restore_help};
+use crate::model::retained::RetainedVolume;
+use crate::survey::{StackSurvey, connection};
+
+/// Advises binding the old volumes again if several members of a cluster have one. Replacing them
+/// all could lose every replica of a group.
+pub(super) fn rebind(survey: &StackSurvey, invocation: &Invocation) -> Option<Advice> {
+    survey.model().clusters.iter().find_map(|cluster| {
+        let mut retained = RetainedVolume::find(&survey.observed, cluster);
+        retained.retain(RetainedVolume::has_all_data);
+        let members = BTreeSet::from_iter(retained.iter().map(|volume| volume.pod.name.as_str()));
+        let first = retained.first().filter(|_| members.len() > 1)?;
+
+        let why = format!(
+            "The PVCs of {} were deleted, but their volumes remain. Bind each volume again, which \
+             loses no row. {} Then check again:",
+            summarize_names(&Vec::from_iter(members)),
+            first.describe(&connection(&survey.stack))
+        );
+        let mut fixes = first.fixes();
+        fixes.push(Subcommand::Status.into());
+        Some(Advice::in_steps(&survey.stack, invocation, why, fixes))
+    })
+}
+
+/// Adds the way to a backup to `other`, if a cluster cannot run without its lost members.
+pub(super) fn with_restore(
+    survey: &StackSurvey,
+    invocation: &Invocation,
+    other: Option<Advice>,
+) -> Option<Advice> {
+    let StackSurvey { stack, observed, .. } = survey;
+    let model = survey.model();
+    let mut clusters = model.clusters.iter();
+    let Some((name, loss)) = clusters
+        .find_map(|cluster| Some((cluster.name, IrrecoverableLoss::find(observed, cluster)?)))
+    else {
+        return other;
+    };
+
+    let restore = format!(
+        "{}. If that data cannot be recovered, {}.",
+        loss.describe(),
+        restore_help(stack, observed, name)
+    );
+    match other {
+        Some(other) if !loss.is_permanent => {
+            let restore = invocation.expand_commands(&restore);
+            let extend = |text: String| format!("{restore} {text}");
+            Some(Advice { why: extend(other.why), problem: other.problem.map(extend), ..other })
+        }
+        Some(_) | None => {
+            let why = format!("{restore} Then check again:");
+            Some(Advice::new(stack, invocation, why, Subcommand::Status))
+        }
+    }
+}

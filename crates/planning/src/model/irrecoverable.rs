@@ -1,0 +1,122 @@
+//! A cluster that has lost so many members that no replacement can bring it back.
+
+use db_engine::cluster::Role;
+use tsinfra_model::diagnosis::member::MemberCondition;
+use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::upgrade::UpgradeBackup;
+use tsinfra_model::stack::Stack;
+use tsinfra_model::wording::summarize_names;
+
+use super::cluster::ClusterModel;
+use super::member::MemberModel;
+use super::retained::RetainedVolume;
+use super::upgrade::backups;
+
+pub struct IrrecoverableLoss {
+    /// The cluster's address.
+    cluster: String,
+    members: Vec<String>,
+    /// False if a lost member's node still exists, and so may recover.
+    pub is_permanent: bool,
+}
+
+/// How a member has lost its data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum MemberLoss {
+    /// The node with the member's volume is down.
+    NodeDown,
+    /// The member's volume, or its node, was deleted.
+    Permanent,
+}
+
+impl MemberLoss {
+    pub fn of(member: &MemberModel<'_>) -> Option<Self> {
+        match member.condition() {
+            MemberCondition::NodeLost { is_deleted: true, .. } => Some(Self::Permanent),
+            MemberCondition::NodeLost { .. } => Some(Self::NodeDown),
+            _ if member.has_replaced_volumes() && !member.has_ready_pod() => Some(Self::Permanent),
+            _ => None,
+        }
+    }
+}
+
+impl IrrecoverableLoss {
+    /// Returns the loss if the database is down, and lacks its quorum or all members with rows.
+    pub fn find(observed: &Observed, cluster: &ClusterModel<'_>) -> Option<Self> {
+        // During a pool migration, the voters may be in either pool.
+        if cluster.topology.is_some() || cluster.roster.has_retired_pools() {
+            return None;
+        }
+        observed.stored_cluster_id(cluster.name)?;
+
+        let retained = RetainedVolume::find(observed, cluster);
+        let loss_of = |member: &MemberModel<'_>| {
+            let can_rebind = retained.iter().any(|volume| volume.pod == member.key);
+            MemberLoss::of(member).filter(|_| !can_rebind)
+        };
+        let count_lost = |members: &[&MemberModel<'_>]| {
+            members.iter().filter(|member| loss_of(member).is_some()).count()
+        };
+
+        let (voters, storing) = (voters(cluster), storing_members(cluster));
+        let lacks_quorum = !voters.is_empty() && 2 * count_lost(&voters) >= voters.len();
+        let lacks_rows = !storing.is_empty() && count_lost(&storing) == storing.len();
+        if !lacks_quorum && !lacks_rows {
+            return None;
+        }
+
+        let lost = Vec::from_iter(cluster.members().filter(|member| loss_of(member).is_some()));
+        Some(Self {
+            cluster: cluster.address.to_string(),
+            is_permanent: lost.iter().all(|member| loss_of(member) == Some(MemberLoss::Permanent)),
+            members: lost.iter().map(|member| member.key.name.clone()).collect(),
+        })
+    }
+
+    /// A sentence without its full stop.
+    pub fn describe(&self) -> String {
+        format!(
+            "{} cannot run without the data of {}, and no other member can rebuild that data",
+            self.cluster,
+            summarize_names(&Vec::from_iter(self.members.iter().map(String::as_str)))
+        )
+    }
+}
+
+/// The members that were created with data. A member that a scale-out has yet to add has no vote.
+fn storing_members<'a>(cluster: &'a ClusterModel<'_>) -> Vec<&'a MemberModel<'a>> {
+    let pools = cluster.pools.iter().filter(|pool| pool.role.stores_data());
+    pools.flat_map(|pool| &pool.members).filter(|member| !member.claims.is_empty()).collect()
+}
+
+/// Empty for an engine that keeps its metadata in replicated ranges and has more than three members,
+/// because the members that hold those ranges are then unknown.
+fn voters<'a>(cluster: &'a ClusterModel<'_>) -> Vec<&'a MemberModel<'a>> {
+    const RANGE_REPLICAS: usize = 3;
+
+    let Some(seed_pool) = cluster.seed_pool() else { return Vec::new() };
+    let created = seed_pool.members.iter().filter(|member| !member.claims.is_empty());
+    if cluster.engine.info().voters_count().is_some() {
+        return created.take(cluster.declared.voters as usize).collect();
+    }
+    if seed_pool.role == Role::Control {
+        return created.collect();
+    }
+
+    let storing = storing_members(cluster);
+    if storing.len() <= RANGE_REPLICAS { storing } else { Vec::new() }
+}
+
+/// Says how to restore the newest backup into a new cluster, as a clause.
+pub fn restore_help(stack: &Stack, observed: &Observed, cluster: &str) -> String {
+    let Some(UpgradeBackup { name, id }) = backups(stack, observed, cluster).pop() else {
+        return "restore a backup into a new cluster with the `restore` key. No backup of this \
+                cluster is known"
+            .to_owned();
+    };
+    format!(
+        "restore the newest backup, which lacks all later rows: declare a cluster NEW with \
+         restore = {{ from = \"backup.{name}\", at = \"{id}\" }}, and run `tsinfra apply STACK \
+         --target cluster.NEW`"
+    )
+}
