@@ -4,17 +4,20 @@
 mod backups;
 mod choices;
 mod combinations;
+mod commands;
 mod dice;
 mod edits;
 mod failures;
 mod fulfillment;
 mod history;
 mod impact;
+mod records;
 mod recovery;
 mod reported;
 mod site;
 mod stacks;
 mod tolerance;
+mod volumes;
 
 use std::ops::Range;
 

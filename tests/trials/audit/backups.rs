@@ -58,6 +58,14 @@ impl Site {
         let mut restored = stacks::plain(engine, &["copy"])["cluster"]["copy"].take();
         restored["version"] = original["version"].clone();
         restored["restore"] = json!({ "from": format!("backup.{name}") });
+        // Data files return to members with the same names.
+        if self.document["backup"][name]["method"] == "files" {
+            for (pool, table) in original["pool"].as_object().unwrap() {
+                let (role, nodes) =
+                    (table["role"].as_str().unwrap(), table["nodes"].as_u64().unwrap());
+                restored["pool"][pool] = stacks::pool(role, nodes as usize, "spare");
+            }
+        }
         // The stack file may have a refused change to its domain, or to one of its tiers.
         copy.document["stack"].as_object_mut().unwrap().remove("cluster_domain");
         copy.document["storage"]["spare"] =

@@ -6,9 +6,10 @@ use serde_json::{Value, json};
 use tsinfra::language::keys::{self, Key, ValueType};
 
 use super::dice::Dice;
-use super::stacks::{self, names, parse};
+use super::stacks::{self, MOVED_SUFFIX, names, parse};
 
-/// The keys that make a different stack, or that need other files or a foreign cluster.
+/// The keys that make a different stack, or that need other files or a foreign cluster. `moved`
+/// has its own edit.
 const SKIPPED: [&str; 7] =
     ["target", "name", "namespace", "module", "inputs", "moved", "inherited"];
 
@@ -181,6 +182,10 @@ fn common_edit(dice: &mut Dice, document: &mut Value) {
     let cluster = document["cluster"][&name].clone();
     let pool = dice.pick(names(&cluster["pool"]));
     let nodes = cluster["pool"][&pool]["nodes"].as_i64().unwrap();
+    if dice.one_in(12) && !pool.ends_with(MOVED_SUFFIX) {
+        return rename_pool(document, &name, &pool);
+    }
+
     let (key, value) = match dice.below(9) {
         0..=2 => {
             (format!("pool.{pool}.nodes"), json!((nodes + dice.pick([-2, -1, 1, 2, 3])).min(12)))
@@ -211,6 +216,35 @@ fn common_edit(dice: &mut Dice, document: &mut Value) {
     };
     let path = format!("cluster.{name}.{key}");
     *at(document, &Vec::from_iter(path.split('.').map(str::to_owned))) = value;
+}
+
+fn rename_pool(document: &mut Value, cluster: &str, pool: &str) {
+    let new_name = format!("{pool}{MOVED_SUFFIX}");
+    let pools = document["cluster"][cluster]["pool"].as_object_mut().unwrap();
+    let table = pools.remove(pool).unwrap();
+    pools.insert(new_name.clone(), table);
+
+    let address = |pool: &str| format!("cluster.{cluster}.pool.{pool}");
+    let mut blocks = document["moved"].as_array().cloned().unwrap_or_default();
+    blocks.push(json!({ "from": address(pool), "to": address(&new_name) }));
+    document["moved"] = json!(blocks);
+}
+
+/// Returns an upgrade or a pool migration, as a JSON merge patch.
+pub(super) fn long_change(dice: &mut Dice, document: &Value) -> Value {
+    let name = dice.pick(names(&document["cluster"]));
+    let mut edited = document.clone();
+    let cluster = &mut edited["cluster"][&name];
+
+    if dice.one_in(2) {
+        cluster["version"] = json!(stacks::versions(cluster["engine"].as_str().unwrap())[1]);
+    } else {
+        let pool = dice.pick(names(&cluster["pool"]));
+        let mut table = cluster["pool"].as_object_mut().unwrap().remove(&pool).unwrap();
+        table["storage"]["tier"] = json!(dice.pick(["kept", "temporary"]));
+        cluster["pool"][format!("next{}", pool.trim_end_matches(MOVED_SUFFIX))] = table;
+    }
+    if parse(&edited).is_ok() { difference(document, &edited) } else { json!({}) }
 }
 
 /// Returns a valid edit, as a JSON merge patch.

@@ -29,6 +29,13 @@ fn has_stuck_follower(world: &SimCluster) -> bool {
     groups.any(|group| group.replicas.values().any(|replica| !replica.is_complete))
 }
 
+fn has_followers(world: &SimCluster, cluster: &str) -> bool {
+    let database = world.databases.get(&format!("{NAMESPACE}/{cluster}"));
+    let mut groups =
+        database.into_iter().flat_map(|database| database.census().groups.into_values());
+    groups.any(|group| group.replicas.len() > 1)
+}
+
 fn is_tdengine(world: &SimCluster, cluster: &str) -> bool {
     matches!(world.databases.get(&format!("{NAMESPACE}/{cluster}")), Some(Simulated::Tdengine(_)))
 }
@@ -127,7 +134,7 @@ impl Failure {
                 format!("{pod} is deleted with its PVC")
             }
             // With two stuck followers, a group has lost its majority, and only a restore helps.
-            StuckFollowers if !has_stuck_follower(world) => {
+            StuckFollowers if has_followers(world, &cluster) && !has_stuck_follower(world) => {
                 world.hold_back_followers(&pod, FollowerFault::Stuck);
                 format!("the followers on {pod} are stuck")
             }

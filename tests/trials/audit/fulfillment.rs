@@ -4,9 +4,11 @@ use serde_json::Value;
 use tsinfra::k8s::object::{Kind, LABEL_STOPPED, ObjectKey};
 use tsinfra::sandbox::SimCluster;
 
+use super::commands::COPY_PREFIX;
 use super::impact::is_ready;
 use super::site::{Audit, Command, Run, Site};
-use super::stacks::{NAMESPACE, names};
+use super::stacks::{NAMESPACE, names, set_name};
+use tsinfra::names::ordinal;
 
 fn key(kind: Kind, name: impl Into<String>) -> ObjectKey {
     ObjectKey::namespaced(kind, NAMESPACE, name)
@@ -18,7 +20,11 @@ fn require(is_true: bool, problem: String) -> Audit {
 
 /// Returns the pods of a cluster, a pool or a member.
 fn pods_at(world: &SimCluster, address: &str) -> Vec<String> {
-    let prefix = address.replace("cluster.", "").replace(".pool.", "-") + "-";
+    let name = match Vec::from_iter(address.split('.')).as_slice() {
+        ["cluster", cluster, "pool", pool] => set_name(world, cluster, pool),
+        _ => address.replace("cluster.", ""),
+    };
+    let prefix = name + "-";
     let pods = world.keys_of(Kind::Pod).into_iter().map(|pod| pod.name);
     pods.filter(|pod| format!("{pod}-").starts_with(&prefix)).collect()
 }
@@ -66,6 +72,8 @@ pub(super) fn audit(
         Command::Destroy(address) => {
             require(pods_at(after, address).is_empty(), format!("pods remain: {address}"))
         }
+        // The command reports that the cluster is not stopped. It may run a recovery first.
+        Command::Start(address) if !was_stopped(before, address) => Ok(()),
         Command::Start(address) => {
             let pods = pods_at(after, address);
             require(
@@ -74,17 +82,45 @@ pub(super) fn audit(
             )
         }
         // The rows are audited separately.
-        Command::Backup(_) | Command::Repair => Ok(()),
+        Command::Backup(_) | Command::Repair | Command::Unattended | Command::Records(_) => Ok(()),
+        Command::Vacate(node) => {
+            let mut pods = after.of_kind(Kind::Pod).filter(|(pod, _)| ordinal(pod).is_some());
+            let left = pods.find(|(_, pod)| pod["spec"]["nodeName"] == **node);
+            require(left.is_none(), format!("a member remains on {node}"))
+        }
+        Command::Drill(_) | Command::RestoreDatabase(_) => {
+            let mut objects = [Kind::StatefulSet, Kind::PersistentVolumeClaim]
+                .into_iter()
+                .flat_map(|kind| after.keys_of(kind));
+            let left = objects.find(|key| key.name.contains(COPY_PREFIX));
+            require(left.is_none(), format!("the temporary copy remains: {left:?}"))
+        }
+        Command::Eject | Command::Adopt | Command::Forget | Command::Refresh => {
+            let kinds = [Kind::StatefulSet, Kind::PersistentVolumeClaim, Kind::Secret];
+            let mut objects = kinds.into_iter().flat_map(|kind| before.of_kind(kind));
+            let changed = objects.find(|(key, object)| {
+                object["metadata"]["deletionTimestamp"].is_null()
+                    && after.get(key).is_none_or(|later| later["spec"] != object["spec"])
+            });
+            let changed = changed.map(|(key, _)| key);
+            require(changed.is_none(), format!("more than labels changed: {changed:?}"))
+        }
         Command::Target(address) if address.contains(".pool.") => {
             let words = Vec::from_iter(address.split('.'));
             audit_pool(after, document, words[1], words[3])
         }
-        Command::Apply | Command::Target(_) | Command::Exclude(_) => {
+        Command::Apply | Command::Interrupted(_) | Command::Target(_) | Command::Exclude(_) => {
             let mut selected =
                 names(&document["cluster"]).into_iter().filter(|name| command.names(name));
             selected.try_for_each(|name| audit_cluster(after, document, &name))
         }
     }
+}
+
+fn was_stopped(world: &SimCluster, address: &str) -> bool {
+    let prefix = address.replace("cluster.", "") + "-";
+    let mut sets = world.with_prefix(key(Kind::StatefulSet, prefix));
+    sets.any(|(_, set)| !set["metadata"]["labels"][LABEL_STOPPED].is_null())
 }
 
 fn audit_cluster(world: &SimCluster, document: &Value, name: &str) -> Audit {
@@ -96,9 +132,13 @@ fn audit_cluster(world: &SimCluster, document: &Value, name: &str) -> Audit {
     )?;
     audit_users(world, document, name)?;
     let sets = world.with_prefix(key(Kind::StatefulSet, format!("{name}-")));
-    let live = sets.map(|(set, _)| set.name[name.len() + 1..].to_owned());
-    live.chain(names(&document["cluster"][name]["pool"]))
-        .try_for_each(|pool| audit_pool(world, document, name, &pool))
+    let declared = names(&document["cluster"][name]["pool"]);
+    for (set, object) in sets {
+        let is_declared = declared.iter().any(|pool| set_name(world, name, pool) == set.name);
+        let is_stopped = !object["metadata"]["labels"][LABEL_STOPPED].is_null();
+        require(is_declared || is_stopped, format!("an undeclared pool remains: {set}"))?;
+    }
+    declared.iter().try_for_each(|pool| audit_pool(world, document, name, pool))
 }
 
 fn audit_users(world: &SimCluster, document: &Value, cluster: &str) -> Audit {
@@ -111,7 +151,7 @@ fn audit_users(world: &SimCluster, document: &Value, cluster: &str) -> Audit {
         format!("tsinfra-{}", document["stack"]["name"].as_str().unwrap()),
     ));
     let id = state.and_then(|state| state["data"][format!("cluster-id.{cluster}")].as_str());
-    let existing = id.and_then(|id| world.users.get(id));
+    let existing = id.and_then(|id| world.users_of(NAMESPACE, cluster, id));
     for name in names(&document["cluster"][cluster]["user"]) {
         let declared = &document["cluster"][cluster]["user"][&name];
         let user = existing.and_then(|users| users.get(&name));
@@ -129,7 +169,7 @@ fn audit_users(world: &SimCluster, document: &Value, cluster: &str) -> Audit {
 }
 
 fn audit_pool(world: &SimCluster, document: &Value, cluster: &str, pool: &str) -> Audit {
-    let name = format!("{cluster}-{pool}");
+    let name = set_name(world, cluster, pool);
     let cluster = &document["cluster"][cluster];
     let pool = &cluster["pool"][pool];
     let set = world.get(&key(Kind::StatefulSet, &name)).unwrap_or(&Value::Null);

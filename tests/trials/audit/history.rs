@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-use tsinfra::k8s::object::Kind;
-use tsinfra::sandbox::{Sandbox, SimCluster};
+use serde_json::Value;
+use tsinfra::sandbox::SimCluster;
 
 use super::choices::{Choices, StoredHistory};
 use super::dice::Dice;
 use super::failures::Failure;
 use super::recovery::Engineer;
 use super::site::{Audit, Command, Site};
-use super::stacks::{self, names};
+use super::stacks;
 use super::{edits, failures};
 
 const ROUNDS: usize = 2;
@@ -29,6 +29,10 @@ impl Mix {
     pub(super) const DENSE: Self = Self { clusters: &[1], failures_per_round: &[1, 1, 2, 2] };
 
     pub(super) fn stack(self, dice: &mut Dice) -> serde_json::Value {
+        if dice.one_in(10) {
+            return stacks::one_node(dice);
+        }
+
         let clusters = *dice.pick(self.clusters);
         stacks::random(dice, clusters)
     }
@@ -41,18 +45,10 @@ pub(super) fn run(history: StoredHistory, mix: Mix) -> Audit {
     let result = rounds(choices, &mut site, mix);
     let stored = serde_json::to_string(&choices.history).unwrap();
     if let Some(folder) = std::env::var_os("TSINFRA_KEEP") {
-        keep(&site, Path::new(&folder));
+        site.save(Path::new(&folder));
         std::fs::write(Path::new(&folder).join("history.jsonl"), stored + "\n").unwrap();
     }
     result.map_err(|finding| site.report(&finding))
-}
-
-/// Saves the stack and the sandbox, so that `tsinfra status stack.toml --sandbox` shows the end of
-/// the history.
-fn keep(site: &Site, folder: &Path) {
-    let kept = Sandbox::open(&folder.join(".tsinfra")).unwrap();
-    kept.modify_cluster(|world| *world = site.sandbox.snapshot());
-    std::fs::write(folder.join("stack.toml"), toml::to_string(&site.document).unwrap()).unwrap();
 }
 
 fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
@@ -82,25 +78,10 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
         site.deleted_claims.extend(failures::deleted_claims(&before, &site.sandbox.snapshot()));
         has_lost_data |= failures::destroys_data(&before, &wiped);
         site.audit_tolerance()?;
-        let mut command = choices.next(|dice| random_command(dice, site));
-        let is_apply = matches!(command, Command::Apply | Command::Target(_) | Command::Exclude(_));
-        let counts: &[u32] = if is_apply { &[0, 1, 1, 2, 3] } else { &[0, 0, 0, 1] };
-        for _ in 0..choices.next(|dice| *dice.pick(counts)) {
-            let patch = choices.next(|dice| edits::random(dice, &site.document));
-            edits::apply(&mut site.document, &patch);
-            site.log.push(format!("edit: {patch}"));
-        }
-        // An edit may have removed or repointed the backup.
-        if matches!(&command, Command::Backup(name) if site.document["backup"][name]["cluster"] != **name)
-        {
-            command = Command::Apply;
-        }
-        let mut run = site.run(&command, &[])?;
-        let consents = run.consents();
-        if !consents.is_empty() && is_apply {
-            run.has_applied |= site.run(&command, &consents)?.has_applied;
-        }
-        if !run.has_applied {
+        site.audit_volumes(&before)?;
+
+        let command = choices.next(|dice| Command::random(dice, site));
+        if !edit_and_run(choices, site, command, &versions)? {
             site.document = declared;
         } else if site.document != declared {
             versions.push(declared);
@@ -120,22 +101,74 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
     Engineer { site, versions }.recover()
 }
 
-fn random_command(dice: &mut Dice, site: &Site) -> Command {
-    let name = dice.pick(names(&site.document["cluster"]));
-    let cluster = format!("cluster.{name}");
-    let pool =
-        format!("{cluster}.pool.{}", dice.pick(names(&site.document["cluster"][&name]["pool"])));
-    let world = site.sandbox.snapshot();
-    let pods = world.keys_of(Kind::Pod);
-    let Some(member) = dice.any(&pods) else { return Command::Apply };
-    let failed = dice.any(pods.iter().filter(|pod| !world.is_serving(pod))).unwrap_or(member);
-    match dice.below(16) {
-        0..=5 => Command::Apply,
-        6 | 7 => Command::Target(dice.pick([cluster, pool])),
-        8 | 9 => Command::Exclude(cluster),
-        10 | 11 => Command::Restart(dice.pick([cluster, pool, member.name.clone()])),
-        12 => Command::Replace(failed.name.clone()),
-        13 | 14 => Command::Backup(name),
-        _ => dice.pick([Command::Stop(cluster.clone()), Command::Destroy(cluster)]),
+/// Edits the stack and runs a command. Returns whether the user keeps the edits.
+fn edit_and_run(
+    choices: &mut Choices,
+    site: &mut Site,
+    command: Command,
+    versions: &[Value],
+) -> Audit<bool> {
+    let unedited = site.document.clone();
+
+    // A backup is read after the cluster has changed.
+    let reads_backup = matches!(command, Command::Drill(_) | Command::RestoreDatabase(_));
+    if let Some(name) = command.backup().filter(|name| reads_backup && has_backup(site, name)) {
+        site.run(&Command::Backup(name.clone()), &[])?;
     }
+
+    // Only a long change leaves a cluster between two states for the next round.
+    if matches!(command, Command::Interrupted(_)) {
+        edit(choices, site, edits::long_change);
+    }
+    let counts: &[u32] =
+        if command.is_apply() || reads_backup { &[0, 1, 1, 2, 3] } else { &[0, 0, 0, 1] };
+    for _ in 0..choices.next(|dice| *dice.pick(counts)) {
+        edit(choices, site, edits::random);
+    }
+
+    // An edit may have removed or repointed the backup.
+    if command.is_apply() || command.backup().is_some_and(|name| !has_backup(site, name)) {
+        return apply(site, if command.is_apply() { &command } else { &Command::Apply });
+    }
+
+    match &command {
+        Command::Drill(_) | Command::RestoreDatabase(_) => {
+            let has_applied = apply(site, &Command::Apply)?;
+            site.run(&command, &[])?;
+            Ok(has_applied)
+        }
+        Command::Vacate(node) => {
+            site.sandbox.modify_cluster(|world| world.set_cordon(node, true));
+            let has_applied = apply(site, &command)?;
+            site.sandbox.modify_cluster(|world| world.set_cordon(node, false));
+            Ok(has_applied)
+        }
+        Command::Eject => {
+            if !site.run(&command, &[])?.has_applied {
+                return Ok(false);
+            }
+            let versions = [versions, &[unedited]].concat();
+            Engineer { site, versions }.adopt()?;
+            Ok(true)
+        }
+        _ => Ok(site.run(&command, &[])?.has_applied),
+    }
+}
+
+fn has_backup(site: &Site, name: &str) -> bool {
+    site.document["backup"][name]["cluster"] == name
+}
+
+fn edit(choices: &mut Choices, site: &mut Site, generate: fn(&mut Dice, &Value) -> Value) {
+    let patch = choices.next(|dice| generate(dice, &site.document));
+    edits::apply(&mut site.document, &patch);
+    site.log.push(format!("edit: {patch}"));
+}
+
+/// Runs a command, and again with the consents that it asks for. Returns whether a plan ran.
+fn apply(site: &mut Site, command: &Command) -> Audit<bool> {
+    let run = site.run(command, &[])?;
+    let consents = run.consents();
+    let has_applied_later = !consents.is_empty() && site.run(command, &consents)?.has_applied;
+    Ok(run.has_applied || has_applied_later)
 }

@@ -59,7 +59,16 @@ fn audit(impact: &Impact, all: &[Applied]) -> Audit {
             let is_removed = |pod: &str| {
                 let key = ObjectKey::namespaced(Kind::Pod, NAMESPACE, pod);
                 let drain = format!("drain/{key}");
-                after.get(&key).is_none() && plan.steps.keys().any(|id| id.to_string() == drain)
+                // `vacate` gives a drained member's name to a new member, which has a new PVC.
+                let claim = ObjectKey::namespaced(
+                    Kind::PersistentVolumeClaim,
+                    NAMESPACE,
+                    format!("data-{pod}"),
+                );
+                let [old, new] =
+                    [before, after].map(|world| Some(&world.get(&claim)?["metadata"]["uid"]));
+                let has_left = after.get(&key).is_none() || old != new;
+                has_left && plan.steps.keys().any(|id| id.to_string() == drain)
             };
             restarted.extend(
                 activity.starts.iter().filter(|pod| is_ready(before, pod) && !is_removed(pod)),

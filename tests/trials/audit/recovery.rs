@@ -73,6 +73,17 @@ impl Engineer<'_> {
         Err(format!("the advice does not heal the stack: {last}"))
     }
 
+    /// Adopts an ejected stack, and follows the refusals.
+    pub(super) fn adopt(&mut self) -> Audit {
+        for _ in 0..ROUNDS_MAX {
+            if self.site.checkup().survey.observed.inventory.is_some() {
+                return Ok(());
+            }
+            self.run(&Command::Adopt, &[], 0)?;
+        }
+        Err("an ejected stack cannot be adopted again".to_owned())
+    }
+
     fn unhealthy_part(&self) -> Option<String> {
         let world = self.site.sandbox.snapshot();
         for name in names(&self.site.document["cluster"]) {
@@ -203,6 +214,11 @@ impl Engineer<'_> {
                     .rfind(|pools| !pools[pool].is_null())
                     .ok_or("no such pool was declared")?;
                 document["cluster"][cluster]["pool"][pool] = pools[pool].clone();
+                if matches!(change, StackChange::RestoreBesideSeedPool(_))
+                    && stacks::parse(document).is_err()
+                {
+                    document["cluster"][cluster]["pool"][pool]["role"] = json!("storage");
+                }
                 // A pool that was renamed cannot exist under both names.
                 if stacks::parse(document).is_err() {
                     document["cluster"][cluster]["pool"] = pools.clone();
@@ -267,6 +283,8 @@ fn command_for(command: &Subcommand) -> Audit<Command> {
         Subcommand::Replace(member) => Command::Replace(member),
         Subcommand::Start(address) => Command::Start(address),
         Subcommand::Repair => Command::Repair,
+        Subcommand::Adopt => Command::Adopt,
+        Subcommand::Resume => Command::Records("resume".to_owned()),
         other => return Err(format!("the advice is no fix: {other}")),
     })
 }

@@ -1,5 +1,7 @@
 //! Histories in which tsinfra has made a false statement. The auditor supplies the assertions.
 
+mod identity;
+mod incidents;
 mod notes;
 mod rejoined;
 mod seed_pool;
@@ -7,7 +9,7 @@ mod seed_pool;
 use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::effect::Protection;
-use tsinfra::plan::fix::{Fix, StackChange};
+use tsinfra::plan::fix::{Fix, KubectlCall, StackChange};
 use tsinfra::plan::policy::{Policy, window};
 use tsinfra::plan::rule::Rule;
 use tsinfra::sandbox::{DatabaseFault, SimCluster};

@@ -1,90 +1,32 @@
 //! A stack in a sandbox, where every command is audited.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use super::commands::COPY_PREFIX;
 use serde_json::Value;
+use tsinfra::lock::UNATTENDED_HOLDER;
 use tsinfra::plan::invocation::Invocation;
-use tsinfra::plan::operation::Operation;
-use tsinfra::plan::selection::Selection;
 use tsinfra::plan::{Plan, Refusal};
+use tsinfra::reconcile::drill::{DrillError, DrillRequest};
+use tsinfra::reconcile::unattended::UnattendedRun;
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use tsinfra::rehearsal::follow_up::SimulatedFollowUps;
 use tsinfra::rehearsal::soak::block_on;
 use tsinfra::render::outcome;
 use tsinfra::render::paint::Paint;
 use tsinfra::sandbox::{ActivityLog, Load, Prerequisites, Sandbox, SimCluster};
-use tsinfra::stack::{BackupRequest, Stack};
-use tsinfra::survey::{PlanError, PlanRequest, plan_selection, requested};
+use tsinfra::stack::{BackupAt, Stack, Target};
+use tsinfra::survey::{PlanError, PlanRequest, plan_selection};
 
+pub(super) use super::commands::Command;
 use super::stacks::{self, NAMESPACE, names};
 use super::{fulfillment, impact};
 
 /// The error is a statement that the record contradicts.
 pub(super) type Audit<T = ()> = Result<T, String>;
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum Command {
-    Apply,
-    Target(String),
-    Exclude(String),
-    Restart(String),
-    Replace(String),
-    Backup(String),
-    Stop(String),
-    Start(String),
-    Repair,
-    Destroy(String),
-}
-
-impl Command {
-    async fn operation(&self, world: &Sandbox, stack: &Stack) -> Result<Operation, PlanError> {
-        match self {
-            Self::Apply | Self::Target(_) | Self::Exclude(_) => Ok(Operation::Apply),
-            Self::Restart(address) => requested::restart(world, stack, Some(address)).await,
-            Self::Replace(member) => requested::replace(world, stack, member).await,
-            Self::Backup(name) => Ok(Operation::Backup {
-                command: "backup STACK".to_owned(),
-                request: BackupRequest::Create(vec![name.clone()]),
-            }),
-            Self::Stop(address) => requested::stop(stack, Some(address)),
-            Self::Start(address) => requested::start(stack, Some(address)),
-            Self::Repair => requested::repair(world, stack, None).await,
-            Self::Destroy(_) => Ok(Operation::Destroy),
-        }
-    }
-
-    fn selection(&self) -> Selection {
-        let mut selection = Selection::default();
-        match self {
-            Self::Target(address) | Self::Destroy(address) => {
-                selection.targets.push(address.parse().unwrap())
-            }
-            Self::Exclude(address) => selection.excludes.push(address.parse().unwrap()),
-            _ => {}
-        }
-        selection
-    }
-
-    /// True if the command's argument covers a part of this cluster.
-    pub(super) fn names(&self, cluster: &str) -> bool {
-        let mentions = |argument: &str| argument.split(['.', '-']).any(|word| word == cluster);
-        match self {
-            Self::Apply | Self::Repair => true,
-            Self::Exclude(argument) => !mentions(argument),
-            Self::Target(argument)
-            | Self::Restart(argument)
-            | Self::Replace(argument)
-            | Self::Backup(argument)
-            | Self::Stop(argument)
-            | Self::Start(argument)
-            | Self::Destroy(argument) => mentions(argument),
-        }
-    }
-}
 
 /// An approved plan, and what happened while it ran.
 pub(super) struct Applied {
@@ -170,6 +112,10 @@ impl Site {
     pub(super) fn run(&mut self, command: &Command, consents: &[String]) -> Audit<Run> {
         self.log.push(format!("$ {command:?} {}", consents.join(" ")));
         let stack = self.stack();
+        if let Command::Records(subcommand) = command {
+            return self.change_records(subcommand);
+        }
+
         self.write_rows();
         let before = self.sandbox.snapshot();
         let run = self.execute(&stack, command, consents)?;
@@ -202,10 +148,17 @@ impl Site {
         let applied = RefCell::new(Vec::new());
         let unplanned = RefCell::new(Vec::new());
         let note_unplanned = || {
+            let mut activity = take_activity();
+            // The plan of a restore describes its temporary copy, whose own plans are not shown.
+            if matches!(command, Command::RestoreDatabase(_)) {
+                activity.retain(|database, _| !database.contains(&format!("/{COPY_PREFIX}")));
+            }
             unplanned
                 .borrow_mut()
-                .extend(take_activity().into_values().flat_map(|activity| activity.writes))
+                .extend(activity.into_values().flat_map(|activity| activity.writes))
         };
+        let (stop, progress) = (AtomicBool::new(false), Cell::new(0));
+        let refusals = RefCell::new(Vec::new());
         let log = RefCell::new(&mut self.log);
         let on_event = |event: ReconcileEvent<'_>| {
             match event {
@@ -229,16 +182,25 @@ impl Site {
                     last.halt =
                         (!is_complete).then(|| outcome::halted(plan, outcome, Paint::default()));
                 }
+                ReconcileEvent::Step(..) => {
+                    progress.set(progress.get() + 1);
+                    if *command == Command::Interrupted(progress.get()) {
+                        stop.store(true, Ordering::Relaxed);
+                    }
+                }
+                ReconcileEvent::Planned(plan) => refusals.borrow_mut().clone_from(&plan.refusals),
                 _ => {}
             }
             log.borrow_mut()
                 .extend(event.problems().into_iter().map(|problem| format!("  ! {problem}")));
         };
+        let prefix = if *command == Command::Unattended { UNATTENDED_HOLDER } else { "" };
+        let holder = format!("{prefix}auditor");
         let reconciler = Reconciler {
             world,
-            holder: "auditor",
+            holder: &holder,
             lock_timeout: Duration::from_secs(600),
-            stop: &AtomicBool::new(false),
+            stop: &stop,
             limits: RunLimits::NONE,
             estimator: Some(&SimulatedFollowUps),
             approve: &|_| true,
@@ -253,7 +215,11 @@ impl Site {
                 invocation: &Invocation::default(),
                 sources: &BTreeMap::new(),
             };
-            reconciler.run(&request).await
+            match command {
+                Command::Drill(name) => Ok((None, drill(reconciler, &request, name).await?)),
+                Command::Unattended => Ok((None, run_unattended(reconciler, &request).await)),
+                _ => reconciler.run(&request).await.map(|(plan, end)| (Some(plan), end)),
+            }
         });
         note_unplanned();
         if let Some(write) = unplanned.take().first() {
@@ -265,13 +231,19 @@ impl Site {
             Err(PlanError::UnknownAddress(_) | PlanError::UnknownMember(_)) => {
                 return Ok(Run::default());
             }
+            Err(PlanError::NoDrillPath(_)) => return Ok(Run::default()),
             Err(error) => return Err(format!("planning failed: {error}")),
         };
+        let applied = applied.take();
+        let Some(plan) = plan else {
+            let is_success = end == ReconcileEnd::Complete;
+            return Ok(Run { is_success, refusals: refusals.take(), applied, ..Run::default() });
+        };
+
         let is_idle_with_missing = plan.requested_by.is_none()
             && !matches!(command, Command::Replace(_))
             && plan.steps.is_empty()
             && !plan.missing.is_empty();
-        let applied = applied.take();
         Ok(Run {
             is_success: end == ReconcileEnd::Complete && !is_idle_with_missing,
             has_applied: !applied.is_empty(),
@@ -280,6 +252,38 @@ impl Site {
             applied,
         })
     }
+}
+
+async fn drill(
+    reconciler: Reconciler<'_>,
+    request: &ReconcileRequest<'_>,
+    name: &str,
+) -> Result<ReconcileEnd, PlanError> {
+    let backup = &request.planning.stack.backups[name];
+    let drill = DrillRequest { backup, at: BackupAt::Latest, with_plan: false };
+    match reconciler.drill(request, &drill, &|_| ()).await {
+        Ok(end) => Ok(end),
+        Err(DrillError::Plan(error)) => Err(error),
+        Err(DrillError::NoDrillPath(_) | DrillError::NoBackup { .. }) => Ok(ReconcileEnd::Refused),
+    }
+}
+
+async fn run_unattended(
+    reconciler: Reconciler<'_>,
+    request: &ReconcileRequest<'_>,
+) -> ReconcileEnd {
+    let stack = request.planning.stack;
+    let run = UnattendedRun {
+        reconciler,
+        namespace: &stack.namespace,
+        stack: &stack.name,
+        target: &Target::Sandbox,
+        invocation: request.invocation,
+        notifier: None,
+        is_scheduled: false,
+    };
+    // Most stacks have no CronJob.
+    run.run().await.map_or(ReconcileEnd::Refused, |_| ReconcileEnd::Complete)
 }
 
 fn describe(plan: &Plan) -> String {

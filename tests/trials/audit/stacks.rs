@@ -1,6 +1,8 @@
 //! Generates stacks, as JSON documents that tests can edit.
 
 use serde_json::{Value, json};
+use tsinfra::k8s::object::{Kind, ObjectKey};
+use tsinfra::sandbox::SimCluster;
 use tsinfra::stack::Stack;
 
 use super::dice::Dice;
@@ -93,6 +95,40 @@ pub(super) fn random(dice: &mut Dice, clusters: usize) -> Value {
             .expect("some cluster is valid");
     }
     document
+}
+
+/// Returns a site whose only cluster has one member in each pool, on the disks of one node.
+pub(super) fn one_node(dice: &mut Dice) -> Value {
+    let engine = dice.pick(["iotdb", "tdengine", "kaiwudb"]);
+    let mut document = plain(engine, &["east"]);
+    if engine == "iotdb" {
+        document["cluster"]["east"]["iotdb"] =
+            json!({ "schema_replication": 1, "data_replication": 1 });
+    }
+
+    for name in names(&document["cluster"]["east"]["pool"]) {
+        let tier = format!("local{name}");
+        let volume =
+            json!({ "node": "worker-1", "path": format!("/mnt/{tier}/0"), "capacity": "100Gi" });
+        document["storage"][&tier] = json!({ "kind": "local", "volumes": [volume] });
+
+        let pool = &mut document["cluster"]["east"]["pool"][&name];
+        pool["nodes"] = json!(1);
+        pool["storage"]["tier"] = json!(tier);
+    }
+    document
+}
+
+/// A `[[moved]]` block gives a pool its old name with this ending.
+pub(super) const MOVED_SUFFIX: &str = "9";
+
+/// Returns the name of the StatefulSet of a declared pool. A renamed pool keeps its objects.
+pub(super) fn set_name(world: &SimCluster, cluster: &str, pool: &str) -> String {
+    let name = format!("{cluster}-{pool}");
+    match world.get(&ObjectKey::namespaced(Kind::StatefulSet, NAMESPACE, &name)) {
+        Some(_) => name,
+        None => name.trim_end_matches(MOVED_SUFFIX).to_owned(),
+    }
 }
 
 fn with_random_cluster(dice: &mut Dice, mut document: Value, name: &str, engine: &str) -> Value {
