@@ -1,4 +1,4 @@
-//! How an engine bootstraps a cluster, and who moves its replicas.
+//! How an engine bootstraps a cluster, and how its replicas move.
 
 use crate::statement::Statement;
 
@@ -69,7 +69,7 @@ impl BootstrapMethod {
     }
 }
 
-/// Who moves replicas between members.
+/// Whether tsinfra or the database moves replicas between members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rebalancing {
     /// tsinfra chooses the target of each replica, and moves it with a statement.

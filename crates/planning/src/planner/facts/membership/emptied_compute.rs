@@ -15,7 +15,7 @@ use crate::planner::input::PlanInput;
 
 /// True if the member will not join until it is replaced.
 pub fn is_emptied(input: &PlanInput<'_>, pool: &PoolModel<'_>, member: &MemberModel<'_>) -> bool {
-    // A database that rebalances by itself accepts an empty member as a new one.
+    // A database that rebalances automatically accepts an empty member as a new one.
     if pool.role != Role::Compute || pool.engine().info().rebalancing != Rebalancing::Planned {
         return false;
     }
