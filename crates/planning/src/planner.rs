@@ -1,13 +1,15 @@
 //! Compares desired with observed objects to determine the changes, their order and the refusals.
 //! The planner is pure.
 //!
-//! [`plan_selection`] makes one of three plans, and tries them in this order:
+//! [`plan_selection`] takes these stages in order:
 //!
-//! 1. An ownership plan takes over objects that the stack does not manage yet.
-//! 2. A recovery plan repairs a database that no other step could work with.
-//! 3. The requested plan, in `plan_request`. The operation adds its steps (`phases::operation`), the
-//!    safeguards go before them, the rules review the whole draft, and `finish` reduces it to the
-//!    selection.
+//! 1. If the stack must first take over its objects, the plan does only that.
+//! 2. A cluster whose database needs a recovery gets only that recovery.
+//! 3. The other clusters get the request (`plan_request`). The operation adds its steps, the
+//!    safeguards go before them, and the rules review the whole draft. For an apply or a destroy,
+//!    `finish` then reduces the draft to the selection, and checks what remains.
+//! 4. If a restore must read its repository in a namespace that does not exist, the plan creates only
+//!    that namespace.
 
 pub mod timeouts;
 pub mod input;
@@ -175,6 +177,7 @@ fn beside_recovery(
     Some(selection)
 }
 
+/// Adds a recovery to a request that has no refusals.
 fn combine(recovery: Plan, mut request: Plan) -> Plan {
     let Plan {
         changes, steps, refusals, notes, remedies, inventory, follow_up, recovering, ..
@@ -186,8 +189,7 @@ fn combine(recovery: Plan, mut request: Plan) -> Plan {
     Plan { refusals, inventory, follow_up, recovering, selection: None, ..request }
 }
 
-/// The operation only contributes steps: all operations share the safeguards, the review and the
-/// state.
+/// The operation only contributes steps. All operations share the safeguards and the state.
 fn plan_request(input: &PlanInput<'_>, scope: &PlanScope<'_>) -> Plan {
     let mut draft = PlanDraft::new(input);
     phases::operation::steps(input, &mut draft, scope.selection);
@@ -203,7 +205,8 @@ fn plan_request(input: &PlanInput<'_>, scope: &PlanScope<'_>) -> Plan {
     seal(input, build(input, draft))
 }
 
-/// Runs the rules that need the complete list of steps.
+/// Runs the rules that need the complete list of steps. The rules about the stack's changes run only
+/// for the operations that apply those changes.
 fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
     draft.findings.merge(replication::check(input, draft));
     draft.findings.merge(running_backups::warn(input, draft));

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::stack::{Cluster, Stack};
 use tsinfra_model::wording::summarize_names;
 
 use super::Advice;
@@ -47,6 +48,16 @@ pub(super) fn with_restore(
         return other;
     };
 
+    if let Some(successor) = successor(stack, name) {
+        let (old, new) = (stack.cluster_address(name), stack.cluster_address(successor));
+        let why = format!(
+            "{}. The stack restores its backup into {new}. Once that cluster runs, point the \
+             clients and the backups at it, and remove {old} from the stack. Then review the plan:",
+            loss.describe()
+        );
+        return Some(Advice::new(stack, invocation, why, Subcommand::Plan));
+    }
+
     let restore = format!(
         "{}. If that data cannot be recovered, {}.",
         loss.describe(),
@@ -63,4 +74,14 @@ pub(super) fn with_restore(
             Some(Advice::new(stack, invocation, why, Subcommand::Status))
         }
     }
+}
+
+/// Returns the name of a cluster whose `restore` key names a backup of `cluster`.
+fn successor<'a>(stack: &'a Stack, cluster: &str) -> Option<&'a str> {
+    let restores_it = |other: &&Cluster| {
+        let made_by = other.restore.as_ref().and_then(|source| source.made_by.as_ref());
+        let backup = made_by.and_then(|(_, name)| stack.backups.get(name));
+        other.name != cluster && backup.is_some_and(|backup| backup.cluster == cluster)
+    };
+    stack.clusters.values().find(restores_it).map(|other| other.name.as_str())
 }

@@ -9,7 +9,8 @@ use tsinfra_model::wording::summarize_names;
 
 use super::cluster::ClusterModel;
 use super::member::MemberModel;
-use super::retained::RetainedVolume;
+use super::retained::{RetainedVolume, has_unexplained_outage};
+use super::roster::RosterFilter;
 use super::upgrade::backups;
 
 pub struct IrrecoverableLoss {
@@ -41,10 +42,10 @@ impl MemberLoss {
 }
 
 impl IrrecoverableLoss {
-    /// Returns the loss if the database is down, and lacks its quorum or all members with rows.
+    /// Returns the loss if the database lacks its quorum, or is down and lacks all members with rows.
     pub fn find(observed: &Observed, cluster: &ClusterModel<'_>) -> Option<Self> {
         // During a pool migration, the voters may be in either pool.
-        if cluster.topology.is_some() || cluster.roster.has_retired_pools() {
+        if cluster.roster.has_retired_pools() {
             return None;
         }
         observed.stored_cluster_id(cluster.name)?;
@@ -61,7 +62,13 @@ impl IrrecoverableLoss {
         let (voters, storing) = (voters(cluster), storing_members(cluster));
         let lacks_quorum = !voters.is_empty() && 2 * count_lost(&voters) >= voters.len();
         let lacks_rows = !storing.is_empty() && count_lost(&storing) == storing.len();
-        if !lacks_quorum && !lacks_rows {
+        let lacks_range = retained.is_empty() && has_unexplained_outage(cluster);
+        let is_lost = match cluster.topology {
+            // The last TDengine mnode still responds.
+            Some(topology) => lacks_quorum && !topology.voters.is_empty(),
+            None => lacks_quorum || lacks_rows || lacks_range,
+        };
+        if !is_lost {
             return None;
         }
 
@@ -94,6 +101,11 @@ fn storing_members<'a>(cluster: &'a ClusterModel<'_>) -> Vec<&'a MemberModel<'a>
 fn voters<'a>(cluster: &'a ClusterModel<'_>) -> Vec<&'a MemberModel<'a>> {
     const RANGE_REPLICAS: usize = 3;
 
+    if let Some(topology) = cluster.topology.filter(|topology| !topology.voters.is_empty()) {
+        let votes = |member: &&MemberModel<'_>| topology.voters.contains_key(&member.address);
+        return cluster.roster.members(RosterFilter::Listed).filter(votes).collect();
+    }
+
     let Some(seed_pool) = cluster.seed_pool() else { return Vec::new() };
     let created = seed_pool.members.iter().filter(|member| !member.claims.is_empty());
     if cluster.engine.info().voters_count().is_some() {
@@ -115,8 +127,8 @@ pub fn restore_help(stack: &Stack, observed: &Observed, cluster: &str) -> String
             .to_owned();
     };
     format!(
-        "restore the newest backup, which lacks all later rows: declare a cluster NEW with \
-         restore = {{ from = \"backup.{name}\", at = \"{id}\" }}, and run `tsinfra apply STACK \
+        "restore the newest backup, which lacks all later rows: declare a cluster NEW with its own \
+         volumes and restore = {{ from = \"backup.{name}\", at = \"{id}\" }}, and run `tsinfra apply STACK \
          --target cluster.NEW`"
     )
 }

@@ -192,7 +192,7 @@ fn created_at(live: &LiveObject) -> Option<&str> {
 
 /// True if a database admits no member on an empty volume, although all other members run. One lost
 /// member cannot cost the quorum, so the database still misses a node that was lost earlier.
-fn has_unexplained_outage(cluster: &ClusterModel<'_>) -> bool {
+pub(super) fn has_unexplained_outage(cluster: &ClusterModel<'_>) -> bool {
     if cluster.topology.is_some() || cluster.engine.info().rebalancing == Rebalancing::Planned {
         return false;
     }

@@ -41,7 +41,7 @@ use crate::planner::steps::storage::{
 use crate::planner::steps::teardown::delete_objects;
 use crate::planner::steps::{pool, stuck_runs};
 
-/// Plans an apply. The comments name its parts in the order in which they run.
+/// Plans the parts of an apply. Their dependencies, not their order here, decide when steps run.
 fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let clusters = &input.model.clusters;
 

@@ -370,7 +370,8 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed, paint: Paint)
     for (address, members) in undeclared_clusters(stack, &model) {
         let line = format!(
             "Cluster `{}` is not in the stack, but still has the pods {}. An apply deletes the \
-             cluster, and requires --consent {address}.",
+             cluster, and requires --consent {address}. To keep the cluster, declare it again, or \
+             release it with `tsinfra forget`. If you renamed it, add a [[moved]] block.",
             address.name(),
             members.join(", ")
         );

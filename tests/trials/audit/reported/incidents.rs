@@ -104,13 +104,45 @@ fn two_lost_members_of_one_group_lead_to_the_backup() {
 }
 
 #[test]
+fn lost_quorum_leads_to_the_backup_and_then_to_the_new_cluster() {
+    for engine in ["tdengine", "kaiwudb"] {
+        let mut site = Site::loaded(with_deleting_tier(engine));
+        site.succeed(Command::Backup("east".to_owned()));
+        site.sandbox.modify_cluster(|world| {
+            for pod in ["east-data-1", "east-data-2"] {
+                let claim = format!("data-{pod}");
+                world.delete(&ObjectKey::namespaced(Kind::PersistentVolumeClaim, NAMESPACE, claim));
+                world.delete(&ObjectKey::namespaced(Kind::Pod, NAMESPACE, pod));
+            }
+        });
+        site.pass(400);
+
+        let refused = site.refusal_text(Command::Replace("east-data-1".to_owned()));
+        for text in [site.next_step(), refused] {
+            assert!(
+                text.contains("--target cluster.NEW") && !text.contains("increase"),
+                "{engine}: {text}"
+            );
+        }
+
+        site.document["cluster"]["west"] = site.document["cluster"]["east"].clone();
+        site.edit_cluster("west", json!({ "restore": { "from": "backup.east" } }));
+        site.succeed(Command::Target("cluster.west".to_owned()));
+        assert!(site.next_step().contains("remove cluster.east"), "{}", site.next_step());
+    }
+}
+
+#[test]
 fn several_retained_volumes_are_bound_again() {
-    let site = Site::loaded(plain("tdengine", &["east"]));
+    let mut site = Site::loaded(plain("tdengine", &["east"]));
     site.lose_claim("east-data-1");
     site.lose_claim("east-data-2");
 
     let next = site.checkup().next.unwrap();
     assert!(matches!(next.fixes[0], Fix::Kubectl(KubectlCall::Rebind(_))), "{}", next.why);
+
+    let text = site.refusal_text(Command::Replace("east-data-1".to_owned()));
+    assert!(!text.contains("restore the newest backup"), "{text}");
 }
 
 #[test]

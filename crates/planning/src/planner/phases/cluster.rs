@@ -41,7 +41,7 @@ pub(super) fn change_cluster(
         defer_collector(plan, cluster);
     }
 
-    // A restore of data files starts the members itself, and replaces all other changes.
+    // A restore of data files starts the members itself. Only the users change after it.
     if let Some(request) = restore.as_ref().filter(|request| request.files.is_some()) {
         let verified = file_restore::steps(input, plan, cluster, request);
         admit_clients_after(input, plan, cluster, verified);
@@ -100,7 +100,7 @@ fn admit_and_log_in(
     change_database::add_password_step(input, plan, cluster);
     admit_members::steps(input, plan, cluster);
 
-    // A statement may need the members that are about to be removed, so it precedes a scale-in.
+    // A scale-in follows the statements, which may need its members. So they cannot wait for it.
     let staying = cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
     let joined = staying.flat_map(join_steps).collect();
     initial_password::set(input, plan, cluster, joined)

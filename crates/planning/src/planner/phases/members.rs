@@ -44,7 +44,8 @@ pub(super) fn change_members(
     let retiring =
         Vec::from_iter(retired.filter_map(|pool| ShrinkingPool::new(input, cluster, pool)));
 
-    // No operation may add a wait that a failed member would keep from ending.
+    // The draft drops a step whose ID is reserved, until the next call of `reserve`. That keeps out
+    // the waits that a failed member would never let end.
     let mut reserved = impossible_waits(input, cluster, &retiring);
     if let Some(replacement) = replacement {
         reserved.extend(replacement.reserved_ids(plan));
@@ -53,7 +54,7 @@ pub(super) fn change_members(
     if cluster.pools.iter().any(|pool| is_touched(input, plan, pool)) {
         change_pools(input, plan, cluster, &reserved, replacement, can_empty);
     } else {
-        finish_interrupted(input, plan, cluster, &reserved);
+        finish_earlier_work(input, plan, cluster, &reserved);
     }
     plan.steps.reserve(reserved);
 
@@ -115,9 +116,9 @@ fn shared_idle_wait<'a>(
     is_shared.then(|| StepName::Idle(name, ALL_POOLS).into())
 }
 
-/// Plans the rest of an interrupted apply in a cluster whose pools do not change. The pools restart
-/// in turn.
-fn finish_interrupted(
+/// Plans the restarts and waits that remain from an earlier apply, in a cluster whose pools do not
+/// change. A healthy cluster gets no steps. The pools take turns, unless all must restart at once.
+fn finish_earlier_work(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,

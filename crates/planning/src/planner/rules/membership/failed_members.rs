@@ -43,6 +43,12 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
     check_empty_volumes(input, &mut found);
     let mut is_first = true;
     for lost in &DeadMember::all(input) {
+        // A database without a quorum admits no new member, so the replacement would time out.
+        if let Some(refusal) = replacements::irrecoverable_refusal(input, lost) {
+            found.refuse(&lost.pool.address, Rule::Replace, refusal.with_prefix(&lost.pod.name));
+            continue;
+        }
+
         let refused = match lost.replacement_status(input) {
             Ok(ReplacementStatus::Running) if lost.predecessor_removal().is_some() => None,
             Ok(ReplacementStatus::Running) => {

@@ -15,6 +15,7 @@ use crate::model::irrecoverable::MemberLoss;
 use crate::model::irrecoverable::restore_help;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
+use crate::model::retained::RetainedVolume;
 use crate::planner::facts::databases::copies;
 use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementError};
 use crate::planner::facts::membership::seed;
@@ -82,15 +83,7 @@ pub fn refusal(
             RefusalDraft::from(unsupported).with_fixes([larger])
         }
         ReplacementError::Engine(mut unsupported) => {
-            // Each member's replacement would wait for the other's.
-            let mut others = lost.cluster.members().filter(|other| other.key != lost.pod);
-            if let Some(other) = others.find(|other| MemberLoss::of(other).is_some()) {
-                unsupported.help += &format!(
-                    ". {} has lost its data too. If neither member can be recovered or replaced, {}",
-                    other.key.name,
-                    restore_help(input.stack, input.observed, lost.name)
-                );
-            }
+            unsupported.help.extend(second_loss_help(input, lost));
             unsupported.into()
         }
         ReplacementError::DataLoss(removal) => {
@@ -106,17 +99,38 @@ pub fn removal_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Option<R
     lost.removal_error(input).map(|error| refusal(input, lost, error))
 }
 
+/// Returns the refusal for a cluster that no replacement can bring back.
+pub fn irrecoverable_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Option<RefusalDraft> {
+    let loss = IrrecoverableLoss::find(input.observed, lost.cluster)?;
+    let restore = restore_help(input.stack, input.observed, lost.name);
+    let help = format!("recover that data if you can. Otherwise, {restore}");
+    Some(RefusalDraft::new(loss.describe(), help))
+}
+
+/// Returns the sentence that follows the help if a second member is lost. Each member's replacement
+/// would wait for the other's.
+fn second_loss_help(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Option<String> {
+    let mut others = lost.cluster.members().filter(|other| other.key != lost.pod);
+    let other = &others.find(|other| MemberLoss::of(other).is_some())?.key;
+
+    let retained = RetainedVolume::find(input.observed, lost.cluster);
+    let name = &other.name;
+    Some(match retained.iter().find(|retained| retained.pod == *other) {
+        Some(retained) => format!(
+            ". The released {} still holds the data of {name}, so first bind that volume again",
+            retained.volume
+        ),
+        None => format!(
+            ". The data of {name} is unavailable too. If neither member can be recovered or \
+             replaced, {}",
+            restore_help(input.stack, input.observed, lost.name)
+        ),
+    })
+}
+
 /// Refuses to replace a member while its database is down. Suggests `apply --target`, because a
 /// full apply may be refused too.
 fn unreachable_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> RefusalDraft {
-    if let Some(loss) = IrrecoverableLoss::find(input.observed, lost.cluster) {
-        let restore = restore_help(input.stack, input.observed, lost.name);
-        return RefusalDraft::new(
-            loss.describe(),
-            format!("recover that data if you can. Otherwise, {restore}"),
-        );
-    }
-
     let gone = lost.cluster.pools.iter().filter(|pool| pool.live.is_none());
     let deleted = gone.min_by_key(|pool| pool.role != Role::Control);
     let help = match deleted {
