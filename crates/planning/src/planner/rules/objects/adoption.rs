@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tsinfra_model::k8s::object::LABEL_POOL;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::FieldChange;
@@ -153,9 +154,11 @@ pub fn refuse_omitted_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
         return found;
     }
 
-    let omitted = cluster.roster.pools().filter(|pool| pool.declaration().is_none());
-    for pool in omitted.filter(|pool| pool.pods().next().is_some()) {
-        let address = input.stack.pool_address(cluster.name, &pool.name);
+    // An eject removes the labels of a StatefulSet, but not those of its pods.
+    let running = cluster.roster.pods().filter_map(|(_, pod)| pod.label(LABEL_POOL));
+    let omitted = running.filter(|name| cluster.pools.iter().all(|pool| pool.name != *name));
+    for name in BTreeSet::from_iter(omitted) {
+        let address = input.stack.pool_address(cluster.name, name);
         let fix = cluster.restore_pool(address.clone());
         found.block_with_fixes(
             address,
