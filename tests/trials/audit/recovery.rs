@@ -214,15 +214,14 @@ impl Engineer<'_> {
                     .rfind(|pools| !pools[pool].is_null())
                     .ok_or("no such pool was declared")?;
                 document["cluster"][cluster]["pool"][pool] = pools[pool].clone();
-                if matches!(change, StackChange::RestoreBesideSeedPool(_))
-                    && stacks::parse(document).is_err()
-                {
-                    document["cluster"][cluster]["pool"][pool]["role"] = json!("storage");
-                }
                 // A pool that was renamed cannot exist under both names.
                 if stacks::parse(document).is_err() {
                     document["cluster"][cluster]["pool"] = pools.clone();
                 }
+            }
+            StackChange::RestoreSeedPool { old, new: ResourceAddress::Pool(cluster, new) } => {
+                document["cluster"][cluster]["pool"][new]["role"] = json!("storage");
+                return self.edit(&StackChange::RestorePool(old.clone()));
             }
             StackChange::AddVolumes(tier) => {
                 let volumes = document["storage"][tier.name()]["volumes"].as_array_mut().unwrap();

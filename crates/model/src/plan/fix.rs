@@ -81,6 +81,11 @@ pub enum StackChange {
     /// Declares a removed pool again, and keeps the stack's seed pool. A cluster has one seed pool,
     /// so a former seed pool gets the role `storage`.
     RestoreBesideSeedPool(ResourceAddress),
+    /// Undoes a migration of the seed pool, but keeps the members that the new pool already has.
+    RestoreSeedPool {
+        old: ResourceAddress,
+        new: ResourceAddress,
+    },
     /// Adds volumes to a local tier.
     AddVolumes(ResourceAddress),
     SetReplicas {
@@ -213,6 +218,9 @@ impl fmt::Display for StackChange {
                 f,
                 "put [{pool}] back into the stack, with the role `storage` if it was the seed pool"
             ),
+            Self::RestoreSeedPool { old, new } => {
+                write!(f, "give [{new}] the role `storage`, put [{old}] back into the stack")
+            }
             Self::AddVolumes(tier) => write!(f, "add volumes to {tier}"),
             // A stack cannot have a table with a module's address.
             Self::SetReplicas { cluster, database, replicas } if cluster.is_in_module() => write!(

@@ -140,15 +140,21 @@ impl Deref for ClusterModel<'_> {
 }
 
 impl ClusterModel<'_> {
-    /// Returns the edit that declares a pool again. Once members of the declared seed pool
-    /// run, the user must keep that pool too, and a stack has only one seed pool.
+    /// Returns the edit that declares a pool again. If it was the seed pool, it must be that again,
+    /// because the members join through it. A new seed pool that already runs must stay too.
     pub fn restore_pool(&self, pool: ResourceAddress) -> StackChange {
-        let is_running = self.seed_pool().is_some_and(|new| new.has_workload() && new.has_claims());
-        let has_two_seed_pools = self.departing_seed.is_some() && is_running;
-        if has_two_seed_pools {
-            StackChange::RestoreBesideSeedPool(pool)
-        } else {
-            StackChange::RestorePool(pool)
+        let departing = self.departing_seed.as_ref();
+        let old = departing.and_then(|seed| self.roster.pool(&seed.stateful_set));
+        let was_seed_pool = old.is_some_and(|old| {
+            self.roster.retired_pools().count() == 1
+                || matches!(&pool, ResourceAddress::Pool(_, name) if *name == old.name)
+        });
+
+        match self.seed_pool().filter(|new| new.has_workload() && new.has_claims()) {
+            Some(new) if was_seed_pool => {
+                StackChange::RestoreSeedPool { old: pool, new: new.address.clone() }
+            }
+            Some(_) | None => StackChange::RestorePool(pool),
         }
     }
 }

@@ -82,9 +82,15 @@ impl UserAction {
             ([Fix::Edit(StackChange::RestorePool(pool))], _) => {
                 Self::edit_from_previous(stack, previous, pool, restore_pool)
             }
-            ([Fix::Edit(StackChange::RestoreBesideSeedPool(pool))], _) => {
-                Self::edit_from_previous(stack, previous, pool, add_pool)
-            }
+            (
+                [
+                    Fix::Edit(
+                        StackChange::RestoreBesideSeedPool(pool)
+                        | StackChange::RestoreSeedPool { new: pool, .. },
+                    ),
+                ],
+                _,
+            ) => Self::edit_from_previous(stack, previous, pool, add_pool),
             ([Fix::Edit(StackChange::AddVolumes(tier))], _) => {
                 with_volumes(world, stack, tier.name()).map(Self::Edit)
             }

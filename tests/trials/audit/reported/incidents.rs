@@ -307,7 +307,7 @@ fn eject_and_adopt_leave_no_member_behind() {
     site.succeed(Command::Eject);
     assert!(site.refusal_text(Command::Adopt).contains("would stay unmanaged"));
 
-    running.lose_claim("east-cold-0");
+    running.lose_claim("east-data-1");
     assert!(running.refusal_text(Command::Eject).contains("the member's PVC was deleted"));
 }
 

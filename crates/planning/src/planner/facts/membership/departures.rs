@@ -132,7 +132,10 @@ impl<'a> ShrinkingPool<'a> {
     ) -> Option<DepartureError> {
         let departing = self.pool.all_members(RosterFilter::Surplus);
         let mut down = departing.filter(|member| {
-            topology.members.contains_key(&member.address) && !member.may_respond()
+            // A member that was scaled away can start again, which loses nothing.
+            member.ordinal < self.current_replicas
+                && topology.members.contains_key(&member.address)
+                && !member.may_respond()
         });
         down.find_map(|member| match self.removal(input, topology, &member.address, &member.key) {
             Err(error @ DepartureError::NeedsForce(..)) => Some(error),

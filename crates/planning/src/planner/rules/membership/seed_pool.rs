@@ -133,9 +133,7 @@ fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Fi
     let old = input.stack.pool_address(cluster.name, &old.name);
     let fix = cluster.restore_pool(old.clone());
     let edit = match fix {
-        StackChange::RestoreBesideSeedPool(_) => {
-            format!("declare {old} again with the role `storage`, keep the new pool")
-        }
+        StackChange::RestoreSeedPool { .. } => fix.to_string(),
         _ => format!("declare {old} instead of the new pool"),
     };
     found.block_with_fixes(

@@ -115,14 +115,18 @@ pub fn check_eject(input: &PlanInput<'_>) -> Findings {
 pub fn check_unfinished_work(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for cluster in &input.model.clusters {
+        // No stack could adopt two seed pools again.
+        let has_new_seed_pool = cluster.departing_seed.is_some()
+            && cluster.seed_pool().is_some_and(|new| new.has_workload());
         let is_leaving = |pool: &&RosterPool<'_>| {
-            pool.has_workload() && pool.item.is_some_and(|item| item.is_deleting)
+            let is_draining = pool.item.is_some_and(|item| item.is_deleting);
+            pool.has_workload() && (is_draining || has_new_seed_pool)
         };
         for pool in cluster.roster.retired_pools().filter(is_leaving) {
             found.block(
                 input.stack.pool_address(cluster.name, &pool.name),
                 Rule::Unapplied,
-                "an apply has started to drain this pool, and has not finished",
+                "an apply has started to replace this pool, and has not finished",
                 "run `tsinfra apply STACK` first",
             );
         }
