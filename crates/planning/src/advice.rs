@@ -109,12 +109,8 @@ pub fn next(
     if let Some(lock) = lock {
         // Repeating the command does not help while its plan is refused.
         let is_refused = plan.is_some_and(|plan| !plan.refusals.is_empty());
-        return Some(after_dead_holder(
-            stack,
-            &lock,
-            invocation,
-            for_problem.filter(|_| is_refused),
-        ));
+        let obstacle = if is_refused { for_problem } else { None };
+        return Some(after_dead_holder(stack, &lock, invocation, obstacle));
     }
 
     if for_problem.is_none() && is_ejected(survey) {

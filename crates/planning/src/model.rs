@@ -8,6 +8,7 @@ pub mod member;
 pub mod roster;
 pub mod pool;
 pub mod cluster;
+pub mod emptied_compute;
 pub mod identity;
 pub mod irrecoverable;
 pub mod upgrade;
@@ -26,6 +27,7 @@ use tsinfra_model::stack::Stack;
 
 use crate::desired::Desired;
 use crate::model::cluster::ClusterModel;
+use crate::model::emptied_compute::EmptiedComputeMembers;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::model::roster::{KeyedObject, Roster, RosterPool};
@@ -34,6 +36,7 @@ use crate::model::roster::{KeyedObject, Roster, RosterPool};
 pub struct Model<'a> {
     /// The declared clusters, sorted by name.
     pub clusters: Vec<ClusterModel<'a>>,
+    pub emptied_compute: EmptiedComputeMembers,
     /// The roster of each cluster that the stack declares or that has objects, by name.
     rosters: BTreeMap<&'a str, Rc<Roster<'a>>>,
     /// The pools of all rosters, by StatefulSet.
@@ -47,8 +50,12 @@ impl<'a> Model<'a> {
         let declared = stack.clusters.keys().map(String::as_str);
         let names: BTreeSet<&str> = declared.chain(observed.objects.cluster_names()).collect();
 
-        let mut model =
-            Self { clusters: Vec::new(), rosters: BTreeMap::new(), roster_pools: BTreeMap::new() };
+        let mut model = Self {
+            clusters: Vec::new(),
+            emptied_compute: EmptiedComputeMembers::default(),
+            rosters: BTreeMap::new(),
+            roster_pools: BTreeMap::new(),
+        };
         for name in names {
             let roster = Rc::new(Roster::new(stack, desired, observed, name));
             for pool in &roster.pools {
@@ -57,6 +64,8 @@ impl<'a> Model<'a> {
             model.clusters.extend(ClusterModel::new(stack, desired, observed, Rc::clone(&roster)));
             model.rosters.insert(name, roster);
         }
+
+        model.emptied_compute = EmptiedComputeMembers::find(observed, &model.clusters);
         model
     }
 

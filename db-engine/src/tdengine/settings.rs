@@ -97,7 +97,7 @@ impl EngineSettings for Tdengine {
 
     /// Policies 2 and 3 also send work to offline qnodes (observed on 3.3.6.6).
     fn needs_all_compute_members(&self, setting: &str, value: &str) -> bool {
-        setting.eq_ignore_ascii_case(workload::QUERY_POLICY) && ["2", "3"].contains(&value)
+        workload::uses_qnodes(setting, value)
     }
 
     /// States before format 1.18 record no setting of TDengine.

@@ -167,12 +167,15 @@ pub(super) fn is_revised_variable(name: &str) -> bool {
         || globals::effect(&setting).is_some_and(globals::AlterEffect::is_alterable)
 }
 
+/// True for a setting that sends parts of each query to the qnodes.
+pub(super) fn uses_qnodes(setting: &str, value: &str) -> bool {
+    setting.eq_ignore_ascii_case(QUERY_POLICY) && ["2", "3"].contains(&value)
+}
+
 /// Warns about a policy that needs a qnode, in a cluster without one (recorded on 3.3.6.6).
 pub(super) fn query_policy_warning(cluster: &ClusterSpec) -> Option<String> {
-    let mut settings = cluster.settings.iter();
-    let (_, policy) = settings.find(|(name, _)| name.eq_ignore_ascii_case(QUERY_POLICY))?;
-    let needs_qnode = ["2", "3"].contains(&policy.as_str());
-    (needs_qnode && cluster.compute_members.is_empty()).then(|| {
+    let (_, policy) = cluster.settings.iter().find(|(name, value)| uses_qnodes(name, value))?;
+    cluster.compute_members.is_empty().then(|| {
         format!(
             "queries fail with `{QUERY_POLICY} = {policy}`, because the cluster has no compute \
              member. Set it in the `settings` of a compute pool instead."

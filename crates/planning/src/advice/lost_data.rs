@@ -19,7 +19,10 @@ pub(super) fn rebind(survey: &StackSurvey, invocation: &Invocation) -> Option<Ad
         let mut retained = RetainedVolume::find(&survey.observed, cluster);
         retained.retain(RetainedVolume::has_all_data);
         let members = BTreeSet::from_iter(retained.iter().map(|volume| volume.pod.name.as_str()));
-        let first = retained.first().filter(|_| members.len() > 1)?;
+        if members.len() < 2 {
+            return None;
+        }
+        let first = retained.first()?;
 
         let why = format!(
             "The PVCs of {} were deleted, but their volumes remain. Bind each volume again, which \
@@ -49,7 +52,8 @@ pub(super) fn with_restore(
     };
 
     if let Some(successor) = successor(stack, name) {
-        let (old, new) = (stack.cluster_address(name), stack.cluster_address(successor));
+        let old = stack.cluster_address(name);
+        let new = stack.cluster_address(successor);
         let why = format!(
             "{}. The stack restores its backup into {new}. Once that cluster runs, point the \
              clients and the backups at it, and remove {old} from the stack. Then review the plan:",

@@ -90,7 +90,11 @@ impl ProblemAdvisor<'_> {
     }
 
     fn spread_members(&self) -> Option<Advice> {
-        let plan = self.plan.filter(|_| !self.survey.desired.pods_to_move.is_empty())?;
+        let plan = self.plan?;
+        if self.survey.desired.pods_to_move.is_empty() {
+            return None;
+        }
+
         let why = "Members share a node or a zone, although the stack sets `spread`.";
         Some(self.advise(why.to_owned(), command_for_plan(plan)))
     }
@@ -105,8 +109,9 @@ impl ProblemAdvisor<'_> {
             return Some(advice);
         }
 
-        let Some(plan) = self.plan.filter(|_| !problem.is_explained_by_plan) else {
-            return Some(self.advise(format!("{why}."), Subcommand::Plan));
+        let plan = match self.plan {
+            Some(plan) if !problem.is_explained_by_plan => plan,
+            Some(_) | None => return Some(self.advise(format!("{why}."), Subcommand::Plan)),
         };
         if let Some(pod) = member
             && let Some(advice) = self.for_member(problem, plan, pod)
@@ -136,7 +141,10 @@ impl ProblemAdvisor<'_> {
         let spare_zone = nodes::spare_zone(survey, &survey.model(), pod).unwrap_or_default();
         let why = &problem.why;
         let Some(fixes) = remedy.fix.steps(&pod.name) else {
-            let note = remedy.fix.note().filter(|_| plan.missing.contains(&pod.name))?;
+            if !plan.missing.contains(&pod.name) {
+                return None;
+            }
+            let note = remedy.fix.note()?;
             return Some(self.advise(format!("{why}. {note}{spare_zone}"), Subcommand::Plan));
         };
 

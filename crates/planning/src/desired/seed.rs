@@ -223,5 +223,8 @@ fn peer_of_lost_seed(
     };
     let peers = Vec::from_iter((1..pool.nodes).filter(has_data));
     let has_quorum = 2 * peers.len() > pool.nodes as usize;
-    peers.first().filter(|_| has_quorum).map(|peer| members::address(stack, &set.name, *peer))
+    if !has_quorum {
+        return None;
+    }
+    Some(members::address(stack, &set.name, *peers.first()?))
 }

@@ -125,7 +125,7 @@ impl<'a> ClusterModel<'a> {
         self.pools.iter().filter(|pool| pool.role.stores_data())
     }
 
-    /// The number of declared members that store data.
+    /// The number of storage members that the stack declares.
     pub fn storage_member_count(&self) -> u32 {
         self.storage_pools().map(|pool| pool.replicas()).sum()
     }

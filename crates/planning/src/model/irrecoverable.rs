@@ -53,7 +53,7 @@ impl IrrecoverableLoss {
         let retained = RetainedVolume::find(observed, cluster);
         let loss_of = |member: &MemberModel<'_>| {
             let can_rebind = retained.iter().any(|volume| volume.pod == member.key);
-            MemberLoss::of(member).filter(|_| !can_rebind)
+            if can_rebind { None } else { MemberLoss::of(member) }
         };
         let count_lost = |members: &[&MemberModel<'_>]| {
             members.iter().filter(|member| loss_of(member).is_some()).count()

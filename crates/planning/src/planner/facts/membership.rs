@@ -15,5 +15,4 @@ pub mod dead_member;
 pub mod removal;
 pub mod departures;
 pub mod deleted_members;
-pub mod emptied_compute;
 pub mod missing_seed;

@@ -15,7 +15,7 @@ use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
 use crate::planner::facts::membership::members::{regains_members, with_future_members};
-use crate::planner::facts::membership::{emptied_compute, seed};
+use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::nodes::{
     PodNodeState, has_node_local_volumes, is_lost_with_node, is_volume_on_down_node, node_state,
 };
@@ -41,8 +41,8 @@ impl<'a> DeadMember<'a> {
         }
 
         let mut pods = input.declared_lost();
-        if pods.is_empty() {
-            pods.extend(emptied_compute::next_to_replace(input));
+        if pods.is_empty() && input.operation.converges() {
+            pods.extend(input.model.emptied_compute.next_to_replace.clone());
         }
         pods.into_iter().filter_map(|pod| Self::from_pod(input, pod)).collect()
     }
@@ -407,7 +407,7 @@ pub fn lost_members<'a>(
     let is_lost = |member: &&MemberModel<'_>| {
         is_lost_with_node(input, pool, member.ordinal)
             || is_skipped_by_scale_out(input, &pool.stateful_set, member.ordinal)
-            || emptied_compute::is_emptied(input, pool, member)
+            || input.model.emptied_compute.contains(member)
     };
     pool.members.iter().filter(is_lost).map(|member| &member.address)
 }

@@ -23,7 +23,6 @@ use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::dead_member::{
     DeadMember, ReplacementStatus, is_skipped_by_scale_out, lost_members, member_being_replaced,
 };
-use crate::planner::facts::membership::emptied_compute;
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::nodes::{
@@ -273,7 +272,7 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
             .iter()
             .filter_map(|member| DeadMember::from_pod(input, member.key.clone()));
         let needs_replacement = |lost: &DeadMember<'_>| {
-            let is_automatic = emptied_compute::is_emptied(input, pool, lost.member);
+            let is_automatic = input.model.emptied_compute.contains(lost.member);
             lost.needs_replacement(input) && !input.is_declared_lost(&lost.pod) && !is_automatic
         };
         for lost in all.filter(needs_replacement) {
@@ -310,7 +309,7 @@ fn announce_compute_replacements(
     found: &mut Findings,
     pool: &PoolModel<'_>,
 ) {
-    let is_emptied = |member: &&MemberModel<'_>| emptied_compute::is_emptied(input, pool, member);
+    let is_emptied = |member: &&MemberModel<'_>| input.model.emptied_compute.contains(member);
     let mut emptied = Vec::from_iter(pool.members.iter().filter(is_emptied));
     if emptied.is_empty() {
         return;
