@@ -28,7 +28,7 @@ pub struct Desired {
     /// The StatefulSets whose scale-in must wait for a later apply, each with the replica count
     /// that the stack requests.
     pub deferred: BTreeMap<ObjectKey, u32>,
-    /// The StatefulSets that keep their version until a lost member is replaced.
+    /// The StatefulSets that keep their version until a lost or missing member runs again.
     pub postponed_upgrades: BTreeSet<ObjectKey>,
     /// The UIDs of the pods that must restart to restore `spread`.
     pub pods_to_move: BTreeSet<String>,

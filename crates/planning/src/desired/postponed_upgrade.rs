@@ -1,13 +1,16 @@
-//! Postpones the rest of an upgrade while a pool grows in order to replace a lost member.
+//! Postpones an upgrade while a StatefulSet must first start a member of the old version.
 //!
-//! No member can restart until the lost one is replaced, and the replacement may need one more
-//! member. The user cannot revert `version` instead, because other members already run the new one.
+//! - A pool grows in order to replace a lost member. No member can restart until then, and the user
+//!   cannot revert `version`, because other pools already run the new one.
+//! - A member must run for the upgrade's preparation, but has neither a pod nor a StatefulSet.
 
 use std::borrow::Cow;
 
 use db_engine::cluster::version_numbers;
+use db_engine::drivers::driver;
+use db_engine::engine::host;
 use tsinfra_model::diagnosis::member::MemberCondition;
-use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
@@ -22,7 +25,9 @@ pub(super) fn cluster_for_pool<'a>(
     pool: &Pool,
     set: &ObjectKey,
 ) -> Cow<'a, Cluster> {
-    let Some((version, tag)) = previous_release(stack, observed, cluster, pool, set) else {
+    let release = release_for_replacement(stack, observed, cluster, pool, set)
+        .or_else(|| release_for_preparation(stack, observed, cluster));
+    let Some((version, tag)) = release else {
         return Cow::Borrowed(cluster);
     };
 
@@ -32,8 +37,33 @@ pub(super) fn cluster_for_pool<'a>(
     Cow::Owned(previous)
 }
 
-/// Returns the version and the image tag that the pool must keep.
-fn previous_release<'a>(
+/// Returns the version and the image tag of the running members, if all pools must keep them.
+fn release_for_preparation<'a>(
+    stack: &Stack,
+    observed: &'a Observed,
+    cluster: &Cluster,
+) -> Option<(&'a str, &'a str)> {
+    let topology = observed.topology(&cluster.name)?;
+    let is_unmanaged = |address: &String| {
+        let pod = ObjectKey::namespaced(Kind::Pod, &stack.namespace, host(address));
+        let set = stack.names.set_of(&pod);
+        !observed.objects.contains_key(&pod)
+            && set.is_some_and(|set| !observed.objects.contains_key(&set))
+    };
+    let changes = driver(cluster.engine).upgrade_preparation(&cluster.version, topology);
+    if !changes.iter().filter_map(|change| change.member.as_ref()).any(is_unmanaged) {
+        return None;
+    }
+
+    let sets =
+        Vec::from_iter(cluster.pools.keys().map(|pool| stack.stateful_set(&cluster.name, pool)));
+    let (_, pod) = sets.iter().find_map(|set| observed.pods_of(set).next())?;
+    let (_, tag) = pod.as_pod().main_container()?.image()?.rsplit_once(':')?;
+    Some((pod_version(pod.as_pod())?, tag))
+}
+
+/// Returns the version and the image tag that a growing pool must keep.
+fn release_for_replacement<'a>(
     stack: &Stack,
     observed: &'a Observed,
     cluster: &Cluster,

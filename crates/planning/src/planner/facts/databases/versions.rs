@@ -79,6 +79,10 @@ pub fn upgrade_preparation(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
 ) -> Vec<DatabaseChange> {
+    if cluster.sets().any(|set| input.desired.postponed_upgrades.contains(set)) {
+        return Vec::new();
+    }
+
     let to = release(input, cluster.declared);
     let changes = cluster.topology.map(|topology| cluster.engine.upgrade_preparation(to, topology));
     changes.unwrap_or_default()

@@ -108,8 +108,8 @@ pub fn note_postponed_upgrades(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for set in &input.desired.postponed_upgrades {
         let text = format!(
-            "The members of `{}` keep their version until the lost member is replaced. A later \
-             apply finishes the upgrade.",
+            "The members of `{}` keep their version until all members run again. A later plan \
+             upgrades them.",
             set.name
         );
         found.defer_for([set], text);
