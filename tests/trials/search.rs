@@ -11,7 +11,7 @@ use crate::case_file::CaseFile;
 use crate::minimize::minimize;
 use crate::subject::{StoredCase, Subject};
 
-/// The most single faults in one search, so that a search takes about a minute.
+/// The default size of a part, so that a search takes about a minute.
 const SINGLE_FAULTS_MAX: usize = 400;
 
 /// The number of trials with two or three random faults, for each operation.
@@ -20,6 +20,12 @@ const RANDOM_TRIALS: usize = 15;
 pub(crate) struct Attempt<'a> {
     pub(crate) subject: &'a Subject,
     pub(crate) faults: FaultSchedule,
+}
+
+/// The most single faults in one search. Larger parts prepare the operations less often.
+fn part_size() -> usize {
+    let requested = std::env::var("TSINFRA_SINGLE_FAULTS");
+    requested.map_or(SINGLE_FAULTS_MAX, |text| text.parse().expect("a number"))
 }
 
 /// One part of the list of every fault at every request. Consecutive seeds cover all parts.
@@ -32,7 +38,7 @@ pub(crate) fn single_faults(subjects: &[Subject], seed: u64) -> Vec<Attempt<'_>>
             }
         }
     }
-    let parts = attempts.len().div_ceil(SINGLE_FAULTS_MAX);
+    let parts = attempts.len().div_ceil(part_size());
     let part = seed as usize % parts;
     #[expect(clippy::print_stdout, reason = "the log shows how much a search has covered")]
     {
