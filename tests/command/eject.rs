@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, LABEL_STACK, ObjectKey};
@@ -94,6 +95,46 @@ fn eject_keeps_every_object_and_adopt_reverses_it() {
         tsinfra(folder, "apply --auto-approve", 0);
         assert_eq!(uids(&sandbox(folder).snapshot()), uids(&before), "{shipped}");
     }
+}
+
+#[test]
+fn cluster_without_its_stateful_set_is_ejected_and_adopted() {
+    let folder = applied("tdengine");
+    let folder = folder.path();
+    let set = ObjectKey::namespaced(Kind::StatefulSet, "tdengine", "power-data");
+    sandbox(folder).modify_cluster(|cluster| {
+        cluster.delete(&set);
+        cluster.advance(Duration::from_secs(600));
+    });
+
+    tsinfra(folder, "eject --auto-approve", 0);
+    assert_eq!(sandbox(folder).snapshot().keys_of(Kind::ConfigMap), []);
+    let status = tsinfra(folder, "status", 0);
+    assert!(status.contains("\n  tsinfra adopt ") && !status.contains("destroyed"), "{status}");
+
+    tsinfra(folder, "adopt --auto-approve", 0);
+    tsinfra(folder, "apply --auto-approve", 0);
+    tsinfra(folder, "plan --detailed-exitcode", 0);
+}
+
+#[test]
+fn renamed_pool_keeps_its_members_through_eject_and_adopt() {
+    let folder = applied("tdengine");
+    let folder = folder.path();
+    let original = fs::read_to_string(folder.join("stack.toml")).expect("the stack");
+    let renamed = original.replace("pool.data", "pool.main");
+    let moved = "[[moved]]\nfrom = \"cluster.power.pool.data\"\nto = \"cluster.power.pool.main\"\n";
+    let before = uids(&sandbox(folder).snapshot());
+    tsinfra(folder, "eject --auto-approve", 0);
+
+    fs::write(folder.join("stack.toml"), &renamed).expect("written");
+    let refusal = unwrap_lines(&tsinfra(folder, "adopt --auto-approve", 4));
+    assert!(refusal.contains("add a [[moved]] block"), "{refusal}");
+
+    fs::write(folder.join("stack.toml"), format!("{renamed}\n{moved}")).expect("written");
+    tsinfra(folder, "adopt --auto-approve", 0);
+    tsinfra(folder, "apply --auto-approve", 0);
+    assert_eq!(uids(&sandbox(folder).snapshot()), before);
 }
 
 #[test]

@@ -5,6 +5,7 @@ pub mod backups;
 mod certificates;
 pub mod checked;
 pub mod disks;
+mod ejected;
 mod lost_data;
 mod nodes;
 mod problem;
@@ -20,7 +21,7 @@ use tsinfra_model::backup::parse_time;
 use tsinfra_model::diagnosis::affinity::node_of_volume;
 use tsinfra_model::diagnosis::pod::unbound_claim;
 use tsinfra_model::diagnosis::pod_state::is_out_of_memory;
-use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::scheduling::zone_of_volume;
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use tsinfra_model::observed::Observed;
@@ -36,7 +37,6 @@ use crate::health::cluster::outage;
 use crate::health::problems::HealthProblem;
 use crate::model::concerns::memory_fix;
 use crate::model::retained::RetainedVolume;
-use crate::planner::facts::objects::ownership;
 use crate::planner::rules::databases::login;
 use crate::survey::{StackSurvey, connection};
 
@@ -113,28 +113,14 @@ pub fn next(
         return Some(after_dead_holder(stack, &lock, invocation, obstacle));
     }
 
-    if for_problem.is_none() && is_ejected(survey) {
-        let why = "The stack has no state and manages none of these members, as after `tsinfra \
-                   eject`. It takes no backups. To manage the members again, run:";
-        return Some(Advice::new(&survey.stack, invocation, why.to_owned(), Subcommand::Adopt));
+    // Every other command is refused until the stack manages its objects.
+    if let Some(adoption) = ejected::next(survey, invocation) {
+        return Some(adoption);
     }
     let for_problem = upgrade::next(survey, plan, invocation, for_problem);
     let alert = || Some(alerts::all(survey, invocation).into_iter().next()?.advice);
     let for_problem = for_problem.or_else(alert).or_else(|| spread::next(survey, plan, invocation));
     for_problem.or_else(|| backups::next(survey, invocation))
-}
-
-/// True if tsinfra has created the stack's StatefulSets, and has released all of them.
-fn is_ejected(StackSurvey { stack, desired, observed, .. }: &StackSurvey) -> bool {
-    let pools = desired.clusters.values().flat_map(|cluster| &cluster.pools);
-    let mut sets = pools.map(|pool| &pool.stateful_set).peekable();
-    let is_released = |set: &ObjectKey| {
-        observed.objects.get(set).is_some_and(|live| {
-            live.as_set().template().metadata().label(LABEL_STACK) == Some(&stack.name)
-                && !ownership::is_managed(stack, observed, set, live)
-        })
-    };
-    observed.inventory.is_none() && sets.peek().is_some() && sets.all(is_released)
 }
 
 /// Suggests an apply, or a plan if [`command_for_plan`] requires a review first.

@@ -41,6 +41,7 @@ mod cluster;
 mod activity;
 mod certificates;
 pub(crate) mod databases;
+mod deleted_databases;
 mod directories;
 mod backups;
 mod prerequisites;

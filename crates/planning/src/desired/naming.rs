@@ -368,9 +368,7 @@ fn collect_names_from_labels(
     };
     let address = |name: &str| live.annotation(name)?.parse::<ResourceAddress>().ok();
     let current = address(ANNOTATION_CURRENT_ADDRESS);
-    if matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim)
-        && let (Some(cluster), Some(pool)) = (live.label(LABEL_CLUSTER), live.label(LABEL_POOL))
-    {
+    if let Some((cluster, pool)) = labeled_pool(key, live) {
         let (cluster_name, current_pool) = match current.clone() {
             Some(ResourceAddress::Pool(cluster, pool)) => (
                 Some(ResourceAddress::cluster(&cluster)),
@@ -402,6 +400,20 @@ fn collect_names_from_labels(
             }
         }
         _ => {}
+    }
+}
+
+/// Returns the cluster and the pool of a StatefulSet or a PVC.
+fn labeled_pool<'a>(key: &ObjectKey, live: &'a LiveObject) -> Option<(&'a str, &'a str)> {
+    let own = live.label(LABEL_CLUSTER).zip(live.label(LABEL_POOL));
+    match key.kind {
+        Kind::PersistentVolumeClaim => own,
+        // An eject removes the labels of a StatefulSet, but not those of its template.
+        Kind::StatefulSet => own.or_else(|| {
+            let template = live.as_set().template().metadata();
+            template.label(LABEL_CLUSTER).zip(template.label(LABEL_POOL))
+        }),
+        _ => None,
     }
 }
 

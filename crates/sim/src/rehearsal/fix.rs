@@ -101,6 +101,10 @@ impl UserAction {
             ([Fix::Kubectl(KubectlCall::Delete(object)), ..], Rule::Foreign | Rule::KeptClaims) => {
                 Some(Self::Delete(object.clone()))
             }
+            // The fault has created the object, so the user deletes it, as the help also offers.
+            ([Fix::Command(Subcommand::Adopt)], Rule::Foreign) => {
+                address.parse().ok().map(Self::Delete)
+            }
             ([Fix::RestoreVolumes], _) => Some(Self::RestoreVolumes),
             (_, Rule::Conflict) => Some(Self::Consent(vec![address.clone()])),
             (_, Rule::Placement | Rule::Stopped | Rule::Backup) if !consents.is_empty() => {

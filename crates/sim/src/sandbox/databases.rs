@@ -118,7 +118,7 @@ impl SimMember {
     }
 }
 
-fn cluster_label(object: &Value) -> Option<&str> {
+pub(super) fn cluster_label(object: &Value) -> Option<&str> {
     at(object, "/metadata/labels")[LABEL_CLUSTER].as_str()
 }
 
@@ -511,47 +511,6 @@ fn queryable_pods<'a>(
             && (is_ready(pod) || responds_early && !is_terminating(pod))
             && scope.has_query_port(pod)
     })
-}
-
-/// Drops the databases that have no StatefulSet, pod or PVC left. A database is set aside while
-/// volumes of its namespace remain, and returns when its volumes are rebound.
-pub(super) fn drop_deleted_databases(cluster: &mut SimCluster) {
-    if cluster.databases.is_empty() && cluster.stranded_databases.is_empty() {
-        return;
-    }
-    let (mut remaining, mut rebound) = (BTreeSet::<String>::new(), BTreeSet::new());
-    for kind in [Kind::Pod, Kind::PersistentVolumeClaim] {
-        for (key, value) in cluster.of_kind(kind) {
-            if let Some(name) = cluster_label(value) {
-                let name = database_key(key.namespace.as_deref().unwrap_or_default(), name);
-                rebound.extend(
-                    object::annotation(value, object::ANNOTATION_REBOUND).map(|_| name.clone()),
-                );
-                remaining.insert(name);
-            } else if let Some(member) = SimMember::of(key, value) {
-                remaining.insert(member.database);
-            }
-        }
-    }
-    // A StatefulSet re-creates its only member, whose old volume can return later.
-    for (key, set) in cluster.of_kind(Kind::StatefulSet) {
-        let namespace = key.namespace.as_deref().unwrap_or_default();
-        remaining.extend(cluster_label(set).map(|name| database_key(namespace, name)));
-    }
-    for name in cluster.databases.clone().keys().filter(|name| !remaining.contains(*name)) {
-        let database = cluster.databases.remove(name);
-        cluster.stranded_databases.extend(database.map(|database| (name.clone(), database.into())));
-    }
-    for (name, database) in std::mem::take(&mut cluster.stranded_databases) {
-        let is_own = |(_, volume): (&ObjectKey, &Value)| {
-            name.split('/').next() == Some(text(volume, "/spec/claimRef/namespace"))
-        };
-        if rebound.contains(&name) && !cluster.databases.contains_key(&name) {
-            cluster.databases.insert(name, std::sync::Arc::unwrap_or_clone(database));
-        } else if cluster.of_kind(Kind::PersistentVolume).any(is_own) {
-            cluster.stranded_databases.insert(name, database);
-        }
-    }
 }
 
 /// Returns the replication gauges of the pods that serve metrics.

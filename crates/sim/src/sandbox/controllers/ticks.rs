@@ -8,7 +8,7 @@ use crate::sandbox::backups::workers;
 use crate::sandbox::cluster::SimCluster;
 use crate::sandbox::controllers::idle::CONTROLLER_COUNT;
 use crate::sandbox::controllers::{budgets, jobs, nodes, scheduler, stateful_sets, volumes};
-use crate::sandbox::databases;
+use crate::sandbox::deleted_databases::drop_deleted_databases;
 use crate::sandbox::values::is_terminating;
 
 /// The virtual time that one full simulation step (tick) takes, in milliseconds.
@@ -79,7 +79,7 @@ const CONTROLLERS: [(WakeCondition, Controller); CONTROLLER_COUNT] = {
         (OnChangeOrFault(&[Volume, Claim]), volumes::reconcile_volumes),
         (OnClaimChange, volumes::reconcile_claims),
         (OnChange(&[Service]), services::run),
-        (OnMemberChange(&[StatefulSet, Volume, Claim]), databases::drop_deleted_databases),
+        (OnMemberChange(&[StatefulSet, Volume, Claim]), drop_deleted_databases),
         (OnMemberChange(&[StatefulSet]), stateful_sets::update_status),
         (OnMemberChange(budgets::WATCHED), budgets::run),
     ]

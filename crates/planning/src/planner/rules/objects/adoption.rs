@@ -169,7 +169,10 @@ pub fn refuse_omitted_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
             Rule::Unapplied,
             "the pool's members run, but the stack does not declare the pool, so they would stay \
              unmanaged",
-            format!("{fix}, and remove the pool after the adoption"),
+            format!(
+                "{fix}, and remove the pool after the adoption. If you renamed the pool, add a \
+                 [[moved]] block instead"
+            ),
             [fix],
         );
     }

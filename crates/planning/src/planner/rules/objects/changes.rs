@@ -4,7 +4,7 @@ use db_engine::cluster::Role;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::fix::{Fix, KubectlCall};
+use tsinfra_model::plan::fix::{Fix, KubectlCall, Subcommand};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{
     Change, ChangeOperation, DEFAULT_CREATE_REASON, FieldChange, FieldConflict,
@@ -84,32 +84,28 @@ pub fn describe_owner(owner: &str, stack: &str) -> String {
 }
 
 fn refuse_foreign(input: &PlanInput<'_>, found: &mut Findings, key: &ObjectKey, live: &LiveObject) {
-    let (reason, help) = match live.label(LABEL_STACK) {
-        Some(owner) if owner == input.stack.name => (
-            self::describe_owner(owner, owner),
+    let refusal = match live.label(LABEL_STACK) {
+        Some(owner) if owner == input.stack.name => RefusalDraft::new(
+            describe_owner(owner, owner),
             "if the object belongs to this stack, revert `namespace`. Otherwise, rename the \
              stack, cluster, pool or tier",
         ),
-        Some(owner) => (
-            self::describe_owner(owner, &input.stack.name),
+        Some(owner) => RefusalDraft::new(
+            describe_owner(owner, &input.stack.name),
             "rename the stack, cluster, pool or tier, or delete that object if it is no longer \
              needed",
-        ),
-        None => (
-            "the object already exists and is not managed by this stack".to_owned(),
+        )
+        .with_fixes([Fix::delete(key)]),
+        // The object may be part of a running database, as after an eject.
+        None => RefusalDraft::new(
+            "the object already exists and is not managed by this stack",
             "run `tsinfra adopt STACK` to check whether this stack can adopt the object. \
              Otherwise, rename the cluster, pool or tier that needs the object's name, or delete \
              that object",
-        ),
+        )
+        .with_fixes([Subcommand::Adopt]),
     };
-    let may_be_own = live.label(LABEL_STACK) == Some(&input.stack.name);
-    found.block_with_fixes(
-        key,
-        Rule::Foreign,
-        reason,
-        help,
-        (!may_be_own).then(|| Fix::delete(key)),
-    );
+    found.refuse(key, Rule::Foreign, refusal);
 }
 
 fn creation(

@@ -81,8 +81,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         relabel(plan, key, live, "adopt", because, labels);
         adopted.insert(key.clone(), live);
     }
+
+    let owners = adopted.keys().filter_map(|key| parts.get(key)?.cluster.as_deref());
+    let adopted_clusters = BTreeSet::from_iter(owners);
     for cluster in &input.model.clusters {
-        if cluster.sets().any(|set| adopted.contains_key(set)) {
+        if adopted_clusters.contains(cluster.address.name()) {
             plan.findings.merge(adoption::refuse_omitted_pools(input, cluster));
         }
     }

@@ -72,6 +72,9 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     plan.findings.merge(adoption::refuse_partial_forget(input, &released));
     if is_eject {
         warn_ejected(input, plan, &released);
+
+        // The record of an object that was deleted outside tsinfra would keep the state alive.
+        inventory.items.retain(|key, _| released.contains(key));
     } else if plan.changes.keys().any(|key| key.kind == Kind::StatefulSet) {
         plan.findings.note(
             "Pods keep their labels, and any PVCs that the StatefulSet creates later inherit the \
