@@ -507,7 +507,7 @@ impl TdengineSim {
     }
 
     fn start(&mut self, address: &str, now_ms: u64) {
-        let is_seed = address == self.bootstrap.seed;
+        let is_seed = address == self.seed_of(address);
         let Some(host) = self.hosts.get_mut(address) else { return };
         host.taosd_ms = Some(now_ms);
         if is_seed {

@@ -4,19 +4,20 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::cluster::VolumeContent;
+use db_engine::cluster::{Role, VolumeContent};
 use db_engine::drivers::driver;
 use db_engine::engine::BootstrapMethod;
 use db_engine::engine::{Topology, host};
 use db_engine::process::environment;
 use db_engine::workload::EnvValue;
 use serde_json::{Value, json};
-use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_DOMAIN, LABEL_STACK, ObjectKey};
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::k8s::views::{StatefulSetView, main_env_mut};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
+use super::labels::quorum_domain;
 use super::members;
 
 /// The number of members of each pool through which a new member can join. With three, a pool still
@@ -187,7 +188,8 @@ pub fn temporary_seed_address(
         }
         None => {
             let Some(topology) = topology else {
-                return peer_of_lost_seed(stack, observed, cluster, pool, set);
+                let peer = peer_of_lost_seed(stack, observed, cluster, pool, set);
+                return peer.or_else(|| seed_of_replaced_pool(stack, observed, cluster, set));
             };
             // A member above the declared size of this pool will be removed.
             let is_surplus = |address: &str| {
@@ -201,6 +203,34 @@ pub fn temporary_seed_address(
             others.find(|(_, voter)| voter.is_active()).map(|(address, _)| address.clone())
         }
     }
+}
+
+/// Returns the old seed node for a new pool that has lost its StatefulSet during a migration. The
+/// new pool's first member has a PVC, but may not have joined, and would then bootstrap a cluster.
+fn seed_of_replaced_pool(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &Cluster,
+    set: &ObjectKey,
+) -> Option<String> {
+    let first_claim = stack.names.claim(set, VolumeContent::Data, 0);
+    if !observed.objects.contains_key(&first_claim) {
+        return None;
+    }
+
+    for (key, live) in observed.objects.of_cluster(&cluster.name) {
+        if key.kind != Kind::StatefulSet || live.label(LABEL_STACK) != Some(&stack.name) {
+            continue;
+        }
+
+        // A migration drains the first member last.
+        let old = live.as_set();
+        let domain = old.template().metadata().label(LABEL_DOMAIN);
+        if domain == Some(quorum_domain(Role::Control)) && old.replicas() > Some(0) {
+            return Some(members::address(stack, &key.name, 0));
+        }
+    }
+    None
 }
 
 /// Returns a peer for a seed node whose volume is gone, in a pool that has lost its StatefulSet. The

@@ -58,6 +58,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(databases::client_tls::check),
     Check::Stack(certificates::report_renewal),
     Check::Cluster(removals::check_retired_pools),
+    Check::Cluster(membership::hung_leader::check),
     Check::Stack(quorum::check_orphans),
     Check::Stack(storage::stranded::check),
     Check::Stack(tiers::check_classes),

@@ -81,7 +81,7 @@ impl TdengineSim {
                 || !is_recorded && self.running_seed(address).is_none())
     }
 
-    fn seed_of(&self, address: &str) -> &str {
+    pub(super) fn seed_of(&self, address: &str) -> &str {
         self.hosts.get(address).and_then(|host| host.seed.as_ref()).unwrap_or(&self.bootstrap.seed)
     }
 

@@ -18,6 +18,7 @@ pub mod rollout;
 pub mod node_volumes;
 pub mod failed_members;
 pub mod down_members;
+pub mod hung_leader;
 pub mod restarts;
 pub mod zone_quorum;
 pub mod health;

@@ -99,7 +99,7 @@ impl<'a> ShrinkingPool<'a> {
             match self.stopped_member(input, &mut topology, ordinal) {
                 Ok(member) => departing_members.push(member),
                 Err(error) if self.pool.is_retired() => {
-                    return Err(DepartureError::RetiredAndStopped(Box::new(error)));
+                    return Err(DepartureError::RetiredAndStopped(ordinal, Box::new(error)));
                 }
                 Err(_) => {}
             }

@@ -17,8 +17,11 @@ use tsinfra_model::stack::Cluster;
 use crate::desired::deferred;
 use crate::desired::{DesiredCluster, members};
 use crate::model::cluster::ClusterModel;
+use crate::model::member::{MemberModel, MemberWorkload};
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterFilter;
 use crate::model::roster::RosterPool;
+use crate::model::volume::VolumeData;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::orphans;
 use crate::planner::facts::storage::expansion;
@@ -117,6 +120,20 @@ pub fn external_scale_down(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Optio
     let mut volumes = pool.members.iter().skip(current as usize).flat_map(|member| &member.storage);
     let all_have_ids = volumes.all(|volume| volume.claim.is_some_and(has_member_id));
     (all_have_ids && was_scaled_externally(pool)).then_some((current, pool.replicas()))
+}
+
+/// Returns the last member that a scale-in outside tsinfra has stopped, and that the database may
+/// list. A member joins before its PVC gets the member ID.
+pub fn last_scaled_away<'p, 'a>(pool: &'p PoolModel<'a>) -> Option<&'p MemberModel<'a>> {
+    if !was_scaled_externally(pool) {
+        return None;
+    }
+
+    let stopped = pool.all_members(RosterFilter::All).filter(|member| {
+        let may_have_joined = matches!(member.data, VolumeData::Intact | VolumeData::Unknown);
+        member.workload == MemberWorkload::ScaledAway && may_have_joined
+    });
+    stopped.last()
 }
 
 /// True if a PVC is annotated with a member ID, and with the stored database ID of `cluster`.

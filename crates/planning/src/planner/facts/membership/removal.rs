@@ -58,8 +58,8 @@ pub enum DepartureError {
     /// The member was stopped before it was decommissioned.
     StoppedEarly(ObjectKey),
     /// A stopped member cannot be removed, and no apply restarts it because its pool is undeclared.
-    /// The field is the cause.
-    RetiredAndStopped(Box<Self>),
+    /// The fields are the member's ordinal and the cause.
+    RetiredAndStopped(u32, Box<Self>),
     Engine(Unsupported),
     /// The member is down, and only a forced removal is possible.
     NeedsForce(ObjectKey, Unsupported, Box<ForcedRemoval>),

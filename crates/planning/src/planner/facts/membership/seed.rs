@@ -8,6 +8,7 @@ use tsinfra_model::stack::Cluster;
 
 use crate::desired::{members, seed};
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::objects::ownership;
@@ -35,6 +36,15 @@ pub fn awaits_voter_move(cluster: &ClusterModel<'_>) -> bool {
         && cluster.departing_seed.is_some()
         && topology.all_running()
         && topology.voters.keys().any(|address| !cluster.declares(address))
+}
+
+/// True if the database does not respond during a migration of its seed pool, and the new pool can
+/// start without bootstrapping a second cluster. The database may need the members of both pools.
+pub fn must_resume_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+    let Some(new) = cluster.seed_pool() else { return false };
+    let has_joined = new.members.first().is_some_and(MemberModel::has_intact_data);
+
+    cluster.topology.is_none() && (has_joined || uses_temporary_seed(input, new))
 }
 
 /// Returns whether the member at `address` is the seed node, and can rejoin through another member.

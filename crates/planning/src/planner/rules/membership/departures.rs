@@ -5,6 +5,7 @@ use tsinfra_model::plan::remedy::MemberFix;
 
 use crate::desired::spread::layout::PoolLayout;
 use crate::desired::spread::layout::describe_stranded;
+use crate::model::volume::VolumeData;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartureError;
 use crate::planner::facts::objects::nodes;
@@ -54,8 +55,15 @@ pub fn refusal(
             ),
         )
         .with_fixes([cancel]),
-        DepartureError::RetiredAndStopped(error) => {
-            let refusal = refusal(input, shrinking, *error);
+        DepartureError::RetiredAndStopped(ordinal, error) => {
+            let mut refusal = refusal(input, shrinking, *error);
+
+            // `status` must not advise a forced removal of a member that can start with its data.
+            if can_start_again(input, shrinking, ordinal) {
+                let restore = MemberFix::Restore(cancel.clone());
+                refusal = refusal.with_remedy(&shrinking.pod(ordinal).name, restore);
+            }
+
             let lost = if refusal.consents.is_empty() {
                 String::new()
             } else {
@@ -105,6 +113,12 @@ pub fn refusal(
             forced_removals::data_loss_refusal(&forced, Some(&pod)).with_prefix(&pod.name)
         }
     }
+}
+
+fn can_start_again(input: &PlanInput<'_>, shrinking: &ShrinkingPool<'_>, ordinal: u32) -> bool {
+    let data = shrinking.pool.member(ordinal).map(|member| member.data);
+    let has_its_volume = matches!(data, Some(VolumeData::Intact | VolumeData::Unknown));
+    has_its_volume && !nodes::is_lost_with_node(input, shrinking.pool, ordinal)
 }
 
 /// Adds the fix for the listed members that were scaled away, because waiting does not start them.

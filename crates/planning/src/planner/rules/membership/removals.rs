@@ -145,9 +145,7 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
                 "the StatefulSet is being deleted",
                 help,
             );
-        } else if retired_pools::is_deferred(input, cluster)
-            && (pool.role != Role::Control || seed::awaits_voter_move(cluster))
-        {
+        } else if is_kept_for_now(input, cluster, pool) {
             let when = if seed::awaits_voter_move(cluster) {
                 "once the new pool has the metadata quorum"
             } else if retired_pools::awaited_pods(input, cluster).is_empty() {
@@ -189,6 +187,22 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
         found.defer_for(cluster.sets(), text);
     }
     found
+}
+
+/// True if a later plan judges the removal of an undeclared pool. The removal of a control pool is
+/// judged at once, unless a migration has begun to replace the pool.
+fn is_kept_for_now(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    pool: &RosterPool<'_>,
+) -> bool {
+    if !retired_pools::is_deferred(input, cluster) {
+        return false;
+    }
+
+    let is_migrating =
+        seed::awaits_voter_move(cluster) || seed::must_resume_migration(input, cluster);
+    pool.role != Role::Control || is_migrating
 }
 
 /// Refuses a scale-in whose members cannot be drained now.

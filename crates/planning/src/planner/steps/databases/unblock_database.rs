@@ -14,7 +14,6 @@ use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::world::Preview;
 
 use crate::model::cluster::ClusterModel;
-use crate::model::member::MemberWorkload;
 use crate::model::pool::PoolModel;
 use crate::model::replication::unrepaired;
 use crate::model::roster::KeyedObject;
@@ -103,7 +102,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
     let sets = cluster.sets();
     // A restarted leader would hang again on the names of the members that have no pods.
     let lacks_pool = cluster.pools.iter().any(|pool| match pool.live {
-        Some(_) => members::was_scaled_externally(pool) && has_stopped_member(pool),
+        Some(_) => members::last_scaled_away(pool).is_some(),
         None => pool.item.is_some(),
     });
     if plan.steps.all().len() == planned
@@ -117,11 +116,6 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
         restart_suspects(plan, cluster, pool);
     }
     plan.steps.all().len() > planned
-}
-
-fn has_stopped_member(pool: &PoolModel<'_>) -> bool {
-    let mut all = pool.all_members(RosterFilter::All);
-    all.any(|member| member.workload == MemberWorkload::ScaledAway && member.has_intact_data())
 }
 
 /// Scales a manually scaled-down StatefulSet back up, and changes nothing else. A restarted member
