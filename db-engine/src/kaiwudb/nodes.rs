@@ -76,7 +76,7 @@ pub(super) fn parse_nodes<'a>(
     Ok(ids.iter().enumerate().filter_map(node).collect())
 }
 
-/// Returns the members by address, and the oldest version that a live node runs. If several nodes
+/// Returns the members by address, and the version of the [`oldest_release`]. If several nodes
 /// share an address, the live or else the newest one is the member. Replicas left on another node
 /// are reported in `problems`.
 pub(super) fn members(
@@ -84,7 +84,6 @@ pub(super) fn members(
     problems: &mut Vec<String>,
 ) -> (BTreeMap<String, TopologyMember>, String) {
     let mut members: BTreeMap<String, TopologyMember> = BTreeMap::new();
-    let mut oldest: Option<&str> = None;
     let mut ordered = Vec::from_iter(nodes);
     ordered.sort_by_key(|node| (node.is_live, node.id));
     for node in ordered {
@@ -99,11 +98,6 @@ pub(super) fn members(
             }
             continue;
         }
-        let release = node.release.trim_start_matches(['v', 'V']);
-        let is_older = |other: &str| version_numbers(release) < version_numbers(other);
-        if node.is_live && oldest.is_none_or(is_older) {
-            oldest = Some(release);
-        }
         let earlier = members.insert(address.clone(), node.member());
         if let Some(earlier) = earlier.filter(|earlier| earlier.regions > 0) {
             problems.push(format!(
@@ -117,7 +111,19 @@ pub(super) fn members(
             ));
         }
     }
-    (members, version_label(oldest.unwrap_or_default()))
+    (members, version_label(oldest_release(nodes).unwrap_or_default()))
+}
+
+/// The oldest release of a live node. A node can respond while no node is live, and the releases
+/// that the nodes last ran count then.
+fn oldest_release<'a>(nodes: &[ListedNode<'a>]) -> Option<&'a str> {
+    let members = nodes.iter().filter(|node| !node.is_decommissioned());
+    let has_live_node = members.clone().any(|node| node.is_live);
+
+    members
+        .filter(|node| node.is_live || !has_live_node)
+        .map(|node| node.release.trim_start_matches(['v', 'V']))
+        .min_by_key(|release| version_numbers(release))
 }
 
 /// The dead nodes with replicas at whose address a different node runs.

@@ -58,6 +58,22 @@ fn replica_count_ignores_gossip() {
     assert_eq!(force_removal.text, "node decommission 4");
 }
 
+/// An empty version would look like a release that no upgrade can start from.
+#[test]
+fn version_is_known_while_no_node_is_live() {
+    let Answer::ResultTable(mut all) = status("four nodes") else { panic!("a table") };
+    let version = topology(Answer::ResultTable(all.clone())).version;
+    let is_live = all.columns.iter().position(|column| column == "is_live").unwrap();
+    for row in &mut all.rows {
+        row[is_live] = false.into();
+    }
+
+    let seen = topology(Answer::ResultTable(all));
+    assert!(seen.members.values().all(|member| member.state == MemberState::Unknown));
+    assert!(!version.is_empty());
+    assert_eq!(seen.version, version);
+}
+
 /// With three nodes, the decommission would stall and no metric would show why.
 #[test]
 fn removal_below_replication_factor_is_refused() {
