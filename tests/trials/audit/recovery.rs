@@ -175,7 +175,13 @@ impl Engineer<'_> {
         self.site.log.push(format!("$ kubectl {call:?}"));
         let sandbox = &self.site.sandbox;
         match call {
-            KubectlCall::Delete(key) => sandbox.modify_cluster(|world| world.delete(key)),
+            KubectlCall::Delete(key) => sandbox.modify_cluster(|world| {
+                world.delete(key);
+                // kubectl waits for the pod's end, which also completes the deletion of its PVC.
+                if key.kind == Kind::Pod {
+                    world.advance(std::time::Duration::from_secs(60));
+                }
+            }),
             KubectlCall::Scale { set, replicas } => {
                 sandbox.modify_cluster(|world| super::failures::scale(world, set, *replicas))
             }

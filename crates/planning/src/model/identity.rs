@@ -71,15 +71,19 @@ impl<'a> ClusterIdentity<'a> {
         })
     }
 
-    /// The cluster ID in the state or, if the state was lost, on the PVCs of the seed node.
+    /// The cluster ID in the state. If the state was lost, it is the ID on the PVCs of the seed
+    /// node, or else the one on which the other PVCs agree.
     pub fn id(self) -> Option<&'a str> {
         let recorded = self.cluster.state.map(|state| state.cluster_id.as_str());
         if let Some(id) = recorded.filter(|id| !id.is_empty()) {
             return Some(id);
         }
 
-        let seed = self.cluster.seed_pool()?.member(0)?;
-        seed.claims.iter().find_map(|(_, claim)| claim.annotation(ANNOTATION_DATABASE))
+        let seed = self.cluster.seed_pool().and_then(|pool| pool.member(0));
+        let mut of_seed = seed.into_iter().flat_map(|seed| &seed.claims);
+        of_seed
+            .find_map(|(_, claim)| claim.annotation(ANNOTATION_DATABASE))
+            .or(self.cluster.roster.id_on_claims)
     }
 
     /// The DNS domain in the addresses that the cluster's data has, according to the state.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use db_engine::engine::host;
-use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
+use tsinfra_model::k8s::object::{ANNOTATION_DATABASE, Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::Stack;
@@ -32,6 +32,8 @@ pub struct Roster<'a> {
     pods: Vec<KeyedObject<'a>>,
     /// The StatefulSets that have the labels of the cluster and the stack.
     stateful_sets: Vec<KeyedObject<'a>>,
+    /// The cluster ID on the PVCs of the declared pools, if all that have one agree.
+    pub(super) id_on_claims: Option<&'a str>,
 }
 
 impl<'a> Roster<'a> {
@@ -48,6 +50,7 @@ impl<'a> Roster<'a> {
 
         let mut roster = Self {
             name,
+            id_on_claims: common_cluster_id(&pools),
             pools: pools.into_iter().map(Rc::new).collect(),
             strays: Vec::new(),
             pods: Vec::new(),
@@ -133,4 +136,12 @@ impl<'a> Roster<'a> {
     pub fn has_stateful_sets(&self) -> bool {
         !self.stateful_sets.is_empty()
     }
+}
+
+fn common_cluster_id<'a>(pools: &[RosterPool<'a>]) -> Option<&'a str> {
+    let claims = pools.iter().flat_map(RosterPool::mounted_claims);
+    let mut ids = claims.filter_map(|(_, claim)| claim.annotation(ANNOTATION_DATABASE));
+
+    let first = ids.next()?;
+    ids.all(|id| id == first).then_some(first)
 }

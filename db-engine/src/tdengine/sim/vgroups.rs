@@ -230,6 +230,8 @@ impl TdengineCluster {
             if let Some(vgroup) = vgroups.get_mut(&id) {
                 (vgroup.leader, vgroup.restored) = (Some(leader), true);
             }
+            // Only the former leader was waiting for a follower.
+            self.blocked_vgroups.remove(&id);
         }
     }
 

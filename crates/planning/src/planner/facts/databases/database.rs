@@ -26,7 +26,7 @@ pub fn inventory_id<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str>
     input.observed.stored_cluster_id(cluster)
 }
 
-/// Returns the cluster ID in the state or, if the state was lost, on the PVCs of the seed node.
+/// Returns the cluster ID in the state or, if the state was lost, on the PVCs.
 pub fn stored_id<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str> {
     match input.model.cluster(cluster) {
         Some(declared) => ClusterIdentity::of(declared).id(),

@@ -66,6 +66,7 @@ impl<'a> DeadMember<'a> {
             Standing::Running => return Ok(ReplacementStatus::Running),
             Standing::MayBeJoining => return Err(ReplacementError::MayBeJoining),
             Standing::NotListedAsRunning => return Err(ReplacementError::NotListedAsRunning),
+            Standing::InSecondCluster => return Err(ReplacementError::InSecondCluster),
             // The old data is gone or unused, so the location of the volumes does not matter.
             Standing::OutsideCluster | Standing::OnNewVolumes => self.check_stateful_set()?,
             Standing::Down => {
@@ -102,10 +103,14 @@ impl<'a> DeadMember<'a> {
             return if is_ready { self.standing_of_unlisted_pod(input) } else { Standing::Down };
         };
 
+        let can_have_second_cluster = self.cluster.engine.info().bootstrap.is_automatic();
         if is_ready && entry.is_active() {
             Standing::Running
         } else if self.is_empty_seed(input) {
             Standing::OutsideCluster
+        } else if is_ready && can_have_second_cluster && self.has_new_volumes(input) {
+            // This database does not admit the empty member, so a different one has.
+            Standing::InSecondCluster
         } else if is_ready {
             Standing::NotListedAsRunning
         } else if self.has_new_volumes(input) {
@@ -295,6 +300,9 @@ enum Standing {
     MayBeJoining,
     /// The pod is ready, but the database does not report the member as running.
     NotListedAsRunning,
+    /// The pod has started on empty volumes while a second cluster responded, and has joined it.
+    /// Its volumes can have rows that clients wrote to that cluster.
+    InSecondCluster,
     /// The pod runs outside the database cluster, so deleting its data loses nothing.
     OutsideCluster,
     /// The pod has empty volumes, while the database expects the member that used the old ones.
@@ -309,6 +317,8 @@ pub enum ReplacementError {
     MayBeJoining,
     /// The pod is ready, but the database does not list its member as running.
     NotListedAsRunning,
+    /// The pod is ready on new volumes, although the database does not admit it.
+    InSecondCluster,
     /// The pod template is from an older tsinfra, so a member with empty volumes would bootstrap a
     /// second cluster.
     OldTemplate,

@@ -10,7 +10,7 @@ use crate::model::pool::PoolModel;
 use crate::model::roster::RosterPool;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::membership::members::regains_members;
-use crate::planner::facts::membership::seed;
+use crate::planner::facts::membership::{seed, stage};
 use crate::planner::input::PlanInput;
 
 /// Returns whether a StatefulSet or any of its orphaned pods exists.
@@ -55,13 +55,16 @@ pub fn awaits_members(cluster: &ClusterModel<'_>) -> bool {
 /// True if the removal of a cluster's undeclared pools is left to the next plan, because members of
 /// other pools must start again, new pods must be scheduled or voters must move first.
 pub fn is_deferred(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
-    let all_ready = |pool: &PoolModel<'_>| {
-        let live = input.observed.objects.get(&pool.stateful_set);
-        live.map(|live| live.as_set())
-            .is_some_and(|set| set.ready_replicas().unwrap_or(0) >= set.replicas().unwrap_or(0))
+    // A StatefulSet that was scaled down by hand is ready without the members that it lacks.
+    let is_complete = |pool: &PoolModel<'_>| {
+        let live = pool.live.map(|live| live.as_set());
+        let is_ready = live
+            .is_some_and(|set| set.ready_replicas().unwrap_or(0) >= set.replicas().unwrap_or(0));
+        is_ready && !stage::lacks_members(pool)
     };
-    let responds = cluster.topology.is_some();
-    !responds && !cluster.pools.iter().all(all_ready)
+    let waits_for_database = cluster.topology.is_none() && !cluster.pools.iter().all(is_complete);
+
+    waits_for_database
         || awaits_members(cluster)
         || seed::awaits_voter_move(cluster)
         || !awaited_pods(input, cluster).is_empty()

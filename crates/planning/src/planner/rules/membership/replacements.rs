@@ -48,6 +48,7 @@ pub fn refusal(
             "its pod is ready, but the database does not report it as running",
             "check `tsinfra status STACK`. The member may just need more time to start",
         ),
+        ReplacementError::InSecondCluster => second_cluster_refusal(lost),
         ReplacementError::OldTemplate => RefusalDraft::new(
             "its pod template is from an older tsinfra version, so on an empty volume it would \
              bootstrap a second cluster",
@@ -126,6 +127,21 @@ fn second_loss_help(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Option<Stri
             restore_help(input.stack, input.observed, lost.name)
         ),
     })
+}
+
+fn second_cluster_refusal(lost: &DeadMember<'_>) -> RefusalDraft {
+    let claims = lost.member.claims.iter().map(|(key, _)| *key);
+    let names = Vec::from_iter(claims.clone().map(|key| key.name.as_str())).join(", ");
+
+    RefusalDraft::new(
+        "its pod is ready on a new volume, although this database has not admitted it, so it has \
+         probably joined a second cluster",
+        format!(
+            "if you do not need the rows that clients may have written to that cluster, delete the \
+             member's PVCs ({names}) and its pod. Then replace the member"
+        ),
+    )
+    .with_fixes(claims.chain([&lost.pod]).map(Fix::delete))
 }
 
 /// Refuses to replace a member while its database is down. Suggests `apply --target`, because a

@@ -12,7 +12,8 @@ use tsinfra_model::world::Preview;
 
 use crate::desired::unattended;
 use crate::model::cluster::ClusterModel;
-use crate::model::roster::RosterPool;
+use crate::model::member::MemberModel;
+use crate::model::roster::{RosterFilter, RosterPool};
 use crate::planner::facts::objects::{ownership, recreation};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
@@ -131,6 +132,17 @@ pub fn check_unfinished_work(input: &PlanInput<'_>) -> Findings {
             );
         }
 
+        let is_undrained = |pool: &&RosterPool<'_>| has_undrained_members(input, pool);
+        for pool in cluster.roster.retired_pools().filter(is_undrained) {
+            found.block(
+                input.stack.pool_address(cluster.name, &pool.name),
+                Rule::Unapplied,
+                "the pool's StatefulSet was deleted before its members were drained. Without the \
+                 state, nothing shows that their PVCs hold data of the cluster",
+                "run `tsinfra apply STACK` first",
+            );
+        }
+
         for pool in cluster.pools.iter().filter(|pool| pool.has_orphans()) {
             let reason = "the pool's StatefulSet was deleted, so nothing would manage its pods";
             found.block(&pool.address, Rule::Unapplied, reason, "run `tsinfra apply STACK` first");
@@ -147,6 +159,22 @@ pub fn check_unfinished_work(input: &PlanInput<'_>) -> Findings {
         }
     }
     found
+}
+
+/// True if a pool has lost its StatefulSet and its pods, and still has the data of a member.
+fn has_undrained_members(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> bool {
+    // A finished removal can retain PVCs, but the state then no longer expects them.
+    let is_expected = |claim: &ObjectKey| {
+        let item = input.observed.inventory.as_ref().and_then(|state| state.items.get(claim));
+        item.is_some_and(|item| item.is_expected())
+    };
+    let is_member = |member: &&MemberModel<'_>| match pool.topology {
+        Some(_) => member.listed.is_some(),
+        None => member.claims.iter().any(|(claim, _)| is_expected(claim)),
+    };
+    let mut members = pool.all_members(RosterFilter::All).filter(is_member);
+
+    !pool.has_workload() && members.any(|member| member.has_intact_data())
 }
 
 /// Refuses to adopt an ejected cluster without one of its running pools. No later plan would drain,

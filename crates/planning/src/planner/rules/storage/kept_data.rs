@@ -44,7 +44,10 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
         let (cluster, Some(entry)) = (model.declared, model.state) else { continue };
 
         // `databases::identity` refuses a different engine, whose versions are not comparable.
-        if kept.is_empty() || entry.engine.is_some_and(|engine| engine != cluster.engine) {
+        // An adoption records no version while the database does not respond.
+        let is_comparable =
+            !entry.version.is_empty() && entry.engine.is_none_or(|engine| engine == cluster.engine);
+        if kept.is_empty() || !is_comparable {
             continue;
         }
         let why = format!(
