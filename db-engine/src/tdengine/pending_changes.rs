@@ -172,10 +172,9 @@ fn reserve_database(
 ) -> Result<(), Unsupported> {
     reserve(capacity, wanted.groups.unwrap_or(DEFAULT_VGROUPS), wanted.replicas).map_err(
         |shortage| {
-            Unsupported::new(
-                shortage.describe(name),
-                "reduce the database's `vgroups`, add storage members, or increase `supportVnodes`",
-            )
+            let help =
+                "reduce the database's `vgroups`, add storage members, or increase `supportVnodes`";
+            Unsupported { needs_member: true, ..Unsupported::new(shortage.describe(name), help) }
         },
     )
 }
@@ -188,14 +187,13 @@ fn reserve_replicas(
 ) -> Result<(), Unsupported> {
     reserve(capacity, observed.groups, wanted.replicas.saturating_sub(observed.replicas)).map_err(
         |VnodeShortage { needed, available }| {
-            Unsupported::new(
-                format!(
-                    "`replica = {}` for database `{name}` needs {needed} more vnodes, but the \
-                     dnodes have capacity for only {available}",
-                    wanted.replicas
-                ),
-                "add storage members, or increase `supportVnodes`",
-            )
+            let reason = format!(
+                "`replica = {}` for database `{name}` needs {needed} more vnodes, but the dnodes \
+                 have capacity for only {available}",
+                wanted.replicas
+            );
+            let help = "add storage members, or increase `supportVnodes`";
+            Unsupported { needs_member: true, ..Unsupported::new(reason, help) }
         },
     )
 }

@@ -161,7 +161,7 @@ fn old_seed_pool_returns_if_a_third_pool_still_names_its_seed_node() {
         let after = stack(&text(engine, &(pool("new", "mixed", "fast") + &cold)));
         lose_both_stateful_sets(&world, &after);
         let [old, new] = ["old", "new"].map(|pool| after.pool_address("db", pool));
-        assert_advises(&world, &after, StackChange::RestorePool(old));
+        assert_advises(&world, &after, StackChange::RevertSeedPool { old, new: new.clone() });
         assert_advises(&world, &before, StackChange::RestoreBesideSeedPool(new));
 
         let all = stack(&text(engine, &(original + &pool("new", "storage", "fast"))));

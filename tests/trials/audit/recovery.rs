@@ -204,7 +204,7 @@ impl Engineer<'_> {
                 // The validation asks for a local volume for each member.
                 let tier = document["cluster"][cluster]["pool"][pool]["storage"]["tier"]
                     .as_str()
-                    .unwrap()
+                    .ok_or("the advice resizes a pool that the stack does not declare")?
                     .to_owned();
                 if stacks::parse(document).is_err()
                     && document["storage"][&tier]["volumes"].is_array()
@@ -227,6 +227,10 @@ impl Engineer<'_> {
             }
             StackChange::RestoreSeedPool { old, new: ResourceAddress::Pool(cluster, new) } => {
                 document["cluster"][cluster]["pool"][new]["role"] = json!("storage");
+                return self.edit(&StackChange::RestorePool(old.clone()));
+            }
+            StackChange::RevertSeedPool { old, new: ResourceAddress::Pool(cluster, new) } => {
+                document["cluster"][cluster]["pool"].as_object_mut().unwrap().remove(new);
                 return self.edit(&StackChange::RestorePool(old.clone()));
             }
             StackChange::AddVolumes(tier) => {

@@ -31,17 +31,20 @@ impl Observed {
             let pods = self.pods_of(set).filter(|(_, pod)| !pod.is_terminating());
             let (ready, others): (Vec<_>, Vec<_>) =
                 pods.partition(|(_, pod)| pod.pod_state().serves());
-            let blocked = others.iter().filter(|(key, pod)| {
-                is_new(key)
-                    || matches!(
-                        pod.pod_state(),
-                        PodState::CrashLooping { .. } | PodState::SidecarRestarting
-                    )
+            let (new, joined): (Vec<_>, Vec<_>) =
+                others.into_iter().partition(|(key, _)| is_new(key));
+            let crashing = joined.iter().filter(|(_, pod)| {
+                matches!(
+                    pod.pod_state(),
+                    PodState::CrashLooping { .. } | PodState::SidecarRestarting
+                )
             });
-            let blocked = blocked.count();
+            let crashing = crashing.count();
+            let blocked = new.len() + crashing;
             let wanted = self.objects.get(set).and_then(|set| set.as_set().replicas());
-            // If most members are blocked, the cause is not the leader.
-            blocked < ready.len().max(1)
+
+            // If most of the members that have joined are crashing, the cause is not the leader.
+            (blocked == 0 || crashing < ready.len())
                 && wanted.is_some_and(|wanted| i64::try_from(ready.len() + blocked) == Ok(wanted))
         };
         // No member of a new pool can join while the leader hangs.

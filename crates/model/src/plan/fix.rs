@@ -86,6 +86,11 @@ pub enum StackChange {
         old: ResourceAddress,
         new: ResourceAddress,
     },
+    /// Undoes a migration of the seed pool whose new pool has no members yet.
+    RevertSeedPool {
+        old: ResourceAddress,
+        new: ResourceAddress,
+    },
     /// Adds volumes to a local tier.
     AddVolumes(ResourceAddress),
     SetReplicas {
@@ -220,6 +225,9 @@ impl fmt::Display for StackChange {
             ),
             Self::RestoreSeedPool { old, new } => {
                 write!(f, "give [{new}] the role `storage`, put [{old}] back into the stack")
+            }
+            Self::RevertSeedPool { old, new } => {
+                write!(f, "put [{old}] back into the stack in place of [{new}]")
             }
             Self::AddVolumes(tier) => write!(f, "add volumes to {tier}"),
             // A stack cannot have a table with a module's address.

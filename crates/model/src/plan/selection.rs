@@ -385,7 +385,12 @@ fn concerns_all_pools(entry: &Refusal) -> bool {
         Rule::Founder => true,
         Rule::KeptClaims => matches!(
             entry.fixes[..],
-            [Fix::Edit(StackChange::RestorePool(_) | StackChange::RestoreBesideSeedPool(_))]
+            [Fix::Edit(
+                StackChange::RestorePool(_)
+                    | StackChange::RestoreBesideSeedPool(_)
+                    | StackChange::RestoreSeedPool { .. }
+                    | StackChange::RevertSeedPool { .. }
+            )]
         ),
         _ => false,
     }

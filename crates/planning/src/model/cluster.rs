@@ -150,11 +150,20 @@ impl ClusterModel<'_> {
                 || matches!(&pool, ResourceAddress::Pool(_, name) if *name == old.name)
         });
 
-        match self.seed_pool().filter(|new| new.has_workload() && new.has_claims()) {
-            Some(new) if was_seed_pool => {
-                StackChange::RestoreSeedPool { old: pool, new: new.address.clone() }
-            }
-            Some(_) | None => StackChange::RestorePool(pool),
+        let Some(new) = self.seed_pool() else { return StackChange::RestorePool(pool) };
+
+        // Two seed pools with the same role make a stack invalid.
+        let is_rival = self.roster.retired_pools().any(|old| {
+            let is_named = matches!(&pool, ResourceAddress::Pool(_, name) if *name == old.name);
+            is_named && old.role == new.role && (was_seed_pool || old.role == Role::Control)
+        });
+        let has_members = new.has_workload() && new.has_claims();
+        if was_seed_pool && has_members {
+            StackChange::RestoreSeedPool { old: pool, new: new.address.clone() }
+        } else if is_rival && !has_members {
+            StackChange::RevertSeedPool { old: pool, new: new.address.clone() }
+        } else {
+            StackChange::RestorePool(pool)
         }
     }
 }

@@ -79,9 +79,15 @@ impl UserAction {
             ([Fix::Edit(StackChange::SetNodes { .. }), ..], Rule::Upgrade | Rule::Downgrade) => {
                 with_node_counts(stack, fixes).map(Self::ApplyFirst)
             }
-            ([Fix::Edit(StackChange::RestorePool(pool))], _) => {
-                Self::edit_from_previous(stack, previous, pool, restore_pool)
-            }
+            (
+                [
+                    Fix::Edit(
+                        StackChange::RestorePool(pool)
+                        | StackChange::RevertSeedPool { old: pool, .. },
+                    ),
+                ],
+                _,
+            ) => Self::edit_from_previous(stack, previous, pool, restore_pool),
             (
                 [
                     Fix::Edit(

@@ -130,7 +130,8 @@ pub fn last_scaled_away<'p, 'a>(pool: &'p PoolModel<'a>) -> Option<&'p MemberMod
     }
 
     let stopped = pool.all_members(RosterFilter::All).filter(|member| {
-        let may_have_joined = matches!(member.data, VolumeData::Intact | VolumeData::Unknown);
+        let has_data = matches!(member.data, VolumeData::Intact | VolumeData::Unknown);
+        let may_have_joined = has_data || member.has_lost_claim();
         member.workload == MemberWorkload::ScaledAway && may_have_joined
     });
     stopped.last()

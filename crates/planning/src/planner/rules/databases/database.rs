@@ -8,6 +8,7 @@ use db_engine::database_change::{DatabaseChange, DatabaseCondition};
 use db_engine::drivers::driver;
 use db_engine::engine::{Topology, TopologyMember, Unsupported, host};
 use db_engine::statement::Statement;
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::stack::nearest::nearest;
@@ -21,7 +22,7 @@ use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::members::{future_member, is_rolling, with_future_members};
 use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::ownership;
-use crate::planner::findings::{Changes, Checked, Findings};
+use crate::planner::findings::{Changes, Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::quorum;
 
@@ -247,7 +248,13 @@ pub fn pending_changes(
     let changes = due.and_then(|changes| Ok([changes, from_secrets()?].concat()));
     let refuse = |refused: Vec<Unsupported>| {
         for unsupported in refused {
-            findings.refuse(&cluster.address, Rule::Database, unsupported.into());
+            let growing = cluster.storage_pools().next().filter(|_| unsupported.needs_member);
+            let larger = growing.map(|pool| StackChange::SetNodes {
+                pool: pool.address.clone(),
+                nodes: pool.replicas() + 1,
+            });
+            let refusal = RefusalDraft::from(unsupported).with_fixes(larger);
+            findings.refuse(&cluster.address, Rule::Database, refusal);
         }
     };
     Checked { value: changes.map_err(refuse).ok(), findings }

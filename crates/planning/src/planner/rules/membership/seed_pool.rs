@@ -3,7 +3,7 @@
 use db_engine::engine::host;
 use tsinfra_model::k8s::object::{Kind, LABEL_POOL, ObjectKey};
 use tsinfra_model::names;
-use tsinfra_model::plan::fix::{Fix, StackChange};
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::deferred::was_scaled_externally;
@@ -180,7 +180,7 @@ fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluste
     if let Some(old) = cluster.roster.retired_pools().find(|old| old.has_workload()) {
         let [old, new] =
             [&old.name, &pool.name].map(|name| input.stack.pool_address(cluster.name, name));
-        let fix = Fix::Edit(StackChange::RestorePool(old.clone()));
+        let fix = StackChange::RevertSeedPool { old: old.clone(), new: new.clone() };
         found.block_with_fixes(
             &new,
             Rule::Founder,

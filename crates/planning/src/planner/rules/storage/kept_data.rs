@@ -140,7 +140,12 @@ fn refuse_undeclared_pools(
         let address = input.stack.pool_address(cluster.name, pool);
         let fix = match joined_seed_pool {
             Some(_) => StackChange::RestoreBesideSeedPool(address.clone()),
-            None => StackChange::RestorePool(address.clone()),
+            None => cluster.restore_pool(address.clone()),
+        };
+        let edit = match fix {
+            // `role_advice` follows in its own sentence.
+            StackChange::RestoreBesideSeedPool(_) => StackChange::RestorePool(address.clone()),
+            _ => fix.clone(),
         };
         found.block_with_fixes(
             &address,
@@ -151,9 +156,9 @@ fn refuse_undeclared_pools(
                 claims.join(", ")
             ),
             format!(
-                "put [{address}] back into the stack, or delete the pool's PVCs if you do not \
-                 need their data ({}).{role_advice} To rename the pool, apply it under its old \
-                 name first, then add a [[moved]] block",
+                "{edit}, or delete the pool's PVCs if you do not need their data \
+                 ({}).{role_advice} To rename the pool, apply it under its old name first, then \
+                 add a [[moved]] block",
                 copies::of_cluster(input, cluster.name)
             ),
             [fix],

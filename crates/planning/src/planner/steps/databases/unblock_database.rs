@@ -161,6 +161,12 @@ fn restore_members(
 
 /// Restarts the process of each possible leader inside its pod, one at a time.
 fn restart_suspects(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) {
+    // While the other voters have a quorum, the database may still serve their clients.
+    let voters = pool.cluster.voters as usize;
+    let ready = pool.members.iter().take(voters).filter(|member| member.has_ready_pod()).count();
+    let keeps_quorum = is_majority(ready.saturating_sub(1), voters);
+    let writes = if keeps_quorum { WriteEffect::Interrupted } else { WriteEffect::Stopped };
+
     let mut after: BTreeSet<StepId> = BTreeSet::new();
     for (key, pod) in suspects(pool) {
         let Some(action) = handover::restart_in_pod(cluster.engine, key, pod) else { return };
@@ -175,9 +181,6 @@ fn restart_suspects(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, pool: &Poo
         let since = pod.as_pod().started_at().map(str::to_owned);
         let until = Until::Restarted { object, uid, since };
         let title = format!("restart the process of {} {} inside its pod", pool.title, key.name);
-        // The database may still serve the clients that are connected to other members.
-        let writes =
-            if pool.cluster.voters == 1 { WriteEffect::Stopped } else { WriteEffect::Interrupted };
         let effect = Effect::restart(writes, Reversibility::Reversible);
         let because = "it may be an elected leader that is stuck";
         let step =

@@ -8,7 +8,6 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::step::{Expect, Step, StepId, StepName, Until};
-use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::wording;
 
 use crate::desired::members;
@@ -101,10 +100,9 @@ fn remove_leftover_member(
         Err(why) => {
             let member = member?;
             let holds = wording::replica_count(member.regions, terms_for_member(&member.kind));
-            let pool =
-                ResourceAddress::Pool(cluster.address.name().to_owned(), desired.name.clone());
+            let pool = input.stack.pool_address(cluster.name, &desired.name);
             let (restore, restore_help) = if desired.is_retired() {
-                (StackChange::RestorePool(pool), "add its pool back to the stack")
+                (cluster.restore_pool(pool), "add its pool back to the stack")
             } else {
                 (StackChange::SetNodes { pool, nodes: ordinal + 1 }, "increase `nodes`")
             };
