@@ -16,8 +16,7 @@ use tsinfra_model::world::Preview;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::model::replication::unrepaired;
-use crate::model::roster::KeyedObject;
-use crate::model::roster::RosterFilter;
+use crate::model::roster::{KeyedObject, RosterFilter, RosterPool};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::versions::{
     degraded_consent, is_restart_forced, planned_upgrade,
@@ -160,7 +159,11 @@ fn restore_members(
 }
 
 /// Restarts the process of each possible leader inside its pod, one at a time.
-fn restart_suspects(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) {
+fn restart_suspects<'a>(
+    plan: &mut PlanDraft,
+    cluster: &'a ClusterModel<'a>,
+    pool: &'a PoolModel<'a>,
+) {
     // While the other voters have a quorum, the database may still serve their clients.
     let voters = pool.cluster.voters as usize;
     let ready = pool.members.iter().take(voters).filter(|member| member.has_ready_pod()).count();
@@ -168,7 +171,7 @@ fn restart_suspects(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, pool: &Poo
     let writes = if keeps_quorum { WriteEffect::Interrupted } else { WriteEffect::Stopped };
 
     let mut after: BTreeSet<StepId> = BTreeSet::new();
-    for (key, pod) in suspects(pool) {
+    for (key, pod) in suspects(cluster, pool) {
         let Some(action) = handover::restart_in_pod(cluster.engine, key, pod) else { return };
         let (object, uid) = (key.clone(), pod.uid().to_owned());
         let mut expects = vec![Expect::Ready { object: object.clone() }];
@@ -210,12 +213,27 @@ fn restart_suspects(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, pool: &Poo
     plan.add_idle_wait(cluster.name, "led", step);
 }
 
-/// The pods that may run a stuck database leader, oldest first. Of several, the newest is excluded: either
-/// its unresolved DNS name caused the hang, or the pod has restarted since the hang began.
-fn suspects<'a>(pool: &'a PoolModel<'a>) -> Vec<KeyedObject<'a>> {
+/// The pods that may run a stuck database leader. During a migration of the seed pool, the leader
+/// can be in the old pool or in the new one.
+fn suspects<'a>(cluster: &'a ClusterModel<'a>, pool: &'a PoolModel<'a>) -> Vec<KeyedObject<'a>> {
+    let departing = cluster.departing_seed.as_ref();
+    let old_pool = departing.and_then(|seed| cluster.roster.pool(&seed.stateful_set));
+    let mut found = match old_pool {
+        Some(old) => suspects_in(old, old.live_size().min(QUORUM_SIZE)),
+        None => Vec::new(),
+    };
+
     // The stack's number of voters follows its pool size, which may await a scale-in.
     let may_have_more_voters = pool.live_size() >= QUORUM_SIZE && pool.declared.nodes < QUORUM_SIZE;
     let voters = if may_have_more_voters { QUORUM_SIZE } else { pool.cluster.voters };
+    found.extend(suspects_in(pool, voters));
+    found
+}
+
+/// The suspects among the first members of one pool, oldest first. Of several, the newest is
+/// excluded: either its unresolved DNS name caused the hang, or the pod has restarted since the hang
+/// began.
+fn suspects_in<'a>(pool: &'a RosterPool<'a>, voters: u32) -> Vec<KeyedObject<'a>> {
     let members = pool.all_members(RosterFilter::All).filter(|member| member.ordinal < voters);
     let with_pods = Vec::from_iter(members.filter_map(|member| Some((member, member.pod?))));
 
