@@ -398,6 +398,12 @@ impl Observed {
         }
     }
 
+    /// True if the state has this object, and the object should exist.
+    pub fn expects(&self, key: &ObjectKey) -> bool {
+        let item = self.inventory.as_ref().and_then(|state| state.items.get(key));
+        item.is_some_and(|item| item.is_expected())
+    }
+
     /// Returns the cluster ID that is stored in the state.
     pub fn stored_cluster_id(&self, cluster: &str) -> Option<&str> {
         let state = self.inventory.as_ref()?.clusters.get(cluster)?;

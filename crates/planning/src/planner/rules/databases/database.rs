@@ -248,11 +248,13 @@ pub fn pending_changes(
     let changes = due.and_then(|changes| Ok([changes, from_secrets()?].concat()));
     let refuse = |refused: Vec<Unsupported>| {
         for unsupported in refused {
-            let growing = cluster.storage_pools().next().filter(|_| unsupported.needs_member);
-            let larger = growing.map(|pool| StackChange::SetNodes {
-                pool: pool.address.clone(),
-                nodes: pool.replicas() + 1,
-            });
+            let larger = match cluster.storage_pools().next() {
+                Some(pool) if unsupported.needs_member => Some(StackChange::SetNodes {
+                    pool: pool.address.clone(),
+                    nodes: pool.replicas() + 1,
+                }),
+                Some(_) | None => None,
+            };
             let refusal = RefusalDraft::from(unsupported).with_fixes(larger);
             findings.refuse(&cluster.address, Rule::Database, refusal);
         }

@@ -164,13 +164,9 @@ pub fn check_unfinished_work(input: &PlanInput<'_>) -> Findings {
 /// True if a pool has lost its StatefulSet and its pods, and still has the data of a member.
 fn has_undrained_members(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> bool {
     // A finished removal can retain PVCs, but the state then no longer expects them.
-    let is_expected = |claim: &ObjectKey| {
-        let item = input.observed.inventory.as_ref().and_then(|state| state.items.get(claim));
-        item.is_some_and(|item| item.is_expected())
-    };
     let is_member = |member: &&MemberModel<'_>| match pool.topology {
         Some(_) => member.listed.is_some(),
-        None => member.claims.iter().any(|(claim, _)| is_expected(claim)),
+        None => member.claims.iter().any(|(claim, _)| input.observed.expects(claim)),
     };
     let mut members = pool.all_members(RosterFilter::All).filter(is_member);
 

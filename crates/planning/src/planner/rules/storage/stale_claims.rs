@@ -94,10 +94,6 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
     let is_seed_pool_down = pool.is_seed()
         && pool.role != Role::Control
         && !pool.members.iter().any(|member| member.has_ready_pod());
-    let is_expected = |key: &ObjectKey| {
-        let item = input.observed.inventory.as_ref().and_then(|state| state.items.get(key));
-        item.is_some_and(|item| item.is_expected())
-    };
     // A PVC gets its IDs only after its member has joined.
     let is_own_or_new = |claim: &LiveObject| {
         members::has_known_member_id(input, cluster, claim)
@@ -130,7 +126,7 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
             // The other voters may be unable to start without this member, and no scale-in has
             // started to remove it.
             None if is_seed_pool_down
-                && is_expected(key)
+                && input.observed.expects(key)
                 && members::has_known_member_id(input, cluster, claim) => {}
             // Any member may hold the majority of a range. A decommissioned one that starts again
             // stays decommissioned.
