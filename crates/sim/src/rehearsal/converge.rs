@@ -219,7 +219,8 @@ async fn apply(
     if let Some(failure) = run.failure() {
         scene.log(&format!("{name}: {failure}"));
     }
-    find_fix(scene, trial, &run)
+    // The user makes the next edit in the stack that was refused, and keeps the earlier edits.
+    find_fix(scene, &Trial { stack: request.stack, ..trial.clone() }, &run)
 }
 
 fn describe_refusals(plan: &Plan) -> String {
