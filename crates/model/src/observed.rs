@@ -482,7 +482,7 @@ impl Observed {
         suspect.or_else(|| self.has_nodes().then_some(None))
     }
 
-    pub(crate) fn has_nodes(&self) -> bool {
+    pub fn has_nodes(&self) -> bool {
         self.of_kind(Kind::Node).next().is_some()
     }
 

@@ -2,9 +2,11 @@
 
 use db_engine::engine::Rebalancing;
 use tsinfra_model::diagnosis::member::{MemberCondition, may_hold_data};
+use tsinfra_model::diagnosis::node::NodeCondition;
 use tsinfra_model::diagnosis::pod_state::PodState;
 use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::scheduling::matches_terms;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::Connection;
 use tsinfra_model::plan::fix::{Fix, KubectlCall};
@@ -112,6 +114,19 @@ impl RetainedVolume {
     /// False if the member's new volume may have replicas that the released volume lacks.
     pub fn has_all_data(&self) -> bool {
         !matches!(self.new_volume, NewVolume::Rejoined { .. })
+    }
+
+    /// False if the volume is tied to a node or a zone that is known to be lost.
+    pub fn can_be_mounted(&self, observed: &Observed) -> bool {
+        let Some(volume) = observed.objects.get(&self.volume) else { return false };
+        if !observed.has_nodes() {
+            return true;
+        }
+
+        observed.nodes().any(|(_, node)| {
+            !NodeCondition::new(node).is_down()
+                && matches_terms(volume.as_volume().node_terms(), &node.value)
+        })
     }
 
     /// Returns the steps that start the member on its old volume again.
