@@ -1,8 +1,12 @@
 //! Tests the migration of the pool that bootstrapped a TDengine or KaiwuDB cluster.
 
+use std::time::Duration;
+
 use db_engine::placement::replica_map::Load;
+use tsinfra::plan::effect::WriteEffect;
 use tsinfra::plan::fix::{Fix, StackChange};
 use tsinfra::plan::rule::Rule;
+use tsinfra::sandbox::DatabaseFault;
 
 use super::injected_faults::within;
 use super::interrupted::pass;
@@ -187,4 +191,22 @@ fn only_a_scale_out_from_one_kaiwudb_member_is_irreversible() {
         let expected = is_irreversible.then_some("the cluster cannot return to its current size");
         assert_eq!(reason.as_deref(), expected, "{engine}, {current}");
     }
+}
+
+#[test]
+fn restart_of_the_only_old_voter_stops_writes() {
+    let engine = "engine = \"tdengine\"\nversion = \"3.3.6.13\"";
+    let world = world(&text(engine, &pool("old", "mixed", "slow").replace("= 3", "= 1")));
+    let after = stack(&text(engine, &pool("new", "mixed", "fast")));
+    let first = plan(&world, &after);
+    assert!(run(&world, &first).is_complete(&first));
+
+    world.sandbox.modify_cluster(|cluster| {
+        cluster.fail_database("tsdb/db", DatabaseFault::Unresponsive, Duration::from_secs(3600));
+    });
+    pass(&world, 600);
+
+    let plan = plan(&world, &after);
+    let of_old = plan.steps.values().find(|step| step.title.contains("db-old-0 inside its pod"));
+    assert_eq!(of_old.expect("no restart").effect.writes, WriteEffect::Stopped, "{plan:#?}");
 }

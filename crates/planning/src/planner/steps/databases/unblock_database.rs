@@ -164,14 +164,8 @@ fn restart_suspects<'a>(
     cluster: &'a ClusterModel<'a>,
     pool: &'a PoolModel<'a>,
 ) {
-    // While the other voters have a quorum, the database may still serve their clients.
-    let voters = pool.cluster.voters as usize;
-    let ready = pool.members.iter().take(voters).filter(|member| member.has_ready_pod()).count();
-    let keeps_quorum = is_majority(ready.saturating_sub(1), voters);
-    let writes = if keeps_quorum { WriteEffect::Interrupted } else { WriteEffect::Stopped };
-
     let mut after: BTreeSet<StepId> = BTreeSet::new();
-    for (key, pod) in suspects(cluster, pool) {
+    for Suspect { pod: (key, pod), writes } in suspects(cluster, pool) {
         let Some(action) = handover::restart_in_pod(cluster.engine, key, pod) else { return };
         let (object, uid) = (key.clone(), pod.uid().to_owned());
         let mut expects = vec![Expect::Ready { object: object.clone() }];
@@ -213,9 +207,15 @@ fn restart_suspects<'a>(
     plan.add_idle_wait(cluster.name, "led", step);
 }
 
-/// The pods that may run a stuck database leader. During a migration of the seed pool, the leader
-/// can be in the old pool or in the new one.
-fn suspects<'a>(cluster: &'a ClusterModel<'a>, pool: &'a PoolModel<'a>) -> Vec<KeyedObject<'a>> {
+/// A pod that may run a stuck database leader.
+struct Suspect<'a> {
+    pod: KeyedObject<'a>,
+    /// The effect of its restart, if its pool has the cluster's voters.
+    writes: WriteEffect,
+}
+
+/// During a migration of the seed pool, the leader can be in the old pool or in the new one.
+fn suspects<'a>(cluster: &'a ClusterModel<'a>, pool: &'a PoolModel<'a>) -> Vec<Suspect<'a>> {
     let departing = cluster.departing_seed.as_ref();
     let old_pool = departing.and_then(|seed| cluster.roster.pool(&seed.stateful_set));
     let mut found = match old_pool {
@@ -233,7 +233,7 @@ fn suspects<'a>(cluster: &'a ClusterModel<'a>, pool: &'a PoolModel<'a>) -> Vec<K
 /// The suspects among the first members of one pool, oldest first. Of several, the newest is
 /// excluded: either its unresolved DNS name caused the hang, or the pod has restarted since the hang
 /// began.
-fn suspects_in<'a>(pool: &'a RosterPool<'a>, voters: u32) -> Vec<KeyedObject<'a>> {
+fn suspects_in<'a>(pool: &'a RosterPool<'a>, voters: u32) -> Vec<Suspect<'a>> {
     let members = pool.all_members(RosterFilter::All).filter(|member| member.ordinal < voters);
     let with_pods = Vec::from_iter(members.filter_map(|member| Some((member, member.pod?))));
 
@@ -255,5 +255,10 @@ fn suspects_in<'a>(pool: &'a RosterPool<'a>, voters: u32) -> Vec<KeyedObject<'a>
     {
         pods.pop();
     }
-    pods
+
+    // While the other voters have a quorum, the database may still serve their clients.
+    let ready = with_pods.iter().filter(|(member, _)| member.has_ready_pod()).count();
+    let keeps_quorum = is_majority(ready.saturating_sub(1), with_pods.len());
+    let writes = if keeps_quorum { WriteEffect::Interrupted } else { WriteEffect::Stopped };
+    pods.into_iter().map(|pod| Suspect { pod, writes }).collect()
 }
