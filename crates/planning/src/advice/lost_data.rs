@@ -17,7 +17,7 @@ use crate::survey::{StackSurvey, connection};
 pub(super) fn rebind(survey: &StackSurvey, invocation: &Invocation) -> Option<Advice> {
     survey.model().clusters.iter().find_map(|cluster| {
         let mut retained = RetainedVolume::find(&survey.observed, cluster);
-        retained.retain(|volume| volume.has_all_data() && volume.can_be_mounted(&survey.observed));
+        retained.retain(|volume| volume.has_all_data() && volume.can_be_mounted);
         let members = BTreeSet::from_iter(retained.iter().map(|volume| volume.pod.name.as_str()));
         if members.len() < 2 {
             return None;

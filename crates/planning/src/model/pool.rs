@@ -8,6 +8,7 @@ use db_engine::cluster::VolumeContent;
 use db_engine::drivers::driver;
 use db_engine::engine::{DiskReserve, Engine};
 use tsinfra_model::k8s::views::{PodView, StatefulSetView};
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
@@ -66,6 +67,11 @@ impl<'a> PoolModel<'a> {
 
     pub fn engine(&self) -> &'static dyn Engine {
         driver(self.cluster.engine)
+    }
+
+    /// Returns the edit that declares one more member.
+    pub fn one_more_member(&self) -> StackChange {
+        StackChange::SetNodes { pool: self.address.clone(), nodes: self.replicas() + 1 }
     }
 }
 

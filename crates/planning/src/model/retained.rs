@@ -20,6 +20,8 @@ pub struct RetainedVolume {
     /// The member's new PVC.
     pub claim: ObjectKey,
     pub volume: ObjectKey,
+    /// False if the volume is tied to a node or a zone that is known to be lost.
+    pub can_be_mounted: bool,
     new_volume: NewVolume,
 }
 
@@ -70,11 +72,12 @@ impl RetainedVolume {
                 let released = released_volumes(observed, &storage.key)
                     .filter(|(_, live)| may_hold_data(observed, &storage.key, live));
                 // An older volume belongs to a member that was replaced before.
-                if let Some((volume, _)) = released.max_by_key(|(_, live)| created_at(live)) {
+                if let Some((volume, live)) = released.max_by_key(|(_, live)| created_at(live)) {
                     found.push(Self {
                         pod: member.key.clone(),
                         claim: storage.key.clone(),
                         volume: volume.clone(),
+                        can_be_mounted: can_be_mounted(observed, live),
                         new_volume,
                     });
                 }
@@ -95,7 +98,7 @@ impl RetainedVolume {
             // A newer volume remains after the user has followed this advice.
             let earlier = released_volumes(observed, &data.key)
                 .filter(|(_, live)| created_at(live) <= created_at(current));
-            let Some((volume, _)) = earlier.max_by_key(|(_, live)| created_at(live)) else {
+            let Some((volume, live)) = earlier.max_by_key(|(_, live)| created_at(live)) else {
                 continue;
             };
             let is_retained = current.as_volume().reclaim_policy() == Some("Retain");
@@ -103,6 +106,7 @@ impl RetainedVolume {
                 pod: member.key.clone(),
                 claim: data.key.clone(),
                 volume: volume.clone(),
+                can_be_mounted: can_be_mounted(observed, live),
                 new_volume: NewVolume::Rejoined { is_retained },
             };
             candidates.push((data.claim.and_then(created_at), retained));
@@ -114,19 +118,6 @@ impl RetainedVolume {
     /// False if the member's new volume may have replicas that the released volume lacks.
     pub fn has_all_data(&self) -> bool {
         !matches!(self.new_volume, NewVolume::Rejoined { .. })
-    }
-
-    /// False if the volume is tied to a node or a zone that is known to be lost.
-    pub fn can_be_mounted(&self, observed: &Observed) -> bool {
-        let Some(volume) = observed.objects.get(&self.volume) else { return false };
-        if !observed.has_nodes() {
-            return true;
-        }
-
-        observed.nodes().any(|(_, node)| {
-            !NodeCondition::new(node).is_down()
-                && matches_terms(volume.as_volume().node_terms(), &node.value)
-        })
     }
 
     /// Returns the steps that start the member on its old volume again.
@@ -153,6 +144,13 @@ impl RetainedVolume {
                  quorum."
             )
         };
+        if !self.can_be_mounted {
+            return format!(
+                "{contents} No Ready node can mount that volume. Keep it, in case its node or zone \
+                 recovers."
+            );
+        }
+
         let rebind =
             format!("{contents} To start the member on that volume again, run `{}`.", commands[0]);
         let [_, claim, pod] = commands.as_slice() else { return rebind };
@@ -198,6 +196,17 @@ fn released_volumes<'a>(
 ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
     observed.objects.volumes_for(claim).filter(|(key, live)| {
         VolumeCondition::new(observed, key, live) == VolumeCondition::ReleasedWithData
+    })
+}
+
+fn can_be_mounted(observed: &Observed, volume: &LiveObject) -> bool {
+    if !observed.has_nodes() {
+        return true;
+    }
+
+    observed.nodes().any(|(_, node)| {
+        !NodeCondition::new(node).is_down()
+            && matches_terms(volume.as_volume().node_terms(), &node.value)
     })
 }
 

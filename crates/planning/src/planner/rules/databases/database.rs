@@ -8,7 +8,7 @@ use db_engine::database_change::{DatabaseChange, DatabaseCondition};
 use db_engine::drivers::driver;
 use db_engine::engine::{Topology, TopologyMember, Unsupported, host};
 use db_engine::statement::Statement;
-use tsinfra_model::plan::fix::StackChange;
+
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::stack::nearest::nearest;
@@ -16,6 +16,7 @@ use tsinfra_model::wording::summarize_names;
 
 use crate::desired::{members, secret_settings};
 use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::model::roster::RosterPool;
 use crate::planner::facts;
 use crate::planner::facts::databases::database;
@@ -248,13 +249,8 @@ pub fn pending_changes(
     let changes = due.and_then(|changes| Ok([changes, from_secrets()?].concat()));
     let refuse = |refused: Vec<Unsupported>| {
         for unsupported in refused {
-            let larger = match cluster.storage_pools().next() {
-                Some(pool) if unsupported.needs_member => Some(StackChange::SetNodes {
-                    pool: pool.address.clone(),
-                    nodes: pool.replicas() + 1,
-                }),
-                Some(_) | None => None,
-            };
+            let pool = cluster.storage_pools().next().filter(|_| unsupported.needs_member);
+            let larger = pool.map(PoolModel::one_more_member);
             let refusal = RefusalDraft::from(unsupported).with_fixes(larger);
             findings.refuse(&cluster.address, Rule::Database, refusal);
         }

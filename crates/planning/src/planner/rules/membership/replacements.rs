@@ -77,11 +77,7 @@ pub fn refusal(
                     separate_pool(lost)
                 );
             }
-            let larger = StackChange::SetNodes {
-                pool: lost.pool.address.clone(),
-                nodes: lost.pool.replicas() + 1,
-            };
-            RefusalDraft::from(unsupported).with_fixes([larger])
+            RefusalDraft::from(unsupported).with_fixes([lost.pool.one_more_member()])
         }
         ReplacementError::Engine(mut unsupported) => {
             unsupported.help.extend(second_loss_help(input, lost));
@@ -116,7 +112,7 @@ fn second_loss_help(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Option<Stri
 
     let retained = RetainedVolume::find(input.observed, lost.cluster);
     let name = &other.name;
-    Some(match retained.iter().find(|retained| retained.pod == *other) {
+    Some(match retained.iter().find(|volume| volume.pod == *other && volume.can_be_mounted) {
         Some(retained) => format!(
             ". The released {} still holds the data of {name}, so first bind that volume again",
             retained.volume
