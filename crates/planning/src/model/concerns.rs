@@ -93,7 +93,16 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
     let check = "The member may be waiting for a snapshot, so check its log, disk and network.";
     let are_peers_current = others.iter().all(|other| other.address == first.address)
         && cluster.topology?.follower_error(Some(&first.address)).is_none();
-    let (fix, command) = if cluster.engine.info().rebalancing == Rebalancing::Planned {
+    let can_rebuild = cluster.engine.info().rebalancing == Rebalancing::Planned;
+    let shares_group = others.iter().any(|other| other.group == first.group);
+    let (fix, command) = if can_rebuild && shares_group {
+        let fix = format!(
+            "{check} `repair` needs current replicas to copy from, and a second replica of this \
+             group is stuck. If both stay stuck, restore the database from a backup. To check \
+             again, run:"
+        );
+        (fix, Subcommand::Status.into())
+    } else if can_rebuild {
         let fix = "If the member's log has `snapshot writer opened` and no later `closed`, wait \
                    for that transfer. Otherwise rebuild the stuck replicas with:";
         (fix.to_owned(), Subcommand::Repair.into())

@@ -103,15 +103,24 @@ fn spare_member<'a>(
 ) -> Result<SpareMember<'a>, RefusalDraft> {
     let term = cluster.engine.info().terms.group;
     let group = follower.group;
-    let is_alone = stuck.iter().filter(|other| other.group == group).count() == 1;
     let holders = cluster.topology.and_then(|topology| topology.groups.get(&group));
-    let Some(holders) = holders.filter(|_| is_alone) else {
+    let Some(holders) = holders else {
+        return Err(RefusalDraft::new(
+            format!("the database does not report the members of {term} {group}"),
+            "recover all members, and wait for running moves to finish",
+        ));
+    };
+
+    // A rebuild copies from the other replicas, so they must all be current.
+    let stuck_in_group = stuck.iter().filter(|other| other.group == group).count();
+    if stuck_in_group > 1 {
         return Err(RefusalDraft::new(
             format!("{term} {group} can be rebuilt only while its other replicas are current"),
             "recover all members, and wait for running moves to finish. If a second replica is \
              lost or stuck, restore the database from a backup",
         ));
-    };
+    }
+
     let members = cluster
         .storage_pools()
         .flat_map(|pool| pool.members.iter().map(move |member| (pool, member)));
@@ -130,11 +139,9 @@ fn spare_member<'a>(
     let help = "increase `nodes` of a storage pool by 1, and run `tsinfra apply STACK`. Then \
                 repeat the repair. You can remove the new member afterwards";
     let larger = cluster.storage_pools().next().map(|pool| {
-        let running = u32::try_from(pool.live_replicas()).unwrap_or(0);
-        Fix::Edit(StackChange::SetNodes {
-            pool: pool.address.clone(),
-            nodes: pool.replicas().max(running + 1),
-        })
+        // The stack may declare the spare member already.
+        let nodes = pool.replicas().max(pool.live_size() + 1);
+        Fix::Edit(StackChange::SetNodes { pool: pool.address.clone(), nodes })
     });
     Err(RefusalDraft::new(reason, help)
         .with_fixes(larger.into_iter().chain([Subcommand::Apply.into()])))
