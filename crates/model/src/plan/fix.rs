@@ -86,7 +86,7 @@ pub enum StackChange {
         old: ResourceAddress,
         new: ResourceAddress,
     },
-    /// Undoes a migration of the seed pool whose new pool has no members yet.
+    /// Undoes a migration of the seed pool whose new pool runs no member.
     RevertSeedPool {
         old: ResourceAddress,
         new: ResourceAddress,

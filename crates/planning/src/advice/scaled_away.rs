@@ -148,12 +148,10 @@ fn last_stopped_member<'p, 'a>(
     survey: &StackSurvey,
     pool: &'p RosterPool<'a>,
 ) -> Option<&'p MemberModel<'a>> {
-    let state = survey.observed.inventory.as_ref()?;
-
     // The state no longer expects the PVCs of a member that tsinfra has drained.
     let with_data = pool.all_members(RosterFilter::All).filter(|member| {
         member.storage.iter().any(|volume| {
-            let is_expected = state.items.get(&volume.key).is_some_and(|item| item.is_expected());
+            let is_expected = survey.observed.expects(&volume.key);
             volume.is_claim_lost || volume.data == VolumeData::Intact && is_expected
         })
     });

@@ -32,8 +32,6 @@ pub struct Roster<'a> {
     pods: Vec<KeyedObject<'a>>,
     /// The StatefulSets that have the labels of the cluster and the stack.
     stateful_sets: Vec<KeyedObject<'a>>,
-    /// The cluster ID on the PVCs of the declared pools, if all that have one agree.
-    pub(super) id_on_claims: Option<&'a str>,
 }
 
 impl<'a> Roster<'a> {
@@ -50,7 +48,7 @@ impl<'a> Roster<'a> {
 
         let mut roster = Self {
             name,
-            id_on_claims: common_cluster_id(&pools),
+
             pools: pools.into_iter().map(Rc::new).collect(),
             strays: Vec::new(),
             pods: Vec::new(),
@@ -138,8 +136,9 @@ impl<'a> Roster<'a> {
     }
 }
 
-fn common_cluster_id<'a>(pools: &[RosterPool<'a>]) -> Option<&'a str> {
-    let claims = pools.iter().flat_map(RosterPool::mounted_claims);
+/// The cluster ID on the PVCs of the declared pools, if all that have one agree.
+pub(super) fn id_on_claims<'a>(roster: &Roster<'a>) -> Option<&'a str> {
+    let claims = roster.pools.iter().flat_map(|pool| pool.mounted_claims());
     let mut ids = claims.filter_map(|(_, claim)| claim.annotation(ANNOTATION_DATABASE));
 
     let first = ids.next()?;

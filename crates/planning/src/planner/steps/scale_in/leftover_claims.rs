@@ -101,10 +101,10 @@ fn remove_leftover_member(
             let member = member?;
             let holds = wording::replica_count(member.regions, terms_for_member(&member.kind));
             let pool = input.stack.pool_address(cluster.name, &desired.name);
-            let (restore, restore_help) = if desired.is_retired() {
-                (cluster.restore_pool(pool), "add its pool back to the stack")
+            let restore = if desired.is_retired() {
+                cluster.restore_pool(pool)
             } else {
-                (StackChange::SetNodes { pool, nodes: ordinal + 1 }, "increase `nodes`")
+                StackChange::SetNodes { pool, nodes: ordinal + 1 }
             };
             let forced =
                 forced_removal::forced_removal(input, cluster.declared, topology, &address);
@@ -114,7 +114,7 @@ fn remove_leftover_member(
             let text = format!(
                 "The database lists {} as {} ({holds}), but its StatefulSet no longer includes \
                  that member. tsinfra keeps the member and its PVC: {}. To restore the member, \
-                 {restore_help}.{}",
+                 {restore}.{}",
                 pod.name,
                 member.status,
                 departures::refusal(input, &shrinking, why).reason,
