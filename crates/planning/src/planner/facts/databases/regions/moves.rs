@@ -48,7 +48,7 @@ pub fn summarize_moves(
     };
     let speed = migration_speed(context.input, context.cluster.name);
     let (least, most) = context.cluster.engine.info().empty_move_duration;
-    let assumed = Speed { per_transfer: speed.0..=speed.1, overhead: least..=most };
+    let assumed = Speed { per_member: speed.0..=speed.1, overhead: least..=most };
     let certificate = &outcome.certificate;
     MoveSummary {
         moves: outcome.moves.iter().zip(&round_of).map(describe).collect(),
