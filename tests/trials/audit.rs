@@ -7,6 +7,7 @@ mod combinations;
 mod commands;
 mod dice;
 mod edits;
+mod exemptions;
 mod failures;
 mod fulfillment;
 mod history;
@@ -35,6 +36,7 @@ fn generated(seeds: Range<u64>) -> impl Iterator<Item = StoredHistory> {
     seeds.map(|seed| StoredHistory { seed, choices: Vec::new() })
 }
 
+#[expect(clippy::print_stderr, reason = "the counts belong in the log of a run")]
 fn audit(histories: impl IntoIterator<Item = StoredHistory>, mix: Mix) {
     let histories = Vec::from_iter(histories);
     let run = |stored: &StoredHistory| {
@@ -42,6 +44,7 @@ fn audit(histories: impl IntoIterator<Item = StoredHistory>, mix: Mix) {
         result.err().map(|report| format!("=== history {}: {report}", stored.seed))
     };
     let failures = Vec::from_iter(map_parallel(&histories, run).into_iter().flatten());
+    eprint!("{}", exemptions::report());
     assert!(
         failures.is_empty(),
         "{} of {} histories failed:\n{}",
@@ -94,6 +97,10 @@ fn audit_new(mix: Mix) {
 #[ignore = ".ci/explore fast"]
 fn new_histories_have_no_false_statement() {
     audit_new(Mix::BROAD);
+
+    // A small sample proves nothing about the rate.
+    let (single, staged) = exemptions::single_approvals();
+    assert!(staged < 100 || single * 100 >= staged * 95, "{single} of {staged} had one approval");
 }
 
 #[test]

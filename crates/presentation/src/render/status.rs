@@ -39,7 +39,9 @@ use super::outcome::held_by;
 use super::paint::Paint;
 use super::replication;
 use super::sections::leaders;
-use super::text::{MAX_DISPLAYED_CHARS, escape_untrusted, paragraph, truncate, wrap};
+use super::text::{
+    MAX_DISPLAYED_CHARS, WIDTH_MAX, escape_untrusted, line_width, paragraph, truncate, wrap,
+};
 
 /// The JSON value of `pod` for a member without a pod. Scripts compare it, so it must not change.
 const NO_POD: &str = "not there";
@@ -298,14 +300,7 @@ fn member_table(
     let held = format!("{}S", terms.shard.to_uppercase());
     let header =
         ["MEMBER", "ROLE", "VERSION", "POD", "NODE", "ZONE", "PVC", "USED", "DATABASE", &held];
-    let has_zones = rows.iter().any(|member| member.zone.is_some());
-    let shown = |cells: [&str; 10]| -> Vec<String> {
-        let cells = cells.into_iter().zip(header).filter(|(_, name)| has_zones || *name != "ZONE");
-        cells.map(|(cell, _)| escape_untrusted(&truncate(cell, CELL_MAX))).collect()
-    };
-    let (mut table, mut reasons) = (Table::new(), String::new());
-    table.load_style(presets::NOTHING);
-    table.set_header(shown(header));
+    let (mut cells, mut reasons) = (vec![header.map(str::to_owned)], String::new());
     for member in rows {
         let MemberRow { name, title, pod, node, claim, database, regions, .. } = member;
         let pod = match pod.as_str() {
@@ -320,10 +315,36 @@ fn member_table(
         let [version, zone] =
             [&member.version, &member.zone].map(|cell| cell.as_deref().unwrap_or("-"));
         let used = disks::cell(&member.disks);
-        table.add_row(shown([
-            name, title, version, pod, node, zone, claim, &used, database, regions,
-        ]));
+        let row = [name, title, version, pod, node, zone, claim, &used, database, regions];
+        cells.push(row.map(|cell: &str| escape_untrusted(&truncate(cell, CELL_MAX))));
     }
+
+    let mut hidden = Vec::new();
+    if rows.iter().all(|member| member.zone.is_none()) {
+        hidden.push("ZONE");
+    }
+
+    // A narrow terminal would wrap every row. One line can replace a column with a single value.
+    let mut table = table_without(&cells, &hidden);
+    for (column, name) in header.into_iter().enumerate() {
+        let fits = table.lines().all(|line| line.trim_end().chars().count() <= line_width());
+        if fits || line_width() == WIDTH_MAX {
+            break;
+        }
+
+        let Some(value) = cells.get(1).map(|row| &row[column]) else { break };
+        if ["VERSION", "PVC", "POD"].contains(&name)
+            && cells[1..].iter().all(|row| row[column] == *value)
+        {
+            reasons.insert_str(
+                0,
+                &paragraph(&format!("{name} of every member: {value}"), "  ", "    "),
+            );
+            hidden.push(name);
+            table = table_without(&cells, &hidden);
+        }
+    }
+
     let members = std::iter::once(None).chain(rows.iter().map(Some));
     let lines = table.lines().zip(members).map(|(line, member)| match member {
         None => paint.strong(line.trim_end()) + "\n",
@@ -332,6 +353,18 @@ fn member_table(
         Some(_) => paint.removed(line.trim_end()) + "\n",
     });
     (lines.collect(), reasons)
+}
+
+/// Builds a table from its header and its rows, without the columns that have these headings.
+fn table_without<const COLUMNS: usize>(cells: &[[String; COLUMNS]], hidden: &[&str]) -> Table {
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING);
+
+    for row in cells {
+        let shown = row.iter().zip(&cells[0]).filter(|(_, name)| !hidden.contains(&name.as_str()));
+        table.add_row(shown.map(|(cell, _)| cell));
+    }
+    table
 }
 
 pub fn text(stack: &Stack, desired: &Desired, observed: &Observed, paint: Paint) -> String {
