@@ -1,13 +1,15 @@
 //! The first plan of a change shows all its stages, and one approval covers them.
 
 use std::fs;
+use std::io::Read as _;
 use std::path::Path;
 
+use nix::pty::{Winsize, openpty};
 use serde_json::Value;
 
 use super::confirmation::run_with_input;
 use super::golden::check;
-use super::{edit_stack, err, folder, out, run, stack};
+use super::{edit_stack, err, folder, out, program, run, stack};
 
 fn succeed(dir: &Path, command: &str) -> String {
     let output = run(dir, &Vec::from_iter(command.split(' ')));
@@ -253,6 +255,46 @@ fn drained_volume_is_a_deletion_but_no_data_loss() {
     let html = fs::read_to_string(dir.join("plan.html")).unwrap();
     assert!(text.contains("drained first") && text.contains("deletes-data"), "{text}");
     assert!(!(text + &html).to_lowercase().contains("data loss"));
+}
+
+#[test]
+fn only_a_requested_lock_out_can_be_allowed() {
+    let folder = folder();
+    let dir = folder.path();
+    let user = "\n[cluster.demo.user.ingest]\nwrite = [\"root.load0\"]\n\
+                credentials = { secret = \"ingest-login\", generate = true }\n";
+    prepare(dir, |text| text + user);
+    assert!(!exits_with(dir, "apply --allow creates,updates", 0).contains("Lock-outs"));
+
+    edit_stack(dir, "write = [", "read = [");
+    let revoked = exits_with(dir, "apply --allow updates", 0);
+    assert!(revoked.contains("Lock-outs: clients of cluster.demo.user.ingest"), "{revoked}");
+
+    succeed(dir, "sandbox delete Secret/quickstart/ingest-login");
+    let refused = exits_with(dir, "apply --allow creates,updates", 2);
+    assert!(refused.contains("always needs a person"), "{refused}");
+}
+
+#[test]
+fn output_fits_a_narrow_terminal() {
+    let folder = folder();
+    prepare(folder.path(), rename_pool);
+
+    for command in ["plan", "status"] {
+        let size = Winsize { ws_row: 50, ws_col: 80, ws_xpixel: 0, ws_ypixel: 0 };
+        let terminal = openpty(Some(&size), None).unwrap();
+        let arguments = [command, "--color", "never"];
+        let mut child = program(folder.path(), &arguments).stdout(terminal.slave).spawn().unwrap();
+
+        // The read fails once the program has closed the terminal.
+        let mut bytes = Vec::new();
+        let _ = fs::File::from(terminal.master).read_to_end(&mut bytes);
+        assert!(child.wait().unwrap().success());
+
+        let text = String::from_utf8(bytes).unwrap();
+        let widest = text.lines().map(|line| line.chars().count()).max();
+        assert!(widest > Some(70) && widest <= Some(80), "{text}");
+    }
 }
 
 #[test]

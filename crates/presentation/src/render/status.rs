@@ -319,49 +319,39 @@ fn member_table(
         cells.push(row.map(|cell: &str| escape_untrusted(&truncate(cell, CELL_MAX))));
     }
 
-    let mut hidden = Vec::new();
-    if rows.iter().all(|member| member.zone.is_none()) {
-        hidden.push("ZONE");
+    let has_zones = rows.iter().any(|member| member.zone.is_some());
+    let all = Vec::from_iter(header.into_iter().filter(|name| has_zones || *name != "ZONE"));
+    let mut tables = vec![table_of(&cells, &all)];
+
+    // A narrow terminal would wrap every row, so the pods and the database get a table each.
+    let fits = tables[0].lines().all(|line| line.trim_end().chars().count() <= line_width());
+    if !fits && line_width() < WIDTH_MAX {
+        let of_database = ["MEMBER", "ROLE", "VERSION", "DATABASE", &held];
+        let mut of_pods = all.clone();
+        of_pods.retain(|name| *name == "MEMBER" || !of_database.contains(name));
+        tables = vec![table_of(&cells, &of_pods), table_of(&cells, &of_database)];
     }
 
-    // A narrow terminal would wrap every row. One line can replace a column with a single value.
-    let mut table = table_without(&cells, &hidden);
-    for (column, name) in header.into_iter().enumerate() {
-        let fits = table.lines().all(|line| line.trim_end().chars().count() <= line_width());
-        if fits || line_width() == WIDTH_MAX {
-            break;
-        }
-
-        let Some(value) = cells.get(1).map(|row| &row[column]) else { break };
-        if ["VERSION", "PVC", "POD"].contains(&name)
-            && cells[1..].iter().all(|row| row[column] == *value)
-        {
-            reasons.insert_str(
-                0,
-                &paragraph(&format!("{name} of every member: {value}"), "  ", "    "),
-            );
-            hidden.push(name);
-            table = table_without(&cells, &hidden);
-        }
-    }
-
-    let members = std::iter::once(None).chain(rows.iter().map(Some));
-    let lines = table.lines().zip(members).map(|(line, member)| match member {
-        None => paint.strong(line.trim_end()) + "\n",
-        Some(member) if member.is_healthy => paint.added(line.trim_end()) + "\n",
-        Some(_) if is_stopped => paint.faint(line.trim_end()) + "\n",
-        Some(_) => paint.removed(line.trim_end()) + "\n",
-    });
-    (lines.collect(), reasons)
+    let paint_table = |table: &Table| -> String {
+        let members = std::iter::once(None).chain(rows.iter().map(Some));
+        let lines = table.lines().zip(members).map(|(line, member)| match member {
+            None => paint.strong(line.trim_end()) + "\n",
+            Some(member) if member.is_healthy => paint.added(line.trim_end()) + "\n",
+            Some(_) if is_stopped => paint.faint(line.trim_end()) + "\n",
+            Some(_) => paint.removed(line.trim_end()) + "\n",
+        });
+        lines.collect()
+    };
+    (Vec::from_iter(tables.iter().map(paint_table)).join("\n"), reasons)
 }
 
-/// Builds a table from its header and its rows, without the columns that have these headings.
-fn table_without<const COLUMNS: usize>(cells: &[[String; COLUMNS]], hidden: &[&str]) -> Table {
+/// Builds a table from its header and its rows, with the columns that have these headings.
+fn table_of<const COLUMNS: usize>(cells: &[[String; COLUMNS]], headings: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
 
     for row in cells {
-        let shown = row.iter().zip(&cells[0]).filter(|(_, name)| !hidden.contains(&name.as_str()));
+        let shown = row.iter().zip(&cells[0]).filter(|(_, name)| headings.contains(&name.as_str()));
         table.add_row(shown.map(|(cell, _)| cell));
     }
     table

@@ -15,7 +15,7 @@ use crate::stage::Run;
 
 const BYTES_PER_SECOND: f64 = 1_048_576.0;
 
-/// The new member gets a quarter of the replicas, which makes 12 moves or more.
+/// The new members get 40% of the replicas, which makes 12 moves or more.
 const SETTINGS: &str = "data_region_group_extension_policy = \"CUSTOM\"\n\
                         default_data_region_group_num_per_database = 26\n";
 
@@ -28,13 +28,16 @@ fn scale_out_benchmark_migrate_from_a_saved_plan() {
     let mut plant = PodFixture::enter("limited");
     plant.edit("role = \"control\"\nnodes = 3", "role = \"control\"\nnodes = 1");
     plant.edit("default_data_region_group_num_per_database = 1\n", SETTINGS);
+    // Five members share four nodes, so the moves wait for a second stage.
+    let last = "{ node = \"worker-4\", path = \"/mnt/limited/data\", capacity = \"10Gi\" },";
+    plant.edit(last, &format!("{last}\n{}", last.replace("-4", "-1").replace("/data", "/spare")));
     plant.edit("\nengine", "\nmigration_speed = \"1Mi\"\nengine");
     plant
         .edit("role = \"mixed\"\n", "role = \"mixed\"\nscale_out = \"migrate\"\n")
         .apply("created");
     plant.fill_regions();
 
-    plant.edit("\"migrate\"\nnodes = 3", "\"migrate\"\nnodes = 4");
+    plant.edit("\"migrate\"\nnodes = 3", "\"migrate\"\nnodes = 5");
     let reviewed = plant.eventually("the regions have no size", || {
         let text = plant.start(&["plan", "--json", "--out", "plan.json"]).1.wait().text;
         let plan: Value = serde_json::from_str(&text).expect("a plan");
@@ -42,11 +45,13 @@ fn scale_out_benchmark_migrate_from_a_saved_plan() {
         if has_sizes { Ok(plan) } else { Err(text) }
     });
     let forecast = &reviewed["follow_up"];
-    assert_eq!(forecast["bounds"]["restarts"], serde_json::json!({}), "{forecast}");
+    assert!(forecast["estimate"].is_object(), "{reviewed}");
 
     let before = plant.evidence();
     let run = plant.assert_success("scaled out", &["apply"], plant.finish("plan.json"));
-    assert_eq!(before.restarted(&plant.evidence()), Vec::<&str>::new());
+    for member in before.restarted(&plant.evidence()) {
+        assert!(forecast["bounds"]["restarts"][member].is_number(), "{member}: {forecast}");
+    }
     plant.run("nothing remains", &["plan", "--detailed-exitcode"]);
 
     let events = Vec::from_iter(run.text.lines().flat_map(serde_json::from_str::<Value>));

@@ -17,7 +17,7 @@ use crate::model::roster::RosterFilter;
 use crate::planner::input::PlanInput;
 
 /// True if the plan can leave replicas to rebalance or to separate, although it defers nothing.
-/// Their placement is unknown while the database is down, and a new replica count changes it.
+/// Their placement is unknown while members are down, and a new replica count changes it.
 pub fn may_leave_moves(input: &PlanInput<'_>, plan: &Plan) -> bool {
     if *input.operation != Operation::Apply {
         return false;
@@ -25,8 +25,10 @@ pub fn may_leave_moves(input: &PlanInput<'_>, plan: &Plan) -> bool {
 
     let recounted = with_new_replica_counts(input, plan);
     input.model.clusters.iter().any(|cluster| {
-        let is_down =
-            cluster.topology.is_none() && input.observed.stored_cluster_id(cluster.name).is_some();
+        let is_down = match cluster.topology {
+            Some(topology) => topology.members.values().any(|member| !member.is_reachable()),
+            None => input.observed.stored_cluster_id(cluster.name).is_some(),
+        };
         let starts = is_down && cluster.sets().any(|set| plan.changes.contains_key(set));
         keeps_placement(cluster) && (starts || recounted.contains(cluster.name))
     })

@@ -265,7 +265,9 @@ pub fn add_password_step(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &
     step.expects.clear();
     // A new cluster has no clients until it has its Service.
     if input.observed.objects.contains_key(&services::client_key(input.stack, cluster.declared)) {
-        step.effect.weakens = Some(Protection::Access);
+        let is_side_effect = secret.is_some_and(|key| input.observed.has_lost(&key));
+        step.effect.weakens =
+            Some(if is_side_effect { Protection::UnrequestedAccess } else { Protection::Access });
     }
     plan.add_statement(cluster.name, PASSWORD, step);
 }

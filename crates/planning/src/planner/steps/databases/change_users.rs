@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::users::{PasswordStatus, UserChange, UserCondition};
+use db_engine::users::{UserChange, UserCondition};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::effect::{Effect, Protection};
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName, Until};
@@ -59,7 +59,9 @@ fn lock_out(
     let is_requested = match change.condition {
         UserCondition::Holds(_) => return None,
         UserCondition::LogsIn { .. } => {
-            was_declared && !matches!(view.password(user), PasswordStatus::SecretMissing)
+            let spec = cluster.declared.users.get(user);
+            let secret = spec.and_then(|spec| password::user_key(input.stack, spec));
+            was_declared && !secret.is_some_and(|key| input.observed.has_lost(&key))
         }
         UserCondition::Lacks(_) | UserCondition::Absent => was_declared,
     };
