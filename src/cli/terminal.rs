@@ -149,17 +149,21 @@ impl<'a> Terminal<'a> {
             return Ok(());
         }
 
-        let can_prompt = std::io::stdin().is_terminal() && !self.options.json;
-        if let Some(difference) = stages.difference.as_ref().filter(|_| !can_prompt) {
-            let command = plan.effective_invocation().rerun_command("plan STACK");
-            let error = CommandError::new(
-                format!(
-                    "the next stage goes beyond the approved plan, so {}. It {difference}",
-                    stages.progress.describe()
-                ),
-                format!("to review the remaining work, run `{command}`"),
-            );
-            return Err(error.with_exit_code(Exit::Halted));
+        if let Some(difference) = &stages.difference {
+            if self.options.json || !std::io::stdin().is_terminal() {
+                let command = plan.effective_invocation().rerun_command("plan STACK");
+                let error = CommandError::new(
+                    format!(
+                        "the next stage goes beyond the approved plan, so {}. It {difference}",
+                        stages.progress.describe()
+                    ),
+                    format!("to review the remaining work, run `{command}`"),
+                );
+                return Err(error.with_exit_code(Exit::Halted));
+            }
+
+            let text = render::outcome::beyond_approval(difference);
+            self.env.screen.print(&format!("\n{}", render::text::paragraph(&text, "", "")));
         }
 
         if self.plan_detail(plan).is_none() {
@@ -287,14 +291,11 @@ impl EventPrinter<'_> {
 
         match event {
             ReconcileEvent::Planned(plan) => self.terminal.print_plan(plan),
-            // An automatic approval has no bounds.
-            ReconcileEvent::BeyondApproval(..) if self.terminal.options.auto_approve => {}
-            ReconcileEvent::BeyondApproval(_, difference) if json => {
-                screen.json_line(&render::json::beyond_approval(difference));
-            }
+            // An automatic approval has no bounds. In text, the prompt prints the difference.
             ReconcileEvent::BeyondApproval(_, difference) => {
-                let text = render::outcome::beyond_approval(difference);
-                screen.print(&format!("\n{}", render::text::paragraph(&text, "", "")));
+                if json && !self.terminal.options.auto_approve {
+                    screen.json_line(&render::json::beyond_approval(difference));
+                }
             }
             ReconcileEvent::NotAllowed(plan, steps) if json => {
                 screen.json_line(&render::json::not_allowed(steps));

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use nix::pty::{Winsize, openpty};
 use serde_json::Value;
+use tsinfra::render::text::unwrap_lines;
 
 use super::confirmation::run_with_input;
 use super::golden::check;
@@ -167,7 +168,7 @@ fn stage_with_more_data_than_approved_does_not_start() {
     succeed(dir, "load --append --partitions 52");
 
     let text = exits_with(dir, "apply plan.json --finish", 3);
-    assert!(text.contains("of the approved amount is left"), "{text}");
+    assert!(text.contains("the approval covers at most"), "{text}");
     assert!(text.contains("only the earlier stages were applied"), "{text}");
     exits_with(dir, "plan --detailed-exitcode", 2);
 
@@ -175,6 +176,41 @@ fn stage_with_more_data_than_approved_does_not_start() {
     let text = out(&run_with_input(dir, &["apply", "plan.json", "--finish"], "yes"));
     assert!(text.contains("goes beyond the approved plan"), "{text}");
     exits_with(dir, "plan --detailed-exitcode", 0);
+}
+
+#[test]
+fn finish_continues_a_drain_that_has_stopped() {
+    let folder = folder();
+    let dir = folder.path();
+    prepare(dir, |text| migrate(text).replace("nodes = 4", "nodes = 5"));
+    succeed(dir, "apply --auto-approve");
+    edit_stack(dir, "nodes = 5", "nodes = 3");
+    succeed(dir, "plan --out plan.json");
+
+    // The shortest window in which the drain starts closes before it ends.
+    let mut attempts = (1..30).map(|minute| {
+        let window = format!("00:00-00:{minute:02} UTC");
+        unwrap_lines(&out(&run(dir, &["apply", "plan.json", "--finish", "--window", &window])))
+    });
+    let text = attempts.find(|text| !text.contains("Not applied")).unwrap();
+    assert!(text.contains("Partially applied") && text.contains("plan.json --finish`"), "{text}");
+
+    exits_with(dir, "apply plan.json --finish", 0);
+    exits_with(dir, "plan --detailed-exitcode", 0);
+}
+
+#[test]
+fn first_plan_has_the_warnings_of_later_stages() {
+    let folder = folder();
+    let dir = folder.path();
+    succeed(dir, "init --engine tdengine --disks csi --sandbox");
+    succeed(dir, "apply --auto-approve --sandbox");
+    succeed(dir, "load --databases 1 --sandbox");
+    edit_stack(dir, "pool.data", "pool.new");
+
+    assert!(exits_with(dir, "plan --sandbox", 0).contains("Warning: downtime. While a dnode"));
+    let applied = exits_with(dir, "apply --auto-approve --sandbox", 0);
+    assert!(applied.contains("Stage 2 complete!") && applied.contains("stages 2 to"), "{applied}");
 }
 
 #[test]
@@ -255,6 +291,24 @@ fn drained_volume_is_a_deletion_but_no_data_loss() {
     let html = fs::read_to_string(dir.join("plan.html")).unwrap();
     assert!(text.contains("drained first") && text.contains("deletes-data"), "{text}");
     assert!(!(text + &html).to_lowercase().contains("data loss"));
+}
+
+#[test]
+fn forecast_has_the_backup_before_a_risky_stage() {
+    let folder = folder();
+    let dir = folder.path();
+    let backup = "\n[backup.nightly]\ncluster = \"demo\"\nrepository = \"s3:https://s3.example/b\"\n\
+                  secret = \"backup-login\"\nbefore_risky_steps = true\n";
+    prepare(dir, |text| text + backup);
+    succeed(dir, "apply --auto-approve");
+    edit_stack(dir, "pool.data]", "pool.larger]");
+
+    let kinds = "creates,updates,moves-data,deletes-object,deletes-data";
+    let text = exits_with(dir, &format!("plan --out plan.json --allow {kinds}"), 2);
+    assert!(text.contains("Stage 2:") && text.contains("more steps (needs backup)"), "{text}");
+
+    assert!(exits_with(dir, "apply plan.json --finish", 0).contains("write the manifest"));
+    exits_with(dir, "plan --detailed-exitcode", 0);
 }
 
 #[test]

@@ -340,6 +340,9 @@ impl Plan {
 
     /// Returns the full command that requests this plan again.
     pub fn command(&self) -> String {
+        if let Some(command) = &self.called.resume_command {
+            return command.clone();
+        }
         if let Some(template) = &self.requested_by {
             return self.effective_invocation().rerun_command(template);
         }

@@ -214,7 +214,7 @@ impl Reconciler<'_> {
     ) -> Result<(Plan, ReconcileEnd), PlanError> {
         let mut request = request.clone();
         let plan = Box::pin(self.plan_with_lookups(&mut request)).await?;
-        Box::pin(self.run_stages(request, plan, Some(Approval::new(saved)))).await
+        Box::pin(self.run_stages(request, plan, Some(Approval::for_resuming(saved)))).await
     }
 
     /// Like [`Self::run`], for a request that has its first plan.
@@ -232,7 +232,7 @@ impl Reconciler<'_> {
         mut plan: Plan,
         mut approval: Option<Approval>,
     ) -> Result<(Plan, ReconcileEnd), PlanError> {
-        let mut has_applied = false;
+        let mut applied_stages = 0;
         let operation = request.planning.operation.clone();
         // Such a task is complete only when planning it again finds nothing to do.
         let is_maintenance = matches!(operation, Operation::Maintenance { .. });
@@ -240,9 +240,13 @@ impl Reconciler<'_> {
             if is_maintenance { MAINTENANCE_PLANS_MAX } else { FOLLOW_UP_PLANS_MAX };
         loop {
             plan = self.with_estimate(&request, plan).await;
+            if let Some(follow_up) = &mut plan.follow_up {
+                follow_up.earlier_stages = applied_stages;
+            }
+
             let end = match self.apply_plan(&request, &plan, &mut approval).await {
                 // That result promises that nothing was written.
-                ReconcileEnd::NotAllowed(_) if has_applied => ReconcileEnd::Unfinished,
+                ReconcileEnd::NotAllowed(_) if applied_stages > 0 => ReconcileEnd::Unfinished,
                 end => end,
             };
             // An unattended run decides again after each plan.
@@ -254,7 +258,7 @@ impl Reconciler<'_> {
                 break;
             }
 
-            has_applied = true;
+            applied_stages += 1;
             approval.iter_mut().for_each(Approval::finish_stage);
             request.note_moves(&plan);
             // A recovery has no restore steps, and so has chosen no backup.

@@ -21,7 +21,7 @@ use crate::cli::{planning, worlds};
 use crate::desired::services;
 use crate::inventory::history::CommandKind;
 use crate::observed::Observed;
-use crate::plan::invocation::quoted;
+use crate::plan::invocation::{Invocation, quoted};
 use crate::plan::operation::Operation;
 use crate::plan::policy::StepKind;
 use crate::plan::{Plan, PlanPurpose};
@@ -252,11 +252,15 @@ fn apply_saved_plan(
         return Err(error.with_exit_code(Exit::Halted));
     }
 
+    let file = escape_untrusted(&options.file.display().to_string());
+    let command = format!("tsinfra apply {} --finish", quoted(&file));
+
     let gaps = GapWatch::default();
     if replans {
         let SavedRequest { source, consents, selection } = &SavedRequest::read(plan, target)?;
         let request = planning::request(source, Operation::Apply, consents);
-        let request = ReconcileRequest { selection: selection.clone(), ..request };
+        let invocation = &Invocation { resume_command: Some(command), ..source.invocation.clone() };
+        let request = ReconcileRequest { selection: selection.clone(), invocation, ..request };
         let result = terminal.drive(&world, async |reconciler| {
             gaps.during(reconciler, async |watched| watched.finish(&request, plan).await).await
         })?;
@@ -272,8 +276,6 @@ fn apply_saved_plan(
     })?;
     let exit = gaps.exit(exit.map_err(|error| saved_plan_failure(plan, error))?);
     if exit == Exit::Success && plan.follow_up.is_some() {
-        let file = escape_untrusted(&options.file.display().to_string());
-        let command = format!("tsinfra apply {} --finish", quoted(&file));
         if options.json {
             screen.json_line(&render::json::remaining_stages(plan, &command));
         } else {

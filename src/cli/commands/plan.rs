@@ -115,7 +115,13 @@ pub(crate) fn run(options: &PlanOptions, env: &CommandEnv) -> Result<Exit, Comma
         saved::write(path, &plan)?;
         if !options.json && !formats.is_html_to_stdout() {
             let path = escape_untrusted(&path.display().to_string());
-            let next_step = if plan.follow_up.is_some() {
+            let next_step = if plan.has_unknown_stages() {
+                format!(
+                    "To apply it, run `tsinfra apply {} --finish`. A stage without a forecast can \
+                     need another approval.",
+                    quoted(&path)
+                )
+            } else if plan.follow_up.is_some() {
                 format!("To apply all its stages, run `tsinfra apply {} --finish`.", quoted(&path))
             } else if plan.refusals.is_empty() {
                 format!("To apply exactly this plan, run `tsinfra apply {}`.", quoted(&path))

@@ -31,6 +31,12 @@ impl Approval {
         }
     }
 
+    /// Like [`Self::new`], for a change that is planned again from its start. Even a plan with one
+    /// stage has bounds then, because an interrupted drain can continue with other moves.
+    pub fn for_resuming(plan: &Plan) -> Self {
+        Self { bounds: Some(Bounds::new(plan)), ..Self::new(plan) }
+    }
+
     /// Counts the finished steps of a plan against the bounds.
     pub fn record(&mut self, plan: &Plan, done: &BTreeSet<StepId>) {
         let Some(bounds) = &mut self.bounds else { return };

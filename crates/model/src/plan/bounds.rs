@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::Plan;
-use super::effect::{RestartEffect, StepEffect};
+use super::effect::StepEffect;
 use super::step::{Action, Step, Until};
 use crate::k8s::object::Kind;
 use crate::wording::bytes;
@@ -46,8 +46,12 @@ impl Bounds {
             }
 
             let summary = stage.summary();
-            let known = bounds.bytes_moved.filter(|_| !summary.moves_unknown_amount);
-            bounds.bytes_moved = known.map(|sum| sum.saturating_add(summary.bytes_moved));
+            bounds.bytes_moved = match bounds.bytes_moved {
+                Some(sum) if !summary.moves_unknown_amount => {
+                    Some(sum.saturating_add(summary.bytes_moved))
+                }
+                Some(_) | None => None,
+            };
         }
 
         if bounds.effects.contains(&StepEffect::MovesData) {
@@ -69,8 +73,9 @@ impl Bounds {
         let left = self.bytes_moved?;
         let summary = plan.summary();
         if summary.bytes_moved > left {
-            let (moved, left) = (bytes(summary.bytes_moved), bytes(left));
-            return Some(format!("moves {moved}, but only {left} of the approved amount is left"));
+            let moved = bytes(summary.bytes_moved);
+            let left = bytes(left);
+            return Some(format!("moves {moved}, but the approval covers at most {left}"));
         }
         summary.moves_unknown_amount.then(|| "moves an unknown amount of data".to_owned())
     }
@@ -86,9 +91,10 @@ impl Plan {
 impl Step {
     /// Returns the pod name of the member that the step restarts.
     pub fn restarted_member(&self) -> Option<&str> {
-        let restarts = self.effect.restarts == RestartEffect::Member
-            || matches!(self.action, Action::Restart { .. });
-        Some(&self.action.object().filter(|_| restarts)?.name)
+        if !self.has_effect(StepEffect::RestartsMember) {
+            return None;
+        }
+        Some(&self.action.object()?.name)
     }
 }
 

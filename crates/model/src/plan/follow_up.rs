@@ -25,6 +25,9 @@ pub struct FollowUp {
     /// True if the plan defers no known work, but its steps can give rise to more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub defers_nothing: bool,
+    /// How many stages the running command has already applied.
+    #[serde(skip)]
+    pub earlier_stages: usize,
     #[serde(default)]
     pub minimum: DeferredWork,
 }
@@ -32,7 +35,7 @@ pub struct FollowUp {
 /// What the later stages are known to do, even without a forecast.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeferredWork {
-    /// The pod names of the members that leave their database.
+    /// The pod names of the members that are removed from their database.
     pub removed_members: Vec<String>,
     pub restarts: usize,
     pub moves_data: bool,
@@ -71,6 +74,11 @@ impl Plan {
         std::iter::once(self).chain(self.later_stages())
     }
 
+    /// The number of this plan among the stages of its command. The last stage needs none.
+    pub fn stage_number(&self) -> usize {
+        1 + self.follow_up.as_ref().map_or(0, |follow_up| follow_up.earlier_stages)
+    }
+
     pub fn later_stages(&self) -> &[Self] {
         self.follow_up.as_ref().map_or(&[], |follow_up| &follow_up.stages)
     }
@@ -82,7 +90,7 @@ impl Plan {
 
     /// Returns the known work that no listed stage has.
     pub fn unlisted_tasks(&self) -> Vec<(String, StepEffect)> {
-        let Some(follow_up) = self.follow_up.as_ref().filter(|_| self.has_unknown_stages()) else {
+        let Some(follow_up @ FollowUp { estimate: None, .. }) = &self.follow_up else {
             return Vec::new();
         };
 
@@ -101,7 +109,8 @@ impl Plan {
             return estimate.total.clone();
         }
 
-        let (own, minimum) = (self.impact(), &follow_up.minimum);
+        let own = self.impact();
+        let minimum = &follow_up.minimum;
         let mut total = ChangeEstimate::new(self, &follow_up.stages).total;
         let least_bytes = own.bytes_moved.saturating_add(minimum.bytes_moved);
         total.has_untimed_moves |= least_bytes > total.bytes_moved;

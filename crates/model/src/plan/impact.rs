@@ -170,7 +170,11 @@ impl Plan {
 
     /// Returns the address of the user whose clients a step locks out.
     fn locked_out_by(&self, step: &Step) -> Option<String> {
-        let cluster = self.called(step.database().filter(|_| step.effect.locks_out_clients())?);
+        if !step.effect.locks_out_clients() {
+            return None;
+        }
+
+        let cluster = self.called(step.database()?);
         Some(match &step.until {
             Until::User { user, .. } => format!("cluster.{cluster}.user.{user}"),
             _ => format!("cluster.{cluster}"),

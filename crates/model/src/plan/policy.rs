@@ -96,7 +96,7 @@ impl Policy {
     pub fn check(&self, plan: &Plan) -> Vec<UnapprovedStep> {
         let mut found = Vec::new();
 
-        for (stage, number) in plan.stages().zip(1..) {
+        for (stage, number) in plan.stages().zip(plan.stage_number()..) {
             let unapproved = BTreeSet::from_iter(self.unapproved(stage));
             for (id, position) in stage.order().unwrap_or_default().into_iter().zip(1..) {
                 if !unapproved.contains(id) {
@@ -112,15 +112,15 @@ impl Policy {
                 });
             }
 
-            // The apply would stop in the middle of the change.
-            for refusal in stage.refusals.iter().filter(|_| number > 1) {
+            // A refusal of a later stage would stop the change halfway.
+            for refusal in &stage.refusals {
                 let title =
                     format!("resolve the refusal of {} ({})", refusal.address, refusal.rule);
                 found.push(UnapprovedStep { stage: number, step: None, title, needs: Vec::new() });
             }
         }
 
-        let stage = plan.stages().count() + 1;
+        let stage = plan.stage_number() + plan.stages().count();
         for (title, effect) in plan.unlisted_tasks() {
             let kind = StepKind::Effect(effect);
             if !self.allow.contains(&kind) {

@@ -60,7 +60,11 @@ pub fn plan(plan: &Plan) -> Value {
 
 fn follow_up(plan: &Plan) -> Option<Value> {
     let follow_up = plan.follow_up.as_ref()?;
-    let stages = follow_up.stages.iter().zip(2..).map(|(stage, number)| forecast(stage, number));
+    let stages = follow_up
+        .stages
+        .iter()
+        .zip(plan.stage_number() + 1..)
+        .map(|(stage, number)| forecast(stage, number));
 
     Some(json!({
         "estimate": follow_up.estimate,
@@ -81,6 +85,7 @@ fn forecast(stage: &Plan, number: usize) -> Value {
         "steps": Vec::from_iter(order.iter().map(|id| step(id, &stage.steps[*id]))),
         "blocked": stage.refusals,
         "regions": stage.impacts,
+        "notes": stage.notes,
         "impact": stage.impact(),
     })
 }

@@ -24,7 +24,7 @@ const STEPS_SHOWN: usize = 20;
 pub const FOLLOW_UP_MESSAGE: &str =
     "\nMore changes remain. tsinfra has planned the next stage.\n\n";
 
-/// How far a command has come when one of its plans does not start.
+/// The progress of a command when one of its plans does not start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommandProgress {
     #[default]
@@ -46,12 +46,13 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
         return "The stack's state is up to date.\n".to_owned();
     }
     let sum = plan.summary();
+    let stage = format!("Stage {}", plan.stage_number());
     let (head, result) = match plan.purpose {
         PlanPurpose::Apply => {
             let PlanSummary { add, change, replace, destroy, .. } = sum;
             let replaced = optional_count(replace, "re-created");
             (
-                if plan.follow_up.is_some() { "Stage" } else { "Apply" },
+                if plan.follow_up.is_some() { stage.as_str() } else { "Apply" },
                 format!("Resources: {add} added, {change} changed,{replaced} {destroy} destroyed"),
             )
         }
@@ -161,7 +162,17 @@ pub fn allow_preview(plan: &Plan, steps: &[UnapprovedStep], paint: Paint) -> Str
 fn unapproved_steps(steps: &[UnapprovedStep]) -> String {
     let mut text = String::new();
 
-    for step in steps.iter().take(STEPS_SHOWN) {
+    // The steps of a later stage have no numbers that a reader could look up.
+    let runs = Vec::from_iter(steps.chunk_by(|one, next| {
+        one.stage > 1 && one.stage == next.stage && one.needs == next.needs && !one.needs.is_empty()
+    }));
+
+    for run in runs.iter().take(STEPS_SHOWN) {
+        let step = &run[0];
+        let more = match run.len() - 1 {
+            0 => String::new(),
+            more => format!(", and {}", count(more, "more step")),
+        };
         let kinds = Vec::from_iter(allowing_kinds(step).iter().map(|kinds| kinds.join(",")));
         let needs = if kinds.is_empty() {
             "always needs a person".to_owned()
@@ -173,11 +184,16 @@ fn unapproved_steps(steps: &[UnapprovedStep]) -> String {
             (stage, Some(_)) => format!("Stage {stage}:"),
             (_, None) => "Later:".to_owned(),
         };
-        text.push_str(&paragraph(&format!("{place} {} ({needs})", step.title), "  ! ", "    "));
+        text.push_str(&paragraph(
+            &format!("{place} {}{more} ({needs})", step.title),
+            "  ! ",
+            "    ",
+        ));
     }
 
-    if steps.len() > STEPS_SHOWN {
-        let _ = writeln!(text, "  ! and {} more", steps.len() - STEPS_SHOWN);
+    let hidden: usize = runs.iter().skip(STEPS_SHOWN).map(|run| run.len()).sum();
+    if hidden > 0 {
+        let _ = writeln!(text, "  ! and {hidden} more");
     }
     text
 }

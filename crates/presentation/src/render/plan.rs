@@ -412,7 +412,7 @@ pub(super) fn partial_plan_note(plan: &Plan) -> Option<String> {
     let counts = left_out.iter().filter(|(number, _)| *number > 0);
     let counts: Vec<String> = counts.map(|(number, what)| count(*number, what)).collect();
     let left_out = if counts.is_empty() {
-        "nothing is".to_owned()
+        if plan.follow_up.is_some() { "no step of this stage is" } else { "nothing is" }.to_owned()
     } else {
         format!(
             "{} {}",

@@ -77,7 +77,7 @@ fn rows<'a>(text: &'a str, label: &'a str, next: &'a str) -> impl Iterator<Item 
     let values = text.split(label).skip(1).filter_map(move |rest| rest.split(next).next());
     values.filter_map(|value| match value.trim() {
         only_later if only_later.ends_with("(forecast)") => Some("none"),
-        value => Some(value.rsplit("stage 1:").next()?.trim()),
+        value => Some(value.rsplit("this stage:").next()?.trim()),
     })
 }
 

@@ -15,8 +15,10 @@ use crate::stage::Run;
 
 const BYTES_PER_SECOND: f64 = 1_048_576.0;
 
-/// The new members get 40% of the replicas, which makes 12 moves or more.
+/// The new members get 40% of the replicas, which makes 12 moves or more. The default frame of a
+/// DataNode with 1Gi of memory is too small for a snapshot.
 const SETTINGS: &str = "data_region_group_extension_policy = \"CUSTOM\"\n\
+                        dn_thrift_max_frame_size = 16777216\n\
                         default_data_region_group_num_per_database = 26\n";
 
 /// The arguments of `fill.py` for about 35 MiB in each region.

@@ -77,6 +77,10 @@ pub(crate) fn title(plan: &Plan) -> String {
     };
 
     match &follow_up.estimate {
+        Some(estimate) if follow_up.earlier_stages > 0 => {
+            let first = plan.stage_number();
+            format!("Impact of stages {first} to {}", first + estimate.follow_up_plans)
+        }
         Some(estimate) => format!("Impact of all {} stages", estimate.follow_up_plans + 1),
         None => "Known impact (later stages have no forecast, and can add to it)".to_owned(),
     }
@@ -111,7 +115,7 @@ fn all_rows(plan: &Plan) -> Vec<ImpactRow> {
         } else if NO_IMPACT.contains(&own.value.as_str()) {
             format!("{} (forecast)", total.value)
         } else {
-            format!("{} (forecast; stage 1: {})", total.value, own.value)
+            format!("{} (forecast; this stage: {})", total.value, own.value)
         };
         rows.push(ImpactRow { label: own.label, value });
     }

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use tsinfra_model::plan::Plan;
+use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::bounds::Bounds;
 use tsinfra_model::plan::policy::StepKind;
+use tsinfra_model::plan::{ChangeOperation, Plan};
 
 use super::impact::{ImpactRow, table};
 use super::step_groups;
 use crate::render::paint::Paint;
-use crate::render::text::{bytes, paragraph};
+use crate::render::text::{bytes, count, paragraph};
 
 /// The most names in a row of the bounds, except with `--full`.
 const NAMES_MAX: usize = 12;
@@ -26,11 +27,18 @@ pub(crate) struct StageOutline {
 pub(crate) fn outlines(plan: &Plan, is_full: bool) -> Vec<StageOutline> {
     let mut outlines = Vec::new();
 
-    for (stage, number) in plan.later_stages().iter().zip(2..) {
+    let mut printed = BTreeSet::from_iter(&plan.notes);
+    for (stage, number) in plan.later_stages().iter().zip(plan.stage_number() + 1..) {
         let mut lines = Vec::new();
         if stage.refusals.is_empty() {
             lines.extend(step_groups::titles(stage, is_full));
+            lines.extend(kept_volumes(stage));
         }
+
+        // The approval covers the stage, so its warnings cannot wait until it starts.
+        let warnings = stage.notes.iter().filter(|note| note.starts_with("Warning: "));
+        lines.extend(warnings.filter(|note| printed.insert(note)).cloned());
+
         for refusal in &stage.refusals {
             lines.push(format!(
                 "Warning: this stage would be refused for {} ({}): {}. To prevent that: {}",
@@ -55,6 +63,17 @@ pub(crate) fn outlines(plan: &Plan, is_full: bool) -> Vec<StageOutline> {
         outlines.push(StageOutline { heading: "Later stages (no forecast)".to_owned(), lines });
     }
     outlines
+}
+
+/// Explains why the deletion of PVCs deletes no data.
+fn kept_volumes(stage: &Plan) -> Option<String> {
+    let kept = stage.changes.iter().filter(|(key, change)| {
+        key.kind == Kind::PersistentVolume && change.operation == ChangeOperation::Keep
+    });
+    match kept.count() {
+        0 => None,
+        number => Some(format!("keep {}, with the data", count(number, "PersistentVolume"))),
+    }
 }
 
 /// Returns no rows if the approval covers only the plan's own steps.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::effect::Risk;
 use tsinfra_model::plan::step::{Action, Step, StepId};
@@ -22,9 +22,19 @@ struct StepGroup<'a> {
 /// What the steps of a group have in common.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum GroupKey<'a> {
-    Moves { cluster: Option<&'a str> },
-    Scaling { set: &'a ObjectKey, is_down: bool },
-    Title { before: Vec<&'a str>, after: Vec<&'a str>, warning: Option<String> },
+    Moves {
+        cluster: Option<&'a str>,
+    },
+    Scaling {
+        set: &'a ObjectKey,
+        is_down: bool,
+    },
+    Title {
+        before: Vec<&'a str>,
+        after: Vec<&'a str>,
+        warning: Option<String>,
+        deleted: Option<Kind>,
+    },
 }
 
 /// Returns the groups of a plan's steps, in the order of their first steps.
@@ -73,10 +83,16 @@ fn keys(step: &Step) -> Vec<(usize, GroupKey<'_>)> {
 
     // The first word is the verb, which makes the kind.
     let words = Vec::from_iter(short_title(step).split(' '));
+    // A long list loses its middle, which must not hide a StatefulSet among PVCs.
+    let deleted = match &step.action {
+        Action::Delete { object, .. } | Action::DeleteEmptySet { object, .. } => Some(object.kind),
+        _ => None,
+    };
     let key = |position: usize| GroupKey::Title {
         before: words[..position].to_vec(),
         after: words[position + 1..].to_vec(),
         warning: warning(step),
+        deleted,
     };
     (1..words.len()).map(|position| (position, key(position))).collect()
 }
@@ -155,9 +171,9 @@ pub(crate) fn list(plan: &Plan) -> String {
     }
 
     let subject = match (plan.refusals.is_empty(), plan.follow_up.is_some()) {
-        (false, _) => "Steps that would run if the plan were not blocked",
-        (true, true) => "Steps of stage 1",
-        (true, false) => "Steps",
+        (false, _) => "Steps that would run if the plan were not blocked".to_owned(),
+        (true, true) => format!("Steps of stage {}", plan.stage_number()),
+        (true, false) => "Steps".to_owned(),
     };
     let heading = format!("{subject} (`--full` lists each step, with waits and timeouts):");
     let mut text = format!("\n{}", paragraph(&heading, "", "  "));
