@@ -67,6 +67,12 @@ fn combined_failures_and_edits_have_no_false_statement() {
     audit(combinations::histories(), Mix::BROAD);
 }
 
+/// One KaiwuDB member has lost its volume, and the stack omits another that was scaled away.
+#[test]
+fn omitted_member_is_restored_before_data_is_reported_as_lost() {
+    audit(combinations::histories().into_iter().skip(184).take(2), Mix::BROAD);
+}
+
 #[test]
 #[ignore = ".ci/run fast"]
 fn pending_edits_do_not_block_the_recovery_of_the_seed_node() {
