@@ -15,10 +15,9 @@ use crate::stage::Run;
 
 const BYTES_PER_SECOND: f64 = 1_048_576.0;
 
-/// The new members get 40% of the replicas, which makes 12 moves or more. The default frame of a
-/// DataNode with 1Gi of memory is too small for a snapshot.
+/// The new members get 40% of the replicas, which makes 12 moves or more.
 const SETTINGS: &str = "data_region_group_extension_policy = \"CUSTOM\"\n\
-                        dn_thrift_max_frame_size = 16777216\n\
+
                         default_data_region_group_num_per_database = 26\n";
 
 /// The arguments of `fill.py` for about 35 MiB in each region.
@@ -33,6 +32,8 @@ fn scale_out_benchmark_migrate_from_a_saved_plan() {
     // Five members share four nodes, so the moves wait for a second stage.
     let last = "{ node = \"worker-4\", path = \"/mnt/limited/data\", capacity = \"10Gi\" },";
     plant.edit(last, &format!("{last}\n{}", last.replace("-4", "-1").replace("/data", "/spare")));
+    // With 1Gi, a DataNode cannot allocate the buffers for its transfers.
+    plant.edit("memory = \"1Gi\"", "memory = \"3Gi\"");
     plant.edit("\nengine", "\nmigration_speed = \"1Mi\"\nengine");
     plant
         .edit("role = \"mixed\"\n", "role = \"mixed\"\nscale_out = \"migrate\"\n")
