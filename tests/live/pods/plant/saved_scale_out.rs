@@ -17,7 +17,6 @@ const BYTES_PER_SECOND: f64 = 1_048_576.0;
 
 /// The new members get 40% of the replicas, which makes 12 moves or more.
 const SETTINGS: &str = "data_region_group_extension_policy = \"CUSTOM\"\n\
-
                         default_data_region_group_num_per_database = 26\n";
 
 /// The arguments of `fill.py` for about 35 MiB in each region.
