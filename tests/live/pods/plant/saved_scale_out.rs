@@ -79,9 +79,7 @@ fn report(events: &[Value], moves: &[Value], forecast: &Value) {
     let mut times = Vec::new();
     for event in events.iter().filter(|event| event["type"] != "apply_progress") {
         if event["hook"]["id"].as_str().is_some_and(|id| id.contains("/region/")) {
-            let time = event["@timestamp"].as_str().expect("a time");
-            times.push(time.parse::<jiff::Timestamp>().expect("RFC 3339").as_second());
-            print_uncaptured(&format!("{time} {}", event["@message"]));
+            times.push(event["hook"]["at_seconds"].as_f64().expect("a time") as u64);
         }
     }
     let took = times.iter().max().expect("an end") - times.iter().min().expect("a start");
