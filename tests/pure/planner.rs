@@ -76,7 +76,6 @@ mod waits;
 mod unanswered;
 mod users;
 mod seed_pools;
-mod stages;
 mod keeper;
 mod tolerance;
 mod monitored;

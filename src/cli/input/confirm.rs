@@ -4,7 +4,6 @@ use std::io::{self, BufRead, IsTerminal};
 
 use crate::cli::exit::CommandError;
 use crate::cli::output::screen::Screen;
-use crate::render::outcome::CommandProgress;
 
 /// Prompts with `question`, and fails unless the user enters exactly `word`. `flag` is the option
 /// that skips the prompt.
@@ -12,7 +11,6 @@ pub(crate) fn prompt(
     question: &str,
     word: &str,
     flag: &str,
-    progress: CommandProgress,
     screen: &Screen,
 ) -> Result<(), CommandError> {
     if !io::stdin().is_terminal() {
@@ -27,7 +25,7 @@ pub(crate) fn prompt(
     if read.is_ok() && answer.trim() == word {
         return Ok(());
     }
-    Err(CommandError::without_help(format!("not confirmed; {}", progress.describe())))
+    Err(CommandError::without_help("not confirmed; nothing was changed"))
 }
 
 /// Fails if `--json` is used without `--auto-approve`, because a program cannot answer a

@@ -11,7 +11,6 @@ mod import;
 mod lifecycle;
 mod rest_front;
 mod restart_speed;
-mod saved_scale_out;
 mod scale_out;
 mod upgrade;
 mod zones;

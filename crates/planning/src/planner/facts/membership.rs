@@ -16,4 +16,3 @@ pub mod removal;
 pub mod departures;
 pub mod deleted_members;
 pub mod missing_seed;
-pub mod deferred_work;
