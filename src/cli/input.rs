@@ -7,5 +7,6 @@ pub(crate) mod inputs;
 pub(crate) mod verbosity;
 pub(crate) mod modules;
 pub(crate) mod saved;
+pub(crate) mod saved_request;
 pub(crate) mod source;
 pub(crate) mod stale_sources;

@@ -2,6 +2,7 @@
 //! Ctrl-C.
 
 use std::cell::{Cell, RefCell};
+use std::io::IsTerminal as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,6 +28,7 @@ use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use crate::rehearsal::follow_up::SimulatedFollowUps;
+use crate::render::outcome::CommandProgress;
 use crate::render::plan::{PlanDetail, Style};
 use crate::stack::Stack;
 use crate::survey::PlanError;
@@ -121,8 +123,8 @@ impl<'a> Terminal<'a> {
         work: impl AsyncFnOnce(Reconciler<'_>) -> T,
     ) -> Result<T, CommandError> {
         let runtime = planning::runtime()?;
-        let (stop, progress, interrupts) = Default::default();
-        let printer = EventPrinter { terminal: self, world, stop, progress, interrupts };
+        let (stop, progress, interrupts, stages) = Default::default();
+        let printer = EventPrinter { terminal: self, world, stop, progress, interrupts, stages };
         let not_confirmed = Cell::new(None);
         let reconciler = Reconciler {
             world,
@@ -132,7 +134,8 @@ impl<'a> Terminal<'a> {
             limits: self.limits,
             estimator: Some(&SimulatedFollowUps),
             approve: &|plan| {
-                self.confirm(plan).map_err(|error| not_confirmed.set(Some(error))).is_ok()
+                let confirmed = self.confirm(plan, &printer.stages.borrow());
+                confirmed.map_err(|error| not_confirmed.set(Some(error))).is_ok()
             },
             on_event: &|event| printer.print(event),
         };
@@ -141,15 +144,33 @@ impl<'a> Terminal<'a> {
         not_confirmed.take().map_or(Ok(result), Err)
     }
 
-    fn confirm(self, plan: &Plan) -> Result<(), CommandError> {
+    fn confirm(self, plan: &Plan, stages: &StageRecord) -> Result<(), CommandError> {
         if self.options.auto_approve {
             return Ok(());
         }
+
+        if let Some(difference) = &stages.difference {
+            if self.options.json || !std::io::stdin().is_terminal() {
+                let command = plan.effective_invocation().rerun_command("plan STACK");
+                let error = CommandError::new(
+                    format!(
+                        "the next stage goes beyond the approved plan, so {}. It {difference}",
+                        stages.progress.describe()
+                    ),
+                    format!("to review the remaining work, run `{command}`"),
+                );
+                return Err(error.with_exit_code(Exit::Halted));
+            }
+
+            let text = render::outcome::beyond_approval(difference);
+            self.env.screen.print(&format!("\n{}", render::text::paragraph(&text, "", "")));
+        }
+
         if self.plan_detail(plan).is_none() {
             plan_output::print_text(plan, false, &self.env.screen);
         }
         let (prompt, word) = confirmation_prompt(plan);
-        confirm::prompt(&prompt, word, "--auto-approve", &self.env.screen)
+        confirm::prompt(&prompt, word, "--auto-approve", stages.progress, &self.env.screen)
     }
 
     pub(super) fn print_plan(self, plan: &Plan) {
@@ -222,7 +243,34 @@ impl<'a> Terminal<'a> {
     }
 }
 
+/// What the earlier stages of a command mean for its next messages.
+#[derive(Default)]
+struct StageRecord {
+    progress: CommandProgress,
+    /// True if the last applied plan announced another stage.
+    expects_stage: bool,
+    /// How the current plan goes beyond the approval.
+    difference: Option<String>,
+}
+
+impl StageRecord {
+    fn observe(&mut self, event: ReconcileEvent<'_>) {
+        match event {
+            ReconcileEvent::Planned(_) => self.difference = None,
+            ReconcileEvent::BeyondApproval(_, difference) => {
+                self.difference = Some(difference.to_owned());
+            }
+            ReconcileEvent::Applied { plan, .. } if !plan.is_backup_command() => {
+                self.progress = CommandProgress::StagesApplied;
+                self.expects_stage = plan.follow_up.is_some();
+            }
+            _ => {}
+        }
+    }
+}
+
 struct EventPrinter<'a> {
+    stages: RefCell<StageRecord>,
     terminal: Terminal<'a>,
     world: &'a dyn World,
     stop: Arc<AtomicBool>,
@@ -238,22 +286,30 @@ impl EventPrinter<'_> {
     fn print(&self, event: ReconcileEvent<'_>) {
         let (screen, json) = (&self.terminal.env.screen, self.terminal.options.json);
         let mut progress = self.progress.borrow_mut();
+        let mut stages = self.stages.borrow_mut();
+        stages.observe(event);
+
         match event {
             ReconcileEvent::Planned(plan) => self.terminal.print_plan(plan),
+            // An automatic approval has no bounds. In text, the prompt prints the difference.
+            ReconcileEvent::BeyondApproval(_, difference) => {
+                if json && !self.terminal.options.auto_approve {
+                    screen.json_line(&render::json::beyond_approval(difference));
+                }
+            }
             ReconcileEvent::NotAllowed(plan, steps) if json => {
-                screen.json_line(&render::json::not_allowed(plan, steps));
+                screen.json_line(&render::json::not_allowed(steps));
                 self.terminal.print_not_started(plan);
             }
-            ReconcileEvent::NotAllowed(plan, steps) => {
-                screen.print(&render::outcome::not_allowed(plan, steps, screen.paint))
+            ReconcileEvent::NotAllowed(_, steps) => {
+                screen.print(&render::outcome::not_allowed(steps, stages.progress, screen.paint))
             }
             ReconcileEvent::Postponed(plan, postponement) if json => {
                 screen.json_line(&render::json::diagnostic(&postponement.why));
                 self.terminal.print_not_started(plan);
             }
-            ReconcileEvent::Postponed(_, postponement) => {
-                screen.print(&render::outcome::postponed(postponement, screen.paint))
-            }
+            ReconcileEvent::Postponed(_, postponement) => screen
+                .print(&render::outcome::postponed(postponement, stages.progress, screen.paint)),
             ReconcileEvent::ReadingRepository(title) => screen.note(&format!(
                 "Reading {} to choose the backup.",
                 wording::escape_untrusted(title)
@@ -297,6 +353,11 @@ impl EventPrinter<'_> {
                 let status = plan.effective_invocation().command("status STACK");
                 let note = render::plan::not_running_note(&plan.missing);
                 screen.print(&format!("\n{note}Run `{status}` for the next step.\n"));
+            }
+            ReconcileEvent::Converged(_)
+                if !json && stages.expects_stage && self.terminal.detail < PlanDetail::Outline =>
+            {
+                screen.print(&render::outcome::no_further_stage(screen.paint));
             }
             ReconcileEvent::CheckFailed(plan) => {
                 let command = plan.effective_invocation().command("plan STACK");

@@ -91,6 +91,7 @@ fn running_cluster_gets_a_password_without_a_restart() {
     site.run("plan --detailed-exitcode", 0);
     // The certificate lets tsinfra replace a password that is lost.
     site.run("sandbox delete Secret/plant/db-root", 0);
+    site.expect("apply --allow creates,updates", 2, "always needs a person");
     site.expect("apply --auto-approve", 0, "ALTER USER root");
     site.run("plan --detailed-exitcode", 0);
 }

@@ -53,7 +53,7 @@ fn tdengine_password_follows_secret() {
     ] {
         let named = format!("credentials = {{ secret = \"{name}\" }}");
         stage.write("stack.toml", &stack("passwords", &named));
-        let plan = run(&["plan"], 0);
+        let plan = run(&["plan", "--full"], 0);
         assert!(plan.contains("`ALTER USER root PASS '****'`") && plan.contains(why), "{plan}");
         assert!(plan.contains(&format!("/secrets/{name} 200 OK")), "{plan}");
         run(&["apply", "--auto-approve"], 0);

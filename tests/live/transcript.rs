@@ -131,7 +131,9 @@ fn without_time(line: &str) -> String {
 /// Masks the suffix of scrub Job names, which depends on the volume's random UID.
 fn without_hash(line: &str) -> String {
     let masked = |word: &str| match word.rsplit_once('-') {
-        Some((named, _)) if named.contains("/scrub-") => format!("{named}-HASH"),
+        Some((named, _)) if named.contains("/scrub-") || named.starts_with("scrub-") => {
+            format!("{named}-HASH")
+        }
         _ => word.to_owned(),
     };
     line.split(' ').map(masked).collect::<Vec<String>>().join(" ")

@@ -76,6 +76,7 @@ mod waits;
 mod unanswered;
 mod users;
 mod seed_pools;
+mod stages;
 mod keeper;
 mod tolerance;
 mod monitored;

@@ -7,6 +7,7 @@ mod combinations;
 mod commands;
 mod dice;
 mod edits;
+mod exemptions;
 mod failures;
 mod fulfillment;
 mod history;
@@ -35,6 +36,7 @@ fn generated(seeds: Range<u64>) -> impl Iterator<Item = StoredHistory> {
     seeds.map(|seed| StoredHistory { seed, choices: Vec::new() })
 }
 
+#[expect(clippy::print_stderr, reason = "the counts belong in the log of a run")]
 fn audit(histories: impl IntoIterator<Item = StoredHistory>, mix: Mix) {
     let histories = Vec::from_iter(histories);
     let run = |stored: &StoredHistory| {
@@ -42,6 +44,7 @@ fn audit(histories: impl IntoIterator<Item = StoredHistory>, mix: Mix) {
         result.err().map(|report| format!("=== history {}: {report}", stored.seed))
     };
     let failures = Vec::from_iter(map_parallel(&histories, run).into_iter().flatten());
+    eprint!("{}", exemptions::report());
     assert!(
         failures.is_empty(),
         "{} of {} histories failed:\n{}",
@@ -62,6 +65,12 @@ fn fixed_histories_have_no_false_statement() {
 #[ignore = ".ci/explore fast"]
 fn combined_failures_and_edits_have_no_false_statement() {
     audit(combinations::histories(), Mix::BROAD);
+}
+
+/// One KaiwuDB member has lost its volume, and the stack omits another that was scaled away.
+#[test]
+fn omitted_member_is_restored_before_data_is_reported_as_lost() {
+    audit(combinations::histories().into_iter().skip(184).take(2), Mix::BROAD);
 }
 
 #[test]
@@ -94,6 +103,10 @@ fn audit_new(mix: Mix) {
 #[ignore = ".ci/explore fast"]
 fn new_histories_have_no_false_statement() {
     audit_new(Mix::BROAD);
+
+    // A small sample proves nothing about the rate.
+    let (single, staged) = exemptions::single_approvals();
+    assert!(staged < 100 || single * 100 >= staged * 95, "{single} of {staged} had one approval");
 }
 
 #[test]

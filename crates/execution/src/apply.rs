@@ -29,6 +29,7 @@ mod step;
 mod step_context;
 mod step_progress;
 pub mod progress_counts;
+mod transfer;
 pub mod wait;
 mod wait_loop;
 

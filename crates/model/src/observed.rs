@@ -404,6 +404,11 @@ impl Observed {
         item.is_some_and(|item| item.is_expected())
     }
 
+    /// True if an object of the stack was deleted outside tsinfra.
+    pub fn has_lost(&self, key: &ObjectKey) -> bool {
+        self.expects(key) && !self.objects.contains_key(key)
+    }
+
     /// Returns the cluster ID that is stored in the state.
     pub fn stored_cluster_id(&self, cluster: &str) -> Option<&str> {
         let state = self.inventory.as_ref()?.clusters.get(cluster)?;

@@ -1,7 +1,8 @@
 //! The [`Plan`] type: the changes that an apply will make, and the steps that make them.
 
-mod approved;
+pub mod approved;
 mod basis;
+pub mod bounds;
 pub mod invocation;
 pub mod actions;
 mod backups;
@@ -43,7 +44,7 @@ use rule::Rule;
 use selection::PlanSelection;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use step::{Expect, Step, StepId, Until};
+use step::{Action, Expect, Step, StepId, Until};
 use upgrade::UpgradeProgress;
 
 use crate::inventory::Inventory;
@@ -113,7 +114,7 @@ pub struct Plan {
     #[serde(rename = "outlooks", default)]
     pub impacts: Vec<RegionImpact>,
     pub notes: Vec<String>,
-    /// Set if more plans follow this one.
+    /// Set if this plan is only the first stage of the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow_up: Option<FollowUp>,
     /// True if the plan has no steps, but defers a change while a member is down.
@@ -339,6 +340,9 @@ impl Plan {
 
     /// Returns the full command that requests this plan again.
     pub fn command(&self) -> String {
+        if let Some(command) = &self.called.resume_command {
+            return command.clone();
+        }
         if let Some(template) = &self.requested_by {
             return self.effective_invocation().rerun_command(template);
         }
@@ -351,6 +355,22 @@ impl Plan {
                 .effective_invocation()
                 .rerun_command(&format!("{} STACK", self.purpose.command())),
         }
+    }
+
+    /// Removes what only an apply needs. The manifests may contain secrets, and are most of a
+    /// plan's size.
+    #[must_use]
+    pub fn into_outline(mut self) -> Self {
+        for step in self.steps.values_mut() {
+            if let Action::Create { manifest, .. } | Action::Update { manifest, .. } =
+                &mut step.action
+            {
+                manifest.take();
+            }
+        }
+        self.basis.objects.clear();
+        self.inventory.items.clear();
+        self
     }
 
     /// Returns whether the plan has neither steps nor refusals.
@@ -433,9 +453,7 @@ impl Plan {
                 matches!(effect.moves, MovedData::AtLeast(_) | MovedData::UnknownAmount)
             }),
             bytes_deleted: effects().map(Effect::bytes_deleted).fold(0, u64::saturating_add),
-            volumes_deleted: effects()
-                .filter(|effect| matches!(effect.deletes, DeletedData::Volume(_)))
-                .count(),
+            volumes_deleted: effects().filter(|effect| effect.deleted_volume().is_some()).count(),
             deletes_unknown_amount: effects().any(|effect| effect.deletes == DeletedData::Rows),
         }
     }

@@ -41,6 +41,7 @@ use crate::desired::{Desired, interference_warnings};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database::has_cluster_id_mismatch;
 use crate::planner::facts::databases::regions;
+use crate::planner::facts::membership::deferred_work;
 use crate::planner::facts::objects::scope::{PlanScope, changed_clusters};
 use crate::planner::facts::objects::{differences, parts};
 use crate::planner::findings::{NoteSubject, NoteSubjects};
@@ -250,9 +251,16 @@ fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
         || input.operation.is_restart()
         || !plan.recovering.is_empty();
     plan.is_held_up = plan.follow_up.is_some() && plan.is_empty() && !plan.missing.is_empty();
-    if !continues || plan.steps.is_empty() || !plan.refusals.is_empty() {
-        plan.follow_up = None;
-    }
+
+    let is_certain = plan.follow_up.is_some();
+    let can_continue = continues && !plan.steps.is_empty() && plan.refusals.is_empty();
+    let has_later_stage =
+        can_continue && (is_certain || deferred_work::may_leave_moves(input, &plan));
+    plan.follow_up = has_later_stage.then(|| FollowUp {
+        minimum: deferred_work::find(input, &plan),
+        defers_nothing: !is_certain,
+        ..FollowUp::default()
+    });
     plan
 }
 

@@ -24,7 +24,7 @@ use futures_util::{StreamExt, stream};
 use tsinfra_model::backup::scratch::NoDrillPath;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
-use tsinfra_model::plan::follow_up::FollowUp;
+
 use tsinfra_model::plan::graph::DependencyCycle;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::destroy::PartialDestroyError;
@@ -311,7 +311,7 @@ async fn plan_with_progress(
     let request = &PlanRequest { stack, ..request.clone() };
     let mut interim = Box::pin(plan_once(world, request, selection, progress)).await?;
     if interim.refusals.is_empty() {
-        interim.follow_up.get_or_insert(FollowUp { estimate: None });
+        interim.follow_up.get_or_insert_default();
     }
     Ok(interim)
 }

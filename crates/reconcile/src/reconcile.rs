@@ -32,9 +32,11 @@ use tsinfra_execution::apply::lock_guard::{LockEvent, LockRequest};
 use tsinfra_execution::apply::{self, ApplyOutcome};
 use tsinfra_execution::permissions::missing;
 use tsinfra_model::backup::task::BackupResult;
+use tsinfra_model::plan::approved::Approval;
 use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::policy::UnapprovedStep;
 use tsinfra_model::plan::policy::window::Postponement;
-use tsinfra_model::plan::step::StepId;
+
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::world::World;
 use tsinfra_model::world::records::RecordError;
@@ -56,9 +58,12 @@ pub enum ReconcileEvent<'a> {
     /// A plan is ready for review. It may be refused or empty.
     Planned(&'a Plan),
     /// These steps are outside the allow-list, so the plan is not applied.
-    NotAllowed(&'a Plan, &'a [StepId]),
+    NotAllowed(&'a Plan, &'a [UnapprovedStep]),
     /// The plan does not fit in the maintenance window now, and is not applied.
     Postponed(&'a Plan, &'a Postponement),
+    /// The plan goes beyond the approval of its change, and needs its own. Holds the first
+    /// difference, starting with a verb.
+    BeyondApproval(&'a Plan, &'a str),
     /// The execution of an approved plan begins.
     Applying(&'a Plan),
     Lock(&'a LockEvent),
@@ -147,7 +152,7 @@ pub enum ReconcileEnd {
     Refused,
     Declined,
     /// These steps are outside the allow-list. Nothing was written.
-    NotAllowed(Vec<StepId>),
+    NotAllowed(Vec<UnapprovedStep>),
     /// The plan does not fit in the maintenance window now. Nothing was written.
     Postponed(Postponement),
     /// The caller requested a stop while work remained.
@@ -160,7 +165,7 @@ pub enum ReconcileEnd {
 
 #[async_trait::async_trait(?Send)]
 pub trait FollowUpEstimator {
-    /// Adds the estimate to a plan that leaves work to follow-up plans. Only reads from `world`.
+    /// Adds the forecast to a plan that leaves work to follow-up plans. Only reads from `world`.
     async fn estimate(&self, world: &dyn World, request: &ReconcileRequest<'_>, plan: Plan)
     -> Plan;
 }
@@ -177,8 +182,8 @@ pub struct Reconciler<'a> {
     pub stop: &'a AtomicBool,
     pub limits: &'a RunLimits,
     pub estimator: Option<&'a dyn FollowUpEstimator>,
-    /// Approves or declines a plan. Not called for refused plans, saved plans, or plans that only
-    /// update the state.
+    /// Approves or declines a plan with its forecast stages. Not called for refused plans, saved
+    /// plans, plans that only update the state, or stages that an approval covers.
     pub approve: &'a dyn Fn(&Plan) -> bool,
     pub on_event: &'a dyn Fn(ReconcileEvent<'_>),
 }
@@ -187,7 +192,7 @@ impl Reconciler<'_> {
     /// Plans and applies a request. Returns the last plan that was offered, and its result.
     ///
     /// Some changes can be planned only after others have finished. An `apply` therefore continues
-    /// with follow-up plans, and each needs its own approval.
+    /// with follow-up plans. They need another approval only if they go beyond the first.
     pub async fn run(
         &self,
         request: &ReconcileRequest<'_>,
@@ -200,12 +205,34 @@ impl Reconciler<'_> {
         Box::pin(self.run_from(request, plan)).await
     }
 
+    /// Like [`Self::run`], for the request of a saved plan, which is the approval. The request is
+    /// planned again, so an interrupted change continues where it stopped.
+    pub async fn finish(
+        &self,
+        request: &ReconcileRequest<'_>,
+        saved: &Plan,
+    ) -> Result<(Plan, ReconcileEnd), PlanError> {
+        let mut request = request.clone();
+        let plan = Box::pin(self.plan_with_lookups(&mut request)).await?;
+        Box::pin(self.run_stages(request, plan, Some(Approval::for_resuming(saved)))).await
+    }
+
     /// Like [`Self::run`], for a request that has its first plan.
     pub async fn run_from(
         &self,
+        request: ReconcileRequest<'_>,
+        plan: Plan,
+    ) -> Result<(Plan, ReconcileEnd), PlanError> {
+        self.run_stages(request, plan, None).await
+    }
+
+    async fn run_stages(
+        &self,
         mut request: ReconcileRequest<'_>,
         mut plan: Plan,
+        mut approval: Option<Approval>,
     ) -> Result<(Plan, ReconcileEnd), PlanError> {
+        let mut applied_stages = 0;
         let operation = request.planning.operation.clone();
         // Such a task is complete only when planning it again finds nothing to do.
         let is_maintenance = matches!(operation, Operation::Maintenance { .. });
@@ -213,7 +240,15 @@ impl Reconciler<'_> {
             if is_maintenance { MAINTENANCE_PLANS_MAX } else { FOLLOW_UP_PLANS_MAX };
         loop {
             plan = self.with_estimate(&request, plan).await;
-            let end = self.apply_plan(&request, &plan).await;
+            if let Some(follow_up) = &mut plan.follow_up {
+                follow_up.earlier_stages = applied_stages;
+            }
+
+            let end = match self.apply_plan(&request, &plan, &mut approval).await {
+                // That result promises that nothing was written.
+                ReconcileEnd::NotAllowed(_) if applied_stages > 0 => ReconcileEnd::Unfinished,
+                end => end,
+            };
             // An unattended run decides again after each plan.
             if end != ReconcileEnd::Complete || self.limits.repair.is_some() {
                 return Ok((plan, end));
@@ -222,6 +257,9 @@ impl Reconciler<'_> {
             if !continues || plan.steps.is_empty() {
                 break;
             }
+
+            applied_stages += 1;
+            approval.iter_mut().for_each(Approval::finish_stage);
             request.note_moves(&plan);
             // A recovery has no restore steps, and so has chosen no backup.
             request.selection.lookups.take_if(|lookups| lookups.is_empty());
@@ -261,12 +299,17 @@ impl Reconciler<'_> {
 
     /// Gets approval for one plan of a request, and applies it. Plans again only if the plan
     /// becomes stale.
-    async fn apply_plan(&self, request: &ReconcileRequest<'_>, plan: &Plan) -> ReconcileEnd {
+    async fn apply_plan(
+        &self,
+        request: &ReconcileRequest<'_>,
+        plan: &Plan,
+        approval: &mut Option<Approval>,
+    ) -> ReconcileEnd {
         let operation = &request.planning.operation;
         // A backup that has become stale starts over, which is the decision of its caller.
         let can_replan = operation.purpose() == PlanPurpose::Apply
             && !matches!(operation, Operation::Backup { .. });
-        self.approve_and_execute(plan, can_replan.then_some(request)).await
+        self.approve_and_execute(plan, can_replan.then_some(request), approval).await
     }
 
     /// Estimates the follow-up plans, if a person reviews the plan.
@@ -305,20 +348,43 @@ impl Reconciler<'_> {
         &self,
         plan: &Plan,
         replan: Option<&ReconcileRequest<'_>>,
+        approval: &mut Option<Approval>,
     ) -> ReconcileEnd {
         let plan = &*missing::refuse(self.world, plan).await;
         (self.on_event)(ReconcileEvent::Planned(plan));
+
         if !plan.refusals.is_empty() {
-            ReconcileEnd::Refused
-        } else if !plan.has_work() {
-            ReconcileEnd::Complete
-        } else if let Some(end) = self.check_limits(plan) {
-            end
-        } else if plan.is_state_only() || (self.approve)(plan) {
-            Box::pin(self.execute(plan, replan)).await
-        } else {
-            ReconcileEnd::Declined
+            return ReconcileEnd::Refused;
         }
+        if !plan.has_work() {
+            return ReconcileEnd::Complete;
+        }
+        if let Some(end) = self.check_limits(plan) {
+            return end;
+        }
+
+        let Some(approval) = self.obtain_approval(plan, approval) else {
+            return ReconcileEnd::Declined;
+        };
+        Box::pin(self.execute(plan, replan.map(|request| (request, approval)))).await
+    }
+
+    /// Returns the approval under which a plan runs: the `current` one if it covers the plan, and
+    /// otherwise a new one.
+    fn obtain_approval<'p>(
+        &self,
+        plan: &Plan,
+        current: &'p mut Option<Approval>,
+    ) -> Option<&'p mut Approval> {
+        if let Some(approval) = current {
+            let Some(difference) = plan.first_unapproved(approval) else {
+                return current.as_mut();
+            };
+            (self.on_event)(ReconcileEvent::BeyondApproval(plan, &difference));
+        }
+
+        let is_approved = plan.is_state_only() || (self.approve)(plan);
+        is_approved.then(|| current.insert(Approval::new(plan)))
     }
 
     /// Reports and returns the result of a plan that the allow-list or the maintenance window keeps
@@ -340,7 +406,7 @@ impl Reconciler<'_> {
     async fn execute(
         &self,
         approved: &Plan,
-        replan: Option<&ReconcileRequest<'_>>,
+        replan: Option<(&ReconcileRequest<'_>, &mut Approval)>,
     ) -> ReconcileEnd {
         let Self { world, stop, on_event, .. } = *self;
         on_event(ReconcileEvent::Applying(approved));
@@ -356,7 +422,7 @@ impl Reconciler<'_> {
             on_event(ReconcileEvent::Step(plan, event));
         };
         let (last, outcome) = match replan {
-            Some(replan) => {
+            Some((replan, approval)) => {
                 let apply = ResumableApply {
                     world,
                     request: &replan.planning,
@@ -367,7 +433,9 @@ impl Reconciler<'_> {
                     supervisor,
                 };
                 let (last, outcome) = apply
-                    .run(on_step, on_lock, |event| on_event(ReconcileEvent::Replan(event)))
+                    .run(approval, on_step, on_lock, |event| {
+                        on_event(ReconcileEvent::Replan(event))
+                    })
                     .await;
                 (Cow::Owned(last), outcome)
             }
@@ -410,5 +478,6 @@ impl Reconciler<'_> {
 fn is_held_up(applied: &Plan, remaining: &Plan) -> bool {
     // Some work cannot even be planned while a member is down, so only the applied plan defers it.
     let has_lost_member = remaining.missing.iter().any(|pod| applied.changes_cluster_of(pod));
-    remaining.is_held_up || applied.follow_up.is_some() && has_lost_member
+    let has_deferred = applied.follow_up.as_ref().is_some_and(|later| !later.defers_nothing);
+    remaining.is_held_up || has_deferred && has_lost_member
 }

@@ -12,9 +12,9 @@ use crate::config::proptest_config;
 
 const GIB: u64 = 1 << 30;
 
-fn speed(per_transfer: RangeInclusive<u64>, overhead: RangeInclusive<u64>) -> Speed {
+fn speed(per_member: RangeInclusive<u64>, overhead: RangeInclusive<u64>) -> Speed {
     let overhead = Duration::from_secs(*overhead.start())..=Duration::from_secs(*overhead.end());
-    Speed { per_transfer, overhead }
+    Speed { per_member, overhead }
 }
 
 /// The estimate for moves of these sizes, with `at_once` moves in each round.
@@ -48,7 +48,17 @@ proptest! {
 fn duration_follows_from_speed() {
     let speed = speed(10..=20, 1..=4);
     assert_eq!(estimate(&[100, 200], 1, &speed), 5 + 1 + 10 + 1..=10 + 4 + 20 + 4);
-    assert_eq!(estimate(&[100, 200], 2, &speed), 11..=24);
+}
+
+#[test]
+fn concurrent_moves_share_the_speed_of_their_member() {
+    let speed = speed(10..=20, 1..=4);
+    assert_eq!(estimate(&[100, 200], 2, &speed), 15 + 1..=30 + 4);
+
+    let from_two =
+        [(0, 100), (2, 200)].map(|(from, bytes)| ReplicaMove { group: from, from, to: 1, bytes });
+    let together = Rounds { rounds: vec![vec![0, 1]], bound: 0 };
+    assert_eq!(speed.seconds(&from_two, &together), 10 + 1..=20 + 4);
 }
 
 #[test]
@@ -59,7 +69,7 @@ fn no_moves_take_no_time() {
 /// The maximum size at the slowest speed saturates the duration.
 #[test]
 fn duration_saturates() {
-    let speed = Speed { per_transfer: 0..=1, overhead: Duration::MAX..=Duration::MAX };
+    let speed = Speed { per_member: 0..=1, overhead: Duration::MAX..=Duration::MAX };
     assert_eq!(estimate(&[u64::MAX; 100], 1, &speed), u64::MAX..=u64::MAX);
 }
 

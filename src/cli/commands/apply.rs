@@ -9,6 +9,7 @@ use clap::Args;
 use crate::apply::ApplyOutcome;
 use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
+use crate::cli::input::saved_request::SavedRequest;
 use crate::cli::input::source::{self, StackOrPlan, StackSource};
 use crate::cli::input::stale_sources;
 use crate::cli::limit_options::{self, WindowOption};
@@ -18,15 +19,18 @@ use crate::cli::terminal::{Reconciled, Terminal};
 use crate::cli::worlds::AccessMode;
 use crate::cli::{planning, worlds};
 use crate::desired::services;
+use crate::inventory::history::CommandKind;
 use crate::observed::Observed;
-use crate::plan::Plan;
+use crate::plan::invocation::{Invocation, quoted};
 use crate::plan::operation::Operation;
 use crate::plan::policy::StepKind;
+use crate::plan::{Plan, PlanPurpose};
 use crate::reconcile::{
     ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits, SavedApplyError,
 };
 use crate::render::{self, plan::PlanDetail};
 use crate::stack::Stack;
+use crate::wording::escape_untrusted;
 use crate::world::World;
 
 pub(crate) const EXAMPLES: &str = "\
@@ -52,6 +56,9 @@ Examples:
   # Apply exactly the plan that `plan --out` saved, or fail if it is stale
   tsinfra apply today.json
 
+  # Apply every stage of a saved plan, or continue after an interruption
+  tsinfra apply today.json --finish
+
 Each step repeats its safety checks just before it runs, then waits for completion and reports
 what it is waiting for. After the first Ctrl-C, no new steps start. To continue after an
 interruption or exit code 3, run `tsinfra apply stack.toml` again.";
@@ -71,6 +78,10 @@ pub(crate) struct ApplyOptions {
     pub(crate) allow: Vec<StepKind>,
     #[command(flatten)]
     pub(crate) window: WindowOption,
+    /// Apply all stages of a saved plan, within the bounds that it states. Needs the plan's stack
+    /// file. Repeat the command to continue after an interruption
+    #[arg(long, conflicts_with_all = ["auto_approve", "refresh_only"])]
+    pub(crate) finish: bool,
     /// Only update the stack's state to match the live objects
     #[arg(long, conflicts_with_all = ["addresses", "targets", "excludes"])]
     pub(crate) refresh_only: bool,
@@ -98,7 +109,9 @@ pub(crate) fn run(options: &ApplyOptions, env: &CommandEnv) -> Result<Exit, Comm
         window: options.window.resolve(source)?,
         ..RunLimits::default()
     };
-    let run = RunOptions { auto_approve: auto_approve || limits.policy.is_some(), json, lock };
+    // An allow-list can narrow the approval of a saved plan, but cannot widen it.
+    let auto_approve = auto_approve || limits.policy.is_some() && source.is_some();
+    let run = RunOptions { auto_approve, json, lock };
     let terminal = Terminal { options: &run, detail: PlanDetail::from_flag(full), limits, env };
     match input {
         StackOrPlan::Stack(source) => apply_stack(options, &source, terminal),
@@ -111,6 +124,12 @@ fn apply_stack(
     source: &StackSource,
     terminal: Terminal<'_>,
 ) -> Result<Exit, CommandError> {
+    if options.finish {
+        return Err(CommandError::new(
+            "--finish requires a saved plan",
+            "remove --finish, because applying a stack file always runs all stages",
+        ));
+    }
     terminal.require_approval_for_json()?;
     let operation = if options.refresh_only { Operation::Refresh } else { Operation::Apply };
     let request = planning::request(source, operation, &options.consent.addresses);
@@ -198,7 +217,13 @@ fn apply_saved_plan(
     // cluster.
     let is_idle = plan.is_idle();
     let sources_check = stale_sources::check(plan, &target.inputs, screen);
-    if !is_idle {
+    // Only an apply has stages. Its remaining work is planned again, and printed then.
+    let replans = options.finish
+        && plan.command_kind == CommandKind::Apply
+        && plan.purpose == PlanPurpose::Apply
+        && plan.refusals.is_empty()
+        && !is_idle;
+    if !is_idle && !replans {
         terminal.print_plan(plan);
     }
     if !plan.refusals.is_empty() {
@@ -226,11 +251,37 @@ fn apply_saved_plan(
         );
         return Err(error.with_exit_code(Exit::Halted));
     }
+
+    let file = escape_untrusted(&options.file.display().to_string());
+    let command = format!("tsinfra apply {} --finish", quoted(&file));
+
     let gaps = GapWatch::default();
+    if replans {
+        let SavedRequest { source, consents, selection } = &SavedRequest::read(plan, target)?;
+        let request = planning::request(source, Operation::Apply, consents);
+        let invocation = &Invocation { resume_command: Some(command), ..source.invocation.clone() };
+        let request = ReconcileRequest { selection: selection.clone(), invocation, ..request };
+        let result = terminal.drive(&world, async |reconciler| {
+            gaps.during(reconciler, async |watched| watched.finish(&request, plan).await).await
+        })?;
+
+        let (last, end) = result.map_err(|error| planning::failure(source, error))?;
+        let exit = gaps.exit(end);
+        let is_idle = exit == Exit::Success && last.steps.is_empty();
+        return Ok(if is_idle { idle_exit_code(&last) } else { exit });
+    }
+
     let exit = terminal.drive(&world, async |reconciler| {
         gaps.during(reconciler, async |watched| watched.run_saved(plan).await).await
     })?;
     let exit = gaps.exit(exit.map_err(|error| saved_plan_failure(plan, error))?);
+    if exit == Exit::Success && plan.follow_up.is_some() {
+        if options.json {
+            screen.json_line(&render::json::remaining_stages(plan, &command));
+        } else {
+            screen.print(&render::outcome::remaining_stages(plan, &command, screen.paint));
+        }
+    }
     Ok(if is_idle && exit == Exit::Success { idle_exit_code(plan) } else { exit })
 }
 

@@ -27,7 +27,7 @@ Examples:
 
   # Save the plan, then apply it
   tsinfra plan stack.toml --out today.json
-  tsinfra apply today.json
+  tsinfra apply today.json --finish
 
   # Save the plan as HTML for a review or a pull request
   tsinfra plan stack.toml --html plan.html
@@ -109,14 +109,21 @@ pub(crate) fn run(options: &PlanOptions, env: &CommandEnv) -> Result<Exit, Comma
     })?;
     let policy = limit_options::policy(&options.allow, Some(&source), env)?;
     let unapproved = policy.as_ref().filter(|_| plan.refusals.is_empty());
-    let unapproved =
-        unapproved.map(|policy| Vec::from_iter(policy.unapproved(&plan).into_iter().cloned()));
+    let unapproved = unapproved.map(|policy| policy.check(&plan));
     formats.emit(&plan, unapproved.as_deref(), &env.screen)?;
     if let Some(path) = &options.out {
         saved::write(path, &plan)?;
         if !options.json && !formats.is_html_to_stdout() {
             let path = escape_untrusted(&path.display().to_string());
-            let next_step = if plan.refusals.is_empty() {
+            let next_step = if plan.has_unknown_stages() {
+                format!(
+                    "To apply it, run `tsinfra apply {} --finish`. A stage without a forecast can \
+                     need another approval.",
+                    quoted(&path)
+                )
+            } else if plan.follow_up.is_some() {
+                format!("To apply all its stages, run `tsinfra apply {} --finish`.", quoted(&path))
+            } else if plan.refusals.is_empty() {
                 format!("To apply exactly this plan, run `tsinfra apply {}`.", quoted(&path))
             } else {
                 "It cannot be applied because it contains refusals.".to_owned()

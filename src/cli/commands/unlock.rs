@@ -11,6 +11,7 @@ use crate::cli::planning;
 use crate::cli::worlds::{AccessMode, AnyWorld};
 use crate::lock::{self, StackLock};
 use crate::observed::{ObjectVersion, ReadScope};
+use crate::render::outcome::CommandProgress;
 use crate::render::{self, outcome};
 use crate::stack::Stack;
 use crate::world::World;
@@ -64,7 +65,13 @@ pub(crate) fn run(options: &UnlockOptions, env: &CommandEnv) -> Result<Exit, Com
     if !options.auto_approve {
         let question =
             "Remove the lock? The process that holds the lock will stop before its next write.";
-        confirm::prompt(question, "yes", "--auto-approve", screen)?;
+        confirm::prompt(
+            question,
+            "yes",
+            "--auto-approve",
+            CommandProgress::NothingApplied,
+            screen,
+        )?;
     }
     let key = StackLock::key(&stack.namespace, &stack.name);
     let free = lock::released_lease(&stack.namespace, &stack.name, lock::next_epoch(lock.epoch));

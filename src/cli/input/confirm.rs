@@ -4,6 +4,7 @@ use std::io::{self, BufRead, IsTerminal};
 
 use crate::cli::exit::CommandError;
 use crate::cli::output::screen::Screen;
+use crate::render::outcome::CommandProgress;
 
 /// Prompts with `question`, and fails unless the user enters exactly `word`. `flag` is the option
 /// that skips the prompt.
@@ -11,6 +12,7 @@ pub(crate) fn prompt(
     question: &str,
     word: &str,
     flag: &str,
+    progress: CommandProgress,
     screen: &Screen,
 ) -> Result<(), CommandError> {
     if !io::stdin().is_terminal() {
@@ -25,7 +27,7 @@ pub(crate) fn prompt(
     if read.is_ok() && answer.trim() == word {
         return Ok(());
     }
-    Err(CommandError::without_help("not confirmed; nothing was changed"))
+    Err(CommandError::without_help(format!("not confirmed; {}", progress.describe())))
 }
 
 /// Fails if `--json` is used without `--auto-approve`, because a program cannot answer a

@@ -8,7 +8,7 @@ use crate::cli::exit::CommandError;
 use crate::cli::output::atomic_file;
 use crate::cli::output::screen::Screen;
 use crate::plan::Plan;
-use crate::plan::step::StepId;
+use crate::plan::policy::UnapprovedStep;
 use crate::render::plan::{PlanDetail, Style};
 use crate::render::{self, html};
 use crate::wording::escape_untrusted;
@@ -42,7 +42,7 @@ impl OutputFormats<'_> {
     pub(crate) fn emit(
         &self,
         plan: &Plan,
-        unapproved: Option<&[StepId]>,
+        unapproved: Option<&[UnapprovedStep]>,
         screen: &Screen,
     ) -> Result<(), CommandError> {
         if self.is_html_to_stdout() {
@@ -52,7 +52,7 @@ impl OutputFormats<'_> {
         match unapproved {
             Some(steps) if self.json => {
                 let mut document = render::json::plan(plan);
-                document["not_allowed"] = render::json::not_allowed(plan, steps)["steps"].take();
+                document["not_allowed"] = render::json::not_allowed(steps)["steps"].take();
                 screen.json_pretty(&document);
             }
             Some(steps) => {

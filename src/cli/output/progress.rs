@@ -13,7 +13,7 @@ use crate::live::LogLevel;
 use crate::plan::Plan;
 use crate::render::plan::PlanDetail;
 use crate::render::progress::ApplyProgress;
-use crate::render::text::WIDTH;
+use crate::render::text::WIDTH_MAX;
 use crate::render::{events, json, outcome};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(120);
@@ -127,5 +127,5 @@ impl<'a> ProgressDisplay<'a> {
 /// of a word.
 fn width() -> usize {
     let terminal = terminal_size::terminal_size_of(std::io::stdout());
-    terminal.map_or(WIDTH, |(columns, _)| usize::from(columns.0).min(WIDTH))
+    terminal.map_or(WIDTH_MAX, |(columns, _)| usize::from(columns.0).min(WIDTH_MAX))
 }

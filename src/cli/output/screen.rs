@@ -9,7 +9,7 @@ use crate::cli::exit::CommandError;
 use crate::cli::options::ColorChoice;
 use crate::live::LogLevel;
 use crate::render::paint::Paint;
-use crate::render::text::{WIDTH, wrap};
+use crate::render::text::{fit_terminal, line_width, wrap};
 use crate::wording::escape_untrusted_json;
 
 static STDOUT_FAILED: AtomicBool = AtomicBool::new(false);
@@ -34,6 +34,13 @@ impl Screen {
                 terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
             }
         };
+        // A terminal without a size reports 0 columns.
+        if let Some((columns, _)) = terminal_size::terminal_size_of(io::stdout())
+            && columns.0 > 0
+        {
+            fit_terminal(columns.0.into());
+        }
+
         let color = use_color(io::stdout().is_terminal());
         let stderr_color = use_color(io::stderr().is_terminal());
         Self { paint: Paint { colour: color }, stderr_color, json, detail: LogLevel::Off }
@@ -84,7 +91,7 @@ impl Screen {
             return;
         }
         let text = match error {
-            CommandError::Stack(errors) => errors.render(self.stderr_color, WIDTH),
+            CommandError::Stack(errors) => errors.render(self.stderr_color, line_width()),
             CommandError::Other { message, help, .. } => {
                 let mut text = wrap(message, "Error: ", "  ");
                 if let Some(help) = help {

@@ -100,7 +100,7 @@ fn backup_of_another_stack_is_restored_into_a_new_namespace() {
     site.edit("\nengine ", &format!("\nrestore = {{ {source} }}\nengine "));
     site.expect("plan", 0, "a saved plan cannot restore it");
     let output = tsinfra::render::text::unwrap_lines(&site.run("apply --auto-approve", 0));
-    let (first, second) = output.split_once("Apply complete!").expect(&output);
+    let (first, second) = output.split_once("Stage 1 complete!").expect(&output);
     assert!(first.contains("creates only the namespace"), "{output}");
     assert!(!first.contains("StatefulSet") && second.contains("values match"), "{output}");
     site.run("plan --detailed-exitcode", 0);

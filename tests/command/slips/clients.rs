@@ -184,5 +184,5 @@ fn kaiwudb_telemetry_is_off_unless_the_stack_sets_it() {
     let output = project.edit(&plain).run("apply --auto-approve", 0);
     assert!(output.contains(OFF) && output.contains("no restarts"), "{output}");
     project.assert_healthy();
-    Project::new(&plain).assert_prints("plan", 0, OFF);
+    Project::new(&plain).assert_prints("plan --full", 0, OFF);
 }

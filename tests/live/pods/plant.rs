@@ -11,6 +11,7 @@ mod import;
 mod lifecycle;
 mod rest_front;
 mod restart_speed;
+mod saved_scale_out;
 mod scale_out;
 mod upgrade;
 mod zones;

@@ -335,7 +335,11 @@ fn omit_manifests(plan: &mut Value) {
 /// Renders one golden file, without the parts that change with every release.
 fn golden(case: &Case, plan: &Plan, file: &str) -> String {
     match file {
-        "plan.txt" => render::plan::plan(plan, render::plan::Style::default()),
+        // The second list shows a change in the order, the waits or the timeouts.
+        "plan.txt" => {
+            render::plan::plan(plan, render::plan::Style::default())
+                + &render::sections::steps::list(plan)
+        }
         "graph.dot" => render::graph::dot(plan),
         "plan.json" => {
             let mut value = render::json::plan(plan);

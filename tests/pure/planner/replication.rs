@@ -7,6 +7,7 @@ use tsinfra::apply::StepOutcome;
 use tsinfra::apply::event::StepEventKind;
 use tsinfra::lock::LEASE_DURATION;
 use tsinfra::observed::{LiveObject, ObjectVersion, replication};
+use tsinfra::plan::approved::Approval;
 use tsinfra::plan::rule::Rule;
 use tsinfra::plan::step::Action;
 use tsinfra::world::{StepOutput, WriteError};
@@ -153,7 +154,7 @@ fn stall_during_rollout_repeats_no_restart() {
         "{outcome:#?}"
     );
     let left = plan(&world, &requested);
-    assert_eq!(left.first_unapproved(&approved), None);
+    assert_eq!(left.first_unapproved(&Approval::new(&approved)), None);
     assert_eq!(left.steps.keys().filter(|id| id.0.starts_with("delete/Pod")).count(), 2);
     assert!(run(&world, &left).is_complete(&left));
     assert_eq!(rows(&world, IotdbSim::missing_rows), 0);

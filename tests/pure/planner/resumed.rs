@@ -11,6 +11,7 @@ use serde_json::json;
 use tsinfra::apply::StepOutcome;
 use tsinfra::apply::event::{ReplanEvent, StepEventKind};
 use tsinfra::observed::ReadScope;
+use tsinfra::plan::approved::Approval;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::{Action, StepId};
 use tsinfra::reconcile::replan::ResumableApply;
@@ -75,7 +76,12 @@ pub(super) fn apply_approved(
         lines.borrow_mut().push(render::events::line(plan, event, render::paint::Paint::default()));
     };
     let turn = |turn: ReplanEvent<'_>| lines.borrow_mut().push(render::outcome::resume_note(turn));
-    let (plan, outcome) = block_on(apply.run(on_event, |_| (on_lock_notice.borrow_mut())(), turn));
+    let (plan, outcome) = block_on(apply.run(
+        &mut Approval::new(apply.approved),
+        on_event,
+        |_| (on_lock_notice.borrow_mut())(),
+        turn,
+    ));
     ApplyTranscript { plan, outcome, lines: lines.into_inner() }
 }
 

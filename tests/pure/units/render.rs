@@ -6,7 +6,7 @@ use tsinfra::apply::event::StepEventKind;
 use tsinfra::render::events::format_event;
 use tsinfra::render::explain::without_links;
 use tsinfra::render::paint::Paint;
-use tsinfra::render::text::{WIDTH, wrap};
+use tsinfra::render::text::{WIDTH_MAX, wrap};
 
 #[test]
 fn lines_fit_in_100_columns() {
@@ -14,7 +14,7 @@ fn lines_fit_in_100_columns() {
         format!("hold the volume of {} until a later step deletes it", "history-".repeat(9));
     let took = StepEventKind::Done { took: Duration::from_secs(61) };
     for what in [StepEventKind::Started, took] {
-        let shown = format_event(&title, &what, Paint::default(), WIDTH);
+        let shown = format_event(&title, &what, Paint::default(), WIDTH_MAX);
         assert!(shown.lines().count() == 2, "{shown}");
         assert!(shown.lines().all(|line| line.chars().count() <= 100), "{shown}");
     }
@@ -33,5 +33,5 @@ fn commands_are_not_wrapped() {
     assert!(wrapped.contains("\n  `tsinfra apply stack.toml --sandbox` again."), "{wrapped}");
     let long = format!("run `tsinfra apply {}` again.", "a ".repeat(90));
     let wrapped = wrap(&long, "", "");
-    assert!(wrapped.lines().all(|line| line.len() <= WIDTH) && wrapped.is_ascii(), "{wrapped}");
+    assert!(wrapped.lines().all(|line| line.len() <= WIDTH_MAX) && wrapped.is_ascii(), "{wrapped}");
 }

@@ -69,6 +69,7 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
             let failure = site.sandbox.modify_cluster(|world| {
                 choices.next(|dice| Failure::random(dice, world))?.inject(world)
             });
+            site.has_failed |= failure.is_some();
             site.log.extend(failure);
         }
         site.pass(choices.next(|dice| dice.pick([90, 400])));

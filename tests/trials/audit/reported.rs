@@ -8,6 +8,7 @@ mod seed_pool;
 
 use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, ObjectKey};
+use tsinfra::plan::approved::Approval;
 use tsinfra::plan::effect::Protection;
 use tsinfra::plan::fix::{Fix, KubectlCall, StackChange};
 use tsinfra::plan::policy::{Policy, window};
@@ -310,7 +311,7 @@ fn approved_rollout_covers_a_member_that_has_recovered() {
         world.crash(&ObjectKey::namespaced(Kind::Pod, NAMESPACE, "east-data-2"), WEEK)
     });
     site.pass(30);
-    assert_eq!(healthy.first_unapproved(&site.checkup().plan.unwrap()), None);
+    assert_eq!(healthy.first_unapproved(&Approval::new(&site.checkup().plan.unwrap())), None);
 }
 
 #[test]

@@ -23,7 +23,7 @@ use tsinfra::survey::{PlanError, PlanRequest, plan_selection};
 
 pub(super) use super::commands::Command;
 use super::stacks::{self, NAMESPACE, names};
-use super::{fulfillment, impact};
+use super::{exemptions, fulfillment, impact};
 
 /// The error is a statement that the record contradicts.
 pub(super) type Audit<T = ()> = Result<T, String>;
@@ -36,6 +36,18 @@ pub(super) struct Applied {
     pub(super) activity: ActivityLog,
     /// The closing lines, if the plan did not complete.
     pub(super) halt: Option<String>,
+    pub(super) start: Start,
+}
+
+/// Why a plan has started.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Start {
+    /// It is the first plan of a request.
+    Requested,
+    /// It is a later stage, which an earlier approval covers.
+    Covered,
+    /// It is a later stage with its own approval.
+    ApprovedAgain,
 }
 
 #[derive(Default)]
@@ -61,6 +73,8 @@ pub(super) struct Site {
     pub(super) document: Value,
     /// The members whose PVCs a failure has deleted.
     pub(super) deleted_claims: Vec<String>,
+    /// True once a history has injected a failure.
+    pub(super) has_failed: bool,
     pub(super) log: Vec<String>,
 }
 
@@ -71,6 +85,7 @@ impl Site {
             log: vec![document["cluster"].to_string()],
             document,
             deleted_claims: Vec::new(),
+            has_failed: false,
         }
     }
 
@@ -80,6 +95,7 @@ impl Site {
             document: self.document.clone(),
             log: Vec::new(),
             deleted_claims: self.deleted_claims.clone(),
+            has_failed: self.has_failed,
         }
     }
 
@@ -123,8 +139,16 @@ impl Site {
             impact::audit_writes(command, applied)?;
             impact::audit_plan(applied)?;
         }
+        impact::audit_approvals(&run.applied)?;
+
         if run.is_success {
-            impact::audit_estimate(&run.applied)?;
+            for request in run.applied.chunk_by(|_, next| next.start != Start::Requested) {
+                impact::audit_first_plan(request)?;
+                if !self.has_failed {
+                    let approvals = request.iter().filter(|stage| stage.start != Start::Covered);
+                    exemptions::count_request(request.len(), approvals.count());
+                }
+            }
             fulfillment::audit(command, self, &before, &self.sandbox.snapshot(), &run)?;
             if let Command::Backup(name) = command {
                 self.audit_backup(name, &run)?;
@@ -159,6 +183,14 @@ impl Site {
         };
         let (stop, progress) = (AtomicBool::new(false), Cell::new(0));
         let refusals = RefCell::new(Vec::new());
+        let start = Cell::new(Start::Requested);
+        let approve = |_: &Plan| {
+            // The moves after a restart are a new request, which the restart's plan cannot foresee.
+            if start.get() == Start::Covered {
+                start.set(Start::Requested);
+            }
+            true
+        };
         let log = RefCell::new(&mut self.log);
         let on_event = |event: ReconcileEvent<'_>| {
             match event {
@@ -172,6 +204,7 @@ impl Site {
                         before,
                         activity: ActivityLog::new(),
                         halt: None,
+                        start: start.replace(Start::Requested),
                     });
                 }
                 ReconcileEvent::Applied { plan, outcome, is_complete } => {
@@ -181,6 +214,11 @@ impl Site {
                     last.after = world.snapshot();
                     last.halt =
                         (!is_complete).then(|| outcome::halted(plan, outcome, Paint::default()));
+                }
+                ReconcileEvent::FollowUp => start.set(Start::Covered),
+                ReconcileEvent::BeyondApproval(_, difference) => {
+                    start.set(Start::ApprovedAgain);
+                    log.borrow_mut().push(format!("  another approval: {difference}"));
                 }
                 ReconcileEvent::Step(..) => {
                     progress.set(progress.get() + 1);
@@ -203,7 +241,7 @@ impl Site {
             stop: &stop,
             limits: RunLimits::NONE,
             estimator: Some(&SimulatedFollowUps),
-            approve: &|_| true,
+            approve: &approve,
             on_event: &on_event,
         };
         let result = block_on(async {

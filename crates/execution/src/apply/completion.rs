@@ -19,6 +19,7 @@ use super::rollback::{self, RollbackDetector};
 use super::stall::{self, StallDetector};
 use super::step_context::StepContext;
 use super::step_progress::{StepProgress, pending};
+use super::transfer::{SAMPLE_INTERVAL, TransferWatch};
 use super::wait_loop::{self, Polled};
 use super::{catch_up, pods, wait};
 
@@ -96,6 +97,7 @@ struct StepWait<'a> {
     stall: StallDetector,
     dead_end: DeadEndTimer,
     idle: IdleTimer,
+    transfer: Option<TransferWatch>,
     late_failure: &'a LateFailure,
     /// The start of the wait, on the world's clock.
     since: Duration,
@@ -135,6 +137,7 @@ impl<'a> StepWait<'a> {
             stall: StallDetector::default(),
             dead_end: DeadEndTimer::default(),
             idle: IdleTimer::default(),
+            transfer: TransferWatch::new(step, &context.plan.namespace, context.world.elapsed()),
             late_failure,
             since: context.world.elapsed(),
             replicas: None,
@@ -165,6 +168,13 @@ impl<'a> StepWait<'a> {
                 let first_reason = why.first().cloned().unwrap_or_default();
                 self.report(StepEventKind::Waiting { done, total, counts, why });
                 self.cancel_if_stalled().await?;
+                if let Some(transfer) = &mut self.transfer
+                    && transfer.is_progressing(self.context.world).await
+                    && is_last
+                {
+                    return Ok(Polled::Extended(SAMPLE_INTERVAL));
+                }
+
                 let interval = match self.replicas {
                     None => POLL_INTERVAL,
                     Some(_) if was_lagging => catch_up::POLL_INTERVAL,

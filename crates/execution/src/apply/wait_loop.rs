@@ -26,6 +26,8 @@ pub(super) enum Polled<T> {
         why: String,
         interval: Duration,
     },
+    /// The timeout has expired, but the work continues. The wait gets this much more time.
+    Extended(Duration),
 }
 
 /// Calls `poll` until its condition holds. A change in `scope` triggers the next poll early.
@@ -33,16 +35,18 @@ pub(super) enum Polled<T> {
 /// The argument of `poll` is true for the last poll, which starts after the timeout.
 pub(super) async fn until<T>(
     context: &StepContext<'_>,
-    timeout: Duration,
+    mut timeout: Duration,
     scope: &ReadScope,
     mut poll: impl AsyncFnMut(bool) -> Result<Polled<T>, StepOutcome>,
 ) -> Result<T, StepOutcome> {
     let world = context.world;
-    let deadline = world.elapsed() + timeout;
+    let started = world.elapsed();
     loop {
+        let deadline = started + timeout;
         let is_last = world.elapsed() >= deadline;
         match poll(is_last).await? {
             Polled::Ready(value) => return Ok(value),
+            Polled::Extended(more) => timeout += more,
             Polled::Pending { why, .. } if is_last => return Err(timed_out(timeout, &why)),
             Polled::Pending { why, interval } => {
                 tick(context, &why).await?;

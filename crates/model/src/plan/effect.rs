@@ -60,6 +60,8 @@ pub enum DeletedData {
     None,
     /// A volume with this capacity in bytes.
     Volume(u64),
+    /// A volume with this capacity, whose member has handed all its replicas to other members.
+    DrainedVolume(u64),
     Rows,
     Backups,
 }
@@ -92,6 +94,11 @@ pub enum Protection {
     Isolation,
     /// A write is on disk before it is acknowledged.
     Durability,
+    /// Clients keep their password and their privileges. The stack or a Secret requests the change.
+    Access,
+    /// Like `Access`, for a change that is only a side effect, such as a new password for a Secret
+    /// that was deleted.
+    UnrequestedAccess,
 }
 
 impl Effect {
@@ -144,7 +151,31 @@ impl Effect {
     }
 
     pub fn bytes_deleted(self) -> u64 {
-        if let DeletedData::Volume(bytes) = self.deletes { bytes } else { 0 }
+        self.deleted_volume().unwrap_or(0)
+    }
+
+    /// Returns the capacity of the deleted volume, in bytes.
+    pub fn deleted_volume(self) -> Option<u64> {
+        match self.deletes {
+            DeletedData::Volume(bytes) | DeletedData::DrainedVolume(bytes) => Some(bytes),
+            DeletedData::None | DeletedData::Rows | DeletedData::Backups => None,
+        }
+    }
+
+    pub fn deletes_drained_volume(self) -> bool {
+        matches!(self.deletes, DeletedData::DrainedVolume(_))
+    }
+
+    pub fn locks_out_clients(self) -> bool {
+        matches!(self.weakens, Some(Protection::Access | Protection::UnrequestedAccess))
+    }
+
+    /// Returns why the step cannot be undone, as a clause.
+    pub fn obstacle(self) -> Option<&'static str> {
+        if self.deletes_drained_volume() {
+            return Some("it deletes a drained volume");
+        }
+        self.reversibility.obstacle()
     }
 
     /// True if `before_risky_steps` takes a backup first.

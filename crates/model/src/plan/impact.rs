@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Plan;
 use super::effect::StepEffect;
 use super::step::{Action, Step, StepId, Until};
+use crate::backup::task::BackupTask;
 use crate::k8s::object::{Kind, ObjectKey};
 
 /// The typical time of a member's start or restart, in seconds. Real IoTDB pods took 31 to 162 s.
@@ -43,9 +44,19 @@ pub struct Impact {
     /// True if `estimated_seconds` omits the time for some of `bytes_moved`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_untimed_moves: bool,
+    /// True if `estimated_seconds` omits the time of a backup or a restore.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_untimed_backups: bool,
     /// The capacity of the deleted volumes.
     pub bytes_deleted: u64,
     pub volumes_deleted: usize,
+    /// How many of the deleted volumes hold no rows that other members lack.
+    #[serde(default)]
+    pub drained_volumes: usize,
+    /// The addresses of the users whose clients lose their password or a privilege. A cluster's
+    /// address stands for its administrator.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub locked_out: BTreeSet<String>,
     /// The IDs of the deleted backups.
     pub backups_deleted: Vec<String>,
     /// True if the database deletes data of unknown size too.
@@ -59,6 +70,13 @@ impl Impact {
 
     pub fn deletes_data(&self) -> bool {
         self.volumes_deleted > 0 || self.deletes_more || !self.backups_deleted.is_empty()
+    }
+
+    /// True if the deleted data may have no other copy.
+    pub fn loses_data(&self) -> bool {
+        self.volumes_deleted > self.drained_volumes
+            || self.deletes_more
+            || !self.backups_deleted.is_empty()
     }
 }
 
@@ -80,6 +98,7 @@ impl Plan {
             volumes_deleted: sum.volumes_deleted,
             backups_deleted: self.deleted_backups().cloned().collect(),
             deletes_more: sum.deletes_unknown_amount,
+            has_untimed_backups: self.has_untimed_backups(),
             ..Impact::default()
         };
         let mut restarted: BTreeSet<&ObjectKey> = BTreeSet::new();
@@ -128,8 +147,10 @@ impl Plan {
                     number: index + 1,
                     reason: reason.to_owned(),
                 };
-                impact.irreversible = step.effect.reversibility.obstacle().map(found);
+                impact.irreversible = step.effect.obstacle().map(found);
             }
+            impact.drained_volumes += usize::from(step.effect.deletes_drained_volume());
+            impact.locked_out.extend(self.locked_out_by(step));
             impact.effects.extend(effects);
         }
         impact.restarts = restarted.len();
@@ -145,6 +166,27 @@ impl Plan {
         impact.estimated_seconds =
             ends.into_values().max().unwrap_or(0).saturating_add(copying.max().unwrap_or(0));
         impact
+    }
+
+    /// Returns the address of the user whose clients a step locks out.
+    fn locked_out_by(&self, step: &Step) -> Option<String> {
+        if !step.effect.locks_out_clients() {
+            return None;
+        }
+
+        let cluster = self.called(step.database()?);
+        Some(match &step.until {
+            Until::User { user, .. } => format!("cluster.{cluster}.user.{user}"),
+            _ => format!("cluster.{cluster}"),
+        })
+    }
+
+    /// Only an earlier backup or drill shows how long such a transfer takes.
+    fn has_untimed_backups(&self) -> bool {
+        let actions = || self.backup_actions().map(|(_, action)| action);
+        let count = |task: BackupTask| actions().filter(|action| action.task == task).count();
+        let timed = actions().filter(|action| action.expected_seconds.is_some()).count();
+        timed < count(BackupTask::Commit) + count(BackupTask::Load)
     }
 
     /// True if the plan acts on an object of the cluster that has the pod `name`.

@@ -22,6 +22,9 @@ pub struct Invocation {
     /// The options that identify the stack if the command has no stack file.
     #[serde(skip)]
     pub name_args: Vec<String>,
+    /// The command that continues the run, if it has its approval from a saved plan.
+    #[serde(skip)]
+    pub resume_command: Option<String>,
     /// The options that selected the Kubernetes cluster, such as `--sandbox`.
     #[serde(rename = "place", default)]
     pub connection_args: Vec<String>,

@@ -79,8 +79,58 @@ pub struct Policy {
     pub unfinished: Vec<(Repair, Plan)>,
 }
 
+/// A part of a change that an allow-list does not cover.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnapprovedStep {
+    /// The number of the stage, starting at 1.
+    pub stage: usize,
+    /// The step's ID and its number in the stage. `None` for work that has no steps yet.
+    pub step: Option<(StepId, usize)>,
+    pub title: String,
+    /// The alternative lists of kinds that would allow the step.
+    pub needs: Vec<Vec<StepKind>>,
+}
+
 impl Policy {
-    /// Returns the steps that need a person, in the plan's order.
+    /// Returns the parts of a whole change that need a person, in the order of its stages.
+    pub fn check(&self, plan: &Plan) -> Vec<UnapprovedStep> {
+        let mut found = Vec::new();
+
+        for (stage, number) in plan.stages().zip(plan.stage_number()..) {
+            let unapproved = BTreeSet::from_iter(self.unapproved(stage));
+            for (id, position) in stage.order().unwrap_or_default().into_iter().zip(1..) {
+                if !unapproved.contains(id) {
+                    continue;
+                }
+                let repair = stage.repair_of(id).map(|repair| vec![StepKind::Repair(repair)]);
+                let effects = required_effects(stage, &stage.steps[id]).map(Vec::from_iter);
+                found.push(UnapprovedStep {
+                    stage: number,
+                    step: Some((id.clone(), position)),
+                    title: stage.steps[id].title.clone(),
+                    needs: repair.into_iter().chain(effects).collect(),
+                });
+            }
+
+            // A refusal of a later stage would stop the change halfway.
+            for refusal in &stage.refusals {
+                let title =
+                    format!("resolve the refusal of {} ({})", refusal.address, refusal.rule);
+                found.push(UnapprovedStep { stage: number, step: None, title, needs: Vec::new() });
+            }
+        }
+
+        let stage = plan.stage_number() + plan.stages().count();
+        for (title, effect) in plan.unlisted_tasks() {
+            let kind = StepKind::Effect(effect);
+            if !self.allow.contains(&kind) {
+                found.push(UnapprovedStep { stage, step: None, title, needs: vec![vec![kind]] });
+            }
+        }
+        found
+    }
+
+    /// Returns the steps of one stage that need a person, in the plan's order.
     pub fn unapproved<'a>(&self, plan: &'a Plan) -> Vec<&'a StepId> {
         let allows = |repair: Repair| self.allow.contains(&StepKind::Repair(repair));
         let earlier = self.unfinished.iter().filter(|(repair, _)| allows(*repair));
@@ -162,7 +212,11 @@ fn changes_unattended_runs(plan: &Plan, step: &Step) -> bool {
 
 /// Returns the effects that together allow a step, or `None` if no list of effects allows it.
 pub fn required_effects(plan: &Plan, step: &Step) -> Option<BTreeSet<StepKind>> {
-    if changes_unattended_runs(plan, step) || step.effect.weakens == Some(Protection::Durability) {
+    let needs_person = match step.effect.weakens {
+        Some(Protection::Durability | Protection::UnrequestedAccess) => true,
+        Some(Protection::Isolation | Protection::Access) | None => false,
+    };
+    if needs_person || changes_unattended_runs(plan, step) {
         return None;
     }
     let removes_member = match step.action {

@@ -87,15 +87,11 @@ pub fn read(bytes: &[u8]) -> Result<Plan, SavedPlanError> {
 /// Compresses a plan for the history. The result can be displayed and compared, but not applied: it
 /// has no manifests, which may contain secrets, and no list of objects.
 pub fn to_history(plan: &Plan) -> Option<String> {
-    let mut plan = plan.clone();
-    for step in plan.steps.values_mut() {
-        if let Action::Create { manifest, .. } | Action::Update { manifest, .. } = &mut step.action
-        {
-            manifest.take();
-        }
+    let mut plan = plan.clone().into_outline();
+    // Each later stage gets its own entry in the history.
+    if let Some(follow_up) = &mut plan.follow_up {
+        follow_up.stages.clear();
     }
-    plan.basis.objects.clear();
-    plan.inventory.items.clear();
     Some(compression::compress(&sealed::seal(serde_json::to_value(plan).ok()?).to_string()))
 }
 

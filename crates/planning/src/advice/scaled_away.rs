@@ -64,13 +64,18 @@ fn omitted_member(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<Om
     })
 }
 
-/// Returns a member of an undeclared pool that has only its PVCs left. A scale-in would have deleted
-/// them.
+/// Returns a stopped member of an undeclared pool that has no StatefulSet. A scale-in would have
+/// deleted its PVCs.
 fn omitted_pool(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<OmittedMember> {
     let mut pools = cluster.roster.retired_pools().filter(|pool| pool.live.is_none());
     pools.find_map(|pool| {
+        // Nothing re-creates a deleted pod below an orphaned one.
+        let lacks_pod = |at: &u32| pool.member(*at).is_none_or(|member| member.pod.is_none());
+        let gap = (0..pool.live_size()).find(lacks_pod);
+        let ordinal = last_stopped_member(survey, pool).map(|member| member.ordinal).or(gap)?;
+
         Some(OmittedMember {
-            pod: last_stopped_member(survey, pool)?.key.name.clone(),
+            pod: names::pod(&pool.stateful_set, ordinal).name,
             change: cluster.restore_pool(survey.stack.pool_address(cluster.name, &pool.name)),
         })
     })

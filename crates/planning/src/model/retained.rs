@@ -13,6 +13,7 @@ use tsinfra_model::plan::fix::{Fix, KubectlCall};
 
 use super::cluster::ClusterModel;
 use super::member::MemberModel;
+use super::roster::RosterFilter;
 use super::volume::VolumeData;
 
 pub struct RetainedVolume {
@@ -220,7 +221,10 @@ pub(super) fn has_unexplained_outage(cluster: &ClusterModel<'_>) -> bool {
     if cluster.topology.is_some() || cluster.engine.info().rebalancing == Rebalancing::Planned {
         return false;
     }
-    let created = cluster.members().filter(|member| !member.claims.is_empty());
+
+    // A member that the stack no longer declares can be the second one that is down.
+    let all = cluster.roster.members(RosterFilter::All);
+    let created = all.filter(|member| !member.claims.is_empty());
     let down = Vec::from_iter(created.filter(|member| !member.has_ready_pod()));
     let [lost] = down.as_slice() else { return false };
     lost.has_replaced_volumes() && matches!(lost.condition(), MemberCondition::Failing { .. })

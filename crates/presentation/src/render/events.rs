@@ -8,12 +8,12 @@ use tsinfra_model::plan::Plan;
 
 use super::paint::Paint;
 use super::text::{
-    MAX_DISPLAYED_CHARS, NAME_MAX, WIDTH, escape_untrusted, seconds, truncate, wrap_progress,
+    MAX_DISPLAYED_CHARS, NAME_MAX, escape_untrusted, line_width, seconds, truncate, wrap_progress,
 };
 
-/// Formats an event, wrapped at [`WIDTH`].
+/// Formats an event, wrapped at the line width.
 pub fn line(plan: &Plan, event: &StepEvent, paint: Paint) -> String {
-    line_within(plan, event, paint, WIDTH)
+    line_within(plan, event, paint, line_width())
 }
 
 pub fn line_within(plan: &Plan, event: &StepEvent, paint: Paint, width: usize) -> String {

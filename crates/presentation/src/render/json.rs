@@ -10,8 +10,10 @@ use tsinfra_execution::apply::progress_counts::ProgressCount;
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::lock::StackLock;
+use tsinfra_model::plan::bounds::Bounds;
 use tsinfra_model::plan::drift::{Drift, DriftKind};
 use tsinfra_model::plan::effect::Risk;
+use tsinfra_model::plan::policy::UnapprovedStep;
 use tsinfra_model::plan::step::{Action, Step, StepId};
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange, Plan};
 use tsinfra_model::stack::ResourceMove;
@@ -47,12 +49,44 @@ pub fn plan(plan: &Plan) -> Value {
         "not_running": plan.missing,
         "summary": plan.summary(),
         "impact": plan.impact(),
-        "follow_up": plan.follow_up,
+        "follow_up": follow_up(plan),
         "selection": plan.selection,
         "record_changes": plan.state_updates,
         "applyable": plan.refusals.is_empty() && plan.has_work(),
-        "complete": plan.refusals.is_empty() && plan.selection.is_none(),
+        "complete": plan.refusals.is_empty() && plan.selection.is_none() && plan.follow_up.is_none(),
         "errored": false,
+    })
+}
+
+fn follow_up(plan: &Plan) -> Option<Value> {
+    let follow_up = plan.follow_up.as_ref()?;
+    let stages = follow_up
+        .stages
+        .iter()
+        .zip(plan.stage_number() + 1..)
+        .map(|(stage, number)| forecast(stage, number));
+
+    Some(json!({
+        "estimate": follow_up.estimate,
+        "stages": Vec::from_iter(stages),
+        "has_uncertain_moves": follow_up.has_uncertain_moves,
+        "minimum": follow_up.minimum,
+        "bounds": Bounds::new(plan),
+    }))
+}
+
+fn forecast(stage: &Plan, number: usize) -> Value {
+    let order = stage.order().unwrap_or_default();
+    let changes = stage.changes.iter().map(|(key, change)| resource_change(key, change));
+
+    json!({
+        "stage": number,
+        "resource_changes": Vec::from_iter(changes),
+        "steps": Vec::from_iter(order.iter().map(|id| step(id, &stage.steps[*id]))),
+        "blocked": stage.refusals,
+        "regions": stage.impacts,
+        "notes": stage.notes,
+        "impact": stage.impact(),
     })
 }
 
@@ -242,16 +276,35 @@ pub fn outcome_message(
         (false, false, true) => "not started: the plan is stale",
         (false, false, false) => "not started",
     };
-    let more = json!({ "complete": complete, "stale": stale, "steps_left": steps_left, "summary": plan.summary() });
+    let more = json!({ "complete": complete, "stale": stale, "steps_left": steps_left, "summary": plan.summary(), "has_later_stages": plan.follow_up.is_some() });
     line(if complete { "info" } else { "error" }, "outcome", &format!("{command} {word}"), more)
 }
 
 /// Returns the stream message that lists the steps outside the allow-list.
-pub fn not_allowed(plan: &Plan, steps: &[StepId]) -> Value {
-    let step = |id: &StepId| json!({ "id": id, "title": plan.steps[id].title, "needs": outcome::allowing_kinds(plan, id) });
+pub fn not_allowed(steps: &[UnapprovedStep]) -> Value {
+    let step = |step: &UnapprovedStep| {
+        json!({
+            "id": step.step.as_ref().map(|(id, _)| id),
+            "stage": step.stage,
+            "title": step.title,
+            "needs": outcome::allowing_kinds(step),
+        })
+    };
     let message = format!("--allow does not cover {}", count(steps.len(), "step"));
     let steps: Vec<Value> = steps.iter().map(step).collect();
     line("error", "not_allowed", &message, json!({ "steps": steps }))
+}
+
+/// Returns the stream message for a stage that needs another approval.
+pub fn beyond_approval(difference: &str) -> Value {
+    let message = outcome::beyond_approval(difference);
+    line("warn", "beyond_approval", &message, json!({ "difference": difference }))
+}
+
+/// Returns the stream message with the stages that a saved plan leaves to `command`.
+pub fn remaining_stages(plan: &Plan, command: &str) -> Value {
+    let message = outcome::unfinished(plan, command);
+    line("warn", "remaining_stages", &message, json!({ "follow_up": follow_up(plan) }))
 }
 
 /// Returns the stream message with the result of a command that has no plan of its own.

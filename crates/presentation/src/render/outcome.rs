@@ -6,34 +6,53 @@ use std::fmt::Write as _;
 use tsinfra_execution::apply::event::ReplanEvent;
 use tsinfra_execution::apply::{ApplyOutcome, LockError, StepOutcome};
 use tsinfra_model::lock::StackLock;
+use tsinfra_model::plan::policy::UnapprovedStep;
 use tsinfra_model::plan::policy::window::Postponement;
-use tsinfra_model::plan::policy::{StepKind, required_effects};
-use tsinfra_model::plan::step::{Action, StepId};
+use tsinfra_model::plan::step::Action;
 use tsinfra_model::plan::upgrade::UpgradeProgress;
 use tsinfra_model::plan::{Plan, PlanPurpose, PlanSummary, Refusal};
 use tsinfra_model::world::records::RecordError;
 
 use super::paint::Paint;
 use super::plan::optional_count;
+use super::sections::stages::{self, StageOutline};
 use super::text::{count, escape_untrusted, paragraph, wrap};
 
 /// The most steps outside an allow-list that are listed. The plan above shows them all.
 const STEPS_SHOWN: usize = 20;
 
-pub const FOLLOW_UP_MESSAGE: &str = "\nMore changes remain. These changes could not be planned \
-                                     until the previous steps had finished.\n\n";
+pub const FOLLOW_UP_MESSAGE: &str =
+    "\nMore changes remain. tsinfra has planned the next stage.\n\n";
+
+/// The progress of a command when one of its plans does not start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CommandProgress {
+    #[default]
+    NothingApplied,
+    StagesApplied,
+}
+
+impl CommandProgress {
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::NothingApplied => "nothing was changed",
+            Self::StagesApplied => "only the earlier stages were applied",
+        }
+    }
+}
 
 pub fn complete(plan: &Plan, paint: Paint) -> String {
     if plan.is_state_only() {
         return "The stack's state is up to date.\n".to_owned();
     }
     let sum = plan.summary();
+    let stage = format!("Stage {}", plan.stage_number());
     let (head, result) = match plan.purpose {
         PlanPurpose::Apply => {
             let PlanSummary { add, change, replace, destroy, .. } = sum;
             let replaced = optional_count(replace, "re-created");
             (
-                "Apply",
+                if plan.follow_up.is_some() { stage.as_str() } else { "Apply" },
                 format!("Resources: {add} added, {change} changed,{replaced} {destroy} destroyed"),
             )
         }
@@ -70,6 +89,33 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
     text
 }
 
+/// Formats the end of a change whose last applied plan had announced another stage.
+pub fn no_further_stage(paint: Paint) -> String {
+    format!("\n{} No further stage is needed.\n", paint.strong("Apply complete!"))
+}
+
+/// Describes the stages that a saved plan leaves, and the command that runs them.
+pub fn remaining_stages(plan: &Plan, command: &str, paint: Paint) -> String {
+    let next = unfinished(plan, command);
+    let mut text = String::new();
+    for StageOutline { heading, lines } in stages::outlines(plan, false) {
+        let line = format!("{heading}: {}.", lines.join("; "));
+        text.push_str(&paragraph(&line, "  ", "    "));
+    }
+    paint.labels(&format!("\n{}{text}", paragraph(&next, "Next: ", "      ")))
+}
+
+pub(super) fn unfinished(plan: &Plan, command: &str) -> String {
+    let is_certain = !plan.later_stages().is_empty() || !plan.unlisted_tasks().is_empty();
+    let state = if is_certain { "is not" } else { "may not be" };
+    format!("The change {state} finished. To run the remaining stages, run `{command}`.")
+}
+
+/// Describes how a plan goes beyond the approval of its change.
+pub fn beyond_approval(difference: &str) -> String {
+    format!("This stage goes beyond the approved plan: it {difference}.")
+}
+
 /// Describes each member's share of the data after a rebalance.
 pub fn data_shares(shares: &BTreeMap<String, u64>) -> String {
     let total: u128 = shares.values().map(|bytes| u128::from(*bytes)).sum();
@@ -85,62 +131,87 @@ pub fn data_shares(shares: &BTreeMap<String, u64>) -> String {
     )
 }
 
-pub fn not_allowed(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
+pub fn not_allowed(steps: &[UnapprovedStep], progress: CommandProgress, paint: Paint) -> String {
     format!(
-        "\n{} --allow does not cover {}, and nothing was changed.\n{}To review and approve the \
-         plan, run the command without --allow.\n",
+        "\n{} --allow does not cover {}, and {}.\n{}To review and approve the plan, run the \
+         command without --allow.\n",
         paint.removed("Not applied:"),
         count(steps.len(), "step"),
-        unapproved_steps(plan, steps)
+        progress.describe(),
+        unapproved_steps(steps)
     )
 }
 
 /// Formats the result of `plan --allow`.
-pub fn allow_preview(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
-    if steps.is_empty() {
-        return format!("\n{} --allow covers every step.\n", paint.added("Allowed:"));
+pub fn allow_preview(plan: &Plan, steps: &[UnapprovedStep], paint: Paint) -> String {
+    if !steps.is_empty() {
+        let (head, number) = (paint.removed("Not allowed:"), count(steps.len(), "step"));
+        return format!("\n{head} --allow does not cover {number}.\n{}", unapproved_steps(steps));
     }
-    let (head, number) = (paint.removed("Not allowed:"), count(steps.len(), "step"));
-    format!("\n{head} --allow does not cover {number}.\n{}", unapproved_steps(plan, steps))
+
+    let head = paint.added("Allowed:");
+    if !plan.has_unknown_stages() {
+        return format!("\n{head} --allow covers every step.\n");
+    }
+    let caveat = "Later stages have no forecast. If one needs more, `apply` stops before that \
+                  stage, and exits with code 3.";
+    format!("\n{head} --allow covers every known step.\n{}", paragraph(caveat, "", ""))
 }
 
 /// Lists the steps that the allow-list does not cover, each with the kinds that would allow it.
-fn unapproved_steps(plan: &Plan, steps: &[StepId]) -> String {
-    let order = plan.order().unwrap_or_default();
-    let numbers: BTreeMap<&StepId, usize> = order.into_iter().zip(1..).collect();
+fn unapproved_steps(steps: &[UnapprovedStep]) -> String {
     let mut text = String::new();
-    for id in steps.iter().take(STEPS_SHOWN) {
-        let kinds =
-            allowing_kinds(plan, id).iter().map(|kinds| kinds.join(",")).collect::<Vec<String>>();
+
+    // The steps of a later stage have no numbers that a reader could look up.
+    let runs = Vec::from_iter(steps.chunk_by(|one, next| {
+        one.stage > 1 && one.stage == next.stage && one.needs == next.needs && !one.needs.is_empty()
+    }));
+
+    for run in runs.iter().take(STEPS_SHOWN) {
+        let step = &run[0];
+        let more = match run.len() - 1 {
+            0 => String::new(),
+            more => format!(", and {}", count(more, "more step")),
+        };
+        let kinds = Vec::from_iter(allowing_kinds(step).iter().map(|kinds| kinds.join(",")));
         let needs = if kinds.is_empty() {
             "always needs a person".to_owned()
         } else {
             format!("needs {}", kinds.join(" or "))
         };
-        let line = format!("{}. {} ({needs})", numbers.get(id).unwrap_or(&0), plan.steps[id].title);
-        text.push_str(&paragraph(&line, "  ! ", "    "));
+        let place = match (step.stage, &step.step) {
+            (1, Some((_, number))) => format!("{number}."),
+            (stage, Some(_)) => format!("Stage {stage}:"),
+            (_, None) => "Later:".to_owned(),
+        };
+        text.push_str(&paragraph(
+            &format!("{place} {}{more} ({needs})", step.title),
+            "  ! ",
+            "    ",
+        ));
     }
-    if steps.len() > STEPS_SHOWN {
-        let _ = writeln!(text, "  ! and {} more", steps.len() - STEPS_SHOWN);
+
+    let hidden: usize = runs.iter().skip(STEPS_SHOWN).map(|run| run.len()).sum();
+    if hidden > 0 {
+        let _ = writeln!(text, "  ! and {hidden} more");
     }
     text
 }
 
 /// Returns the alternative lists of kinds that allow a step.
-pub(super) fn allowing_kinds(plan: &Plan, id: &StepId) -> Vec<Vec<&'static str>> {
-    let effects = required_effects(plan, &plan.steps[id])
-        .map(|kinds| kinds.into_iter().map(StepKind::as_str).collect());
-    plan.repair_of(id).map(|repair| vec![repair.as_str()]).into_iter().chain(effects).collect()
+pub(super) fn allowing_kinds(step: &UnapprovedStep) -> Vec<Vec<&'static str>> {
+    step.needs.iter().map(|kinds| kinds.iter().map(|kind| kind.as_str()).collect()).collect()
 }
 
 pub fn not_recorded(why: &RecordError) -> String {
     wrap(&format!("This run is not in the history: {why}"), "Note: ", "      ")
 }
 
-pub fn postponed(postponement: &Postponement, paint: Paint) -> String {
+pub fn postponed(postponement: &Postponement, progress: CommandProgress, paint: Paint) -> String {
     format!(
-        "\n{} nothing was changed.\n{}\n",
+        "\n{} {}.\n{}\n",
         paint.removed("Not applied:"),
+        progress.describe(),
         wrap(&postponement.why, "", "")
     )
 }

@@ -17,8 +17,8 @@ use tsinfra_model::stack::ResourceMove;
 
 use super::paint::Paint;
 pub use super::sections::impact::{deleted_amount, moved_amount};
-use super::sections::{drift, impact, region_impact, steps, values};
-use super::text::{NAME_MAX, WIDTH, count, escape_untrusted, paragraph, truncate, wrap};
+use super::sections::{drift, impact, region_impact, stages, step_groups, steps, values};
+use super::text::{NAME_MAX, count, escape_untrusted, line_width, paragraph, truncate, wrap};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Style {
@@ -31,6 +31,7 @@ pub struct Style {
 pub enum PlanDetail {
     /// Every field of new objects, and every step separately.
     Full,
+    /// One line for each kind of step.
     #[default]
     Grouped,
     /// No list of steps, for an approved plan whose progress follows.
@@ -68,21 +69,34 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     text.push_str(&moved(plan));
     text.extend(objects);
     text.push_str(&conflicts(plan));
-    if style.detail < PlanDetail::WithoutSteps {
-        text.push_str(&steps::list(plan, is_full));
-    }
     for impact in &plan.impacts {
         text.push_str(&region_impact::format_impact(plan, impact, is_full));
     }
-    text.push_str(&notes(plan, style.paint));
-    text.push_str(&partial(plan));
+
     // A backup or a restore changes no objects, and its duration depends on data whose size is
     // unknown.
-    if !plan.is_backup_command() && !is_outline {
-        text.push_str(&summary(plan, style.paint));
-        text.push_str(&impact::text(plan, style.paint));
-        text.extend(irreversible_step(plan).filter(|_| style.detail == PlanDetail::WithoutSteps));
+    let has_totals = !plan.is_backup_command() && !is_outline;
+    let impact = if has_totals { impact::text(plan, style.paint) } else { String::new() };
+    let lists_steps = style.detail < PlanDetail::WithoutSteps;
+
+    if lists_steps {
+        text.push_str(&impact);
+        text.push_str(&if is_full { steps::list(plan) } else { step_groups::list(plan) });
+        text.push_str(&stages::text(plan, is_full, style.paint));
     }
+
+    text.push_str(&notes(plan, style.paint));
+    text.push_str(&partial(plan));
+    if has_totals {
+        text.push_str(&summary(plan, style.paint));
+    }
+
+    // The progress of an approved plan follows directly, so its impact ends the plan.
+    if has_totals && !lists_steps {
+        text.push_str(impact.trim_start());
+        text.extend(irreversible_step(plan));
+    }
+
     // The refusals come last, where a terminal still shows them after a long plan.
     text + &blocked(plan, style.paint)
 }
@@ -260,7 +274,10 @@ fn legend(plan: &Plan, paint: Paint) -> String {
         used.map(|(operation, _, word)| format!("{} {word}", sign(*operation, paint))).collect();
     match parts.as_slice() {
         [] => String::new(),
-        [_] if plan.summary().add > 0 && plan.summary().destroy == 0 => "\n".to_owned(),
+        // The signs of a creation and of an update need no explanation.
+        [_] if plan.summary().add + plan.summary().change > 0 && plan.summary().destroy == 0 => {
+            "\n".to_owned()
+        }
         parts => format!("\n  {}\n\n", parts.join("   ")),
     }
 }
@@ -295,7 +312,7 @@ fn object(plan: &Plan, key: &ObjectKey, change: &Change, style: Style) -> String
     }
     about.retain(|part| !part.is_empty());
     let about = about.join("  ");
-    let mut text = if address.len() + about.chars().count() + 6 > WIDTH {
+    let mut text = if address.len() + about.chars().count() + 6 > line_width() {
         format!("  {sign} {address}\n{}", paragraph(&about, "      ", "      "))
     } else {
         let line = format!("  {sign} {address}  {}", style.paint.faint(&about));
@@ -395,7 +412,7 @@ pub(super) fn partial_plan_note(plan: &Plan) -> Option<String> {
     let counts = left_out.iter().filter(|(number, _)| *number > 0);
     let counts: Vec<String> = counts.map(|(number, what)| count(*number, what)).collect();
     let left_out = if counts.is_empty() {
-        "nothing is".to_owned()
+        if plan.follow_up.is_some() { "no step of this stage is" } else { "nothing is" }.to_owned()
     } else {
         format!(
             "{} {}",

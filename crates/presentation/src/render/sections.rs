@@ -4,5 +4,7 @@ pub mod drift;
 pub(crate) mod impact;
 pub mod leaders;
 pub mod region_impact;
+pub(crate) mod stages;
+pub(crate) mod step_groups;
 pub mod steps;
 pub mod values;

@@ -39,7 +39,9 @@ use super::outcome::held_by;
 use super::paint::Paint;
 use super::replication;
 use super::sections::leaders;
-use super::text::{MAX_DISPLAYED_CHARS, escape_untrusted, paragraph, truncate, wrap};
+use super::text::{
+    MAX_DISPLAYED_CHARS, WIDTH_MAX, escape_untrusted, line_width, paragraph, truncate, wrap,
+};
 
 /// The JSON value of `pod` for a member without a pod. Scripts compare it, so it must not change.
 const NO_POD: &str = "not there";
@@ -298,14 +300,7 @@ fn member_table(
     let held = format!("{}S", terms.shard.to_uppercase());
     let header =
         ["MEMBER", "ROLE", "VERSION", "POD", "NODE", "ZONE", "PVC", "USED", "DATABASE", &held];
-    let has_zones = rows.iter().any(|member| member.zone.is_some());
-    let shown = |cells: [&str; 10]| -> Vec<String> {
-        let cells = cells.into_iter().zip(header).filter(|(_, name)| has_zones || *name != "ZONE");
-        cells.map(|(cell, _)| escape_untrusted(&truncate(cell, CELL_MAX))).collect()
-    };
-    let (mut table, mut reasons) = (Table::new(), String::new());
-    table.load_style(presets::NOTHING);
-    table.set_header(shown(header));
+    let (mut cells, mut reasons) = (vec![header.map(str::to_owned)], String::new());
     for member in rows {
         let MemberRow { name, title, pod, node, claim, database, regions, .. } = member;
         let pod = match pod.as_str() {
@@ -320,18 +315,46 @@ fn member_table(
         let [version, zone] =
             [&member.version, &member.zone].map(|cell| cell.as_deref().unwrap_or("-"));
         let used = disks::cell(&member.disks);
-        table.add_row(shown([
-            name, title, version, pod, node, zone, claim, &used, database, regions,
-        ]));
+        let row = [name, title, version, pod, node, zone, claim, &used, database, regions];
+        cells.push(row.map(|cell: &str| escape_untrusted(&truncate(cell, CELL_MAX))));
     }
-    let members = std::iter::once(None).chain(rows.iter().map(Some));
-    let lines = table.lines().zip(members).map(|(line, member)| match member {
-        None => paint.strong(line.trim_end()) + "\n",
-        Some(member) if member.is_healthy => paint.added(line.trim_end()) + "\n",
-        Some(_) if is_stopped => paint.faint(line.trim_end()) + "\n",
-        Some(_) => paint.removed(line.trim_end()) + "\n",
-    });
-    (lines.collect(), reasons)
+
+    let has_zones = rows.iter().any(|member| member.zone.is_some());
+    let all = Vec::from_iter(header.into_iter().filter(|name| has_zones || *name != "ZONE"));
+    let mut tables = vec![table_of(&cells, &all)];
+
+    // A narrow terminal would wrap every row, so the pods and the database get a table each.
+    let fits = tables[0].lines().all(|line| line.trim_end().chars().count() <= line_width());
+    if !fits && line_width() < WIDTH_MAX {
+        let of_database = ["MEMBER", "ROLE", "VERSION", "DATABASE", &held];
+        let mut of_pods = all.clone();
+        of_pods.retain(|name| *name == "MEMBER" || !of_database.contains(name));
+        tables = vec![table_of(&cells, &of_pods), table_of(&cells, &of_database)];
+    }
+
+    let paint_table = |table: &Table| -> String {
+        let members = std::iter::once(None).chain(rows.iter().map(Some));
+        let lines = table.lines().zip(members).map(|(line, member)| match member {
+            None => paint.strong(line.trim_end()) + "\n",
+            Some(member) if member.is_healthy => paint.added(line.trim_end()) + "\n",
+            Some(_) if is_stopped => paint.faint(line.trim_end()) + "\n",
+            Some(_) => paint.removed(line.trim_end()) + "\n",
+        });
+        lines.collect()
+    };
+    (Vec::from_iter(tables.iter().map(paint_table)).join("\n"), reasons)
+}
+
+/// Builds a table from its header and its rows, with the columns that have these headings.
+fn table_of<const COLUMNS: usize>(cells: &[[String; COLUMNS]], headings: &[&str]) -> Table {
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING);
+
+    for row in cells {
+        let shown = row.iter().zip(&cells[0]).filter(|(_, name)| headings.contains(&name.as_str()));
+        table.add_row(shown.map(|(cell, _)| cell));
+    }
+    table
 }
 
 pub fn text(stack: &Stack, desired: &Desired, observed: &Observed, paint: Paint) -> String {

@@ -1,10 +1,27 @@
 //! Line wrapping, number formatting, and escaping of untrusted text.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use textwrap::core::display_width;
 pub use tsinfra_model::wording::{bytes, count, escape_untrusted, seconds, truncate};
 
-/// The maximum line width in columns.
-pub const WIDTH: usize = 100;
+/// The line width in columns, unless a terminal is narrower.
+pub const WIDTH_MAX: usize = 100;
+
+/// Narrower lines would break tables and commands.
+const WIDTH_MIN: usize = 80;
+
+/// A process has one terminal, and passing its width would reach every function that formats text.
+static LINE_WIDTH: AtomicUsize = AtomicUsize::new(WIDTH_MAX);
+
+/// Makes all later text fit a terminal with this many columns.
+pub fn fit_terminal(columns: usize) {
+    LINE_WIDTH.store(columns.clamp(WIDTH_MIN, WIDTH_MAX), Ordering::Relaxed);
+}
+
+pub fn line_width() -> usize {
+    LINE_WIDTH.load(Ordering::Relaxed)
+}
 
 /// The most characters of one untrusted string that are displayed. Longer text is unreadable, and
 /// wrapping or diffing a megabyte takes minutes.
@@ -13,9 +30,12 @@ pub const MAX_DISPLAYED_CHARS: usize = 10_000;
 /// The maximum displayed length of a name, path or address. Valid values are never longer.
 pub const NAME_MAX: usize = 1000;
 
-/// Wraps text at [`WIDTH`], with the prefix `first` on the first line and `rest` on the others.
+/// Wraps text at the [`line_width`], with the prefix `first` on the first line and `rest` on the others.
 pub fn wrap(text: &str, first: &str, rest: &str) -> String {
-    wrapped(text, textwrap::Options::new(WIDTH).initial_indent(first).subsequent_indent(rest))
+    wrapped(
+        text,
+        textwrap::Options::new(line_width()).initial_indent(first).subsequent_indent(rest),
+    )
 }
 
 /// Like [`wrap`], with a final newline.

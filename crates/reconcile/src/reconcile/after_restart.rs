@@ -29,7 +29,7 @@ impl Reconciler<'_> {
             Ok(Some(plan)) if only_moves_replicas(&plan) && !self.stop.load(Ordering::Relaxed) => {
                 (self.on_event)(ReconcileEvent::FollowUp);
                 // A new plan could contain other changes, which a restart must not apply.
-                let end = self.approve_and_execute(&plan, None).await;
+                let end = self.approve_and_execute(&plan, None, &mut None).await;
                 return (plan, end);
             }
             Ok(Some(plan)) => (self.on_event)(ReconcileEvent::FollowUpSkipped(&plan)),

@@ -28,10 +28,9 @@ impl RunLimits {
     pub const NONE: &'static Self =
         &Self { policy: None, window: None, repair: None, is_part: false };
 
-    /// Returns the result of a plan that must not start at `now`.
+    /// Returns the result of a change that must not start at `now`.
     pub(super) fn check(&self, plan: &Plan, now: i64) -> Option<ReconcileEnd> {
-        let unapproved = self.policy.iter().flat_map(|policy| policy.unapproved(plan));
-        let unapproved: Vec<_> = unapproved.cloned().collect();
+        let unapproved = Vec::from_iter(self.policy.iter().flat_map(|policy| policy.check(plan)));
         if !unapproved.is_empty() {
             return Some(ReconcileEnd::NotAllowed(unapproved));
         }

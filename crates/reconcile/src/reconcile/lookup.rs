@@ -85,7 +85,7 @@ impl Reconciler<'_> {
             .await?;
         let limits = &RunLimits { is_part: true, ..RunLimits::default() };
         let reconciler = Reconciler { limits, approve: &|_| true, on_event: &on_event, ..*self };
-        let end = reconciler.approve_and_execute(&plan, None).await;
+        let end = reconciler.approve_and_execute(&plan, None, &mut None).await;
         Ok(QuietRun { end, lookup: lookup.take(), problems: problems.take() })
     }
 }

@@ -9,6 +9,7 @@ use tsinfra_execution::apply::event::{ReplanEvent, StepEvent};
 use tsinfra_execution::apply::lock_guard::{LockEvent, LockRequest};
 use tsinfra_execution::apply::{self, ApplyOutcome, StepOutcome, Supervisor};
 use tsinfra_model::observed::ReadScope;
+use tsinfra_model::plan::approved::Approval;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Step, StepId};
@@ -57,6 +58,7 @@ impl ResumableApply<'_> {
     /// its outcome, with the outputs of all plans.
     pub async fn run(
         &self,
+        approval: &mut Approval,
         mut on_event: impl FnMut(&Plan, &StepEvent),
         mut on_lock_event: impl FnMut(&LockEvent),
         mut on_replan: impl FnMut(ReplanEvent<'_>),
@@ -75,6 +77,7 @@ impl ResumableApply<'_> {
                 &mut on_lock_event,
             );
             let mut outcome = running.await;
+            approval.record(&plan, &outcome.done);
             has_written |= outcome.has_written;
             outcome.has_written = has_written;
             outputs.append(&mut outcome.outputs);
@@ -83,7 +86,7 @@ impl ResumableApply<'_> {
             let Some(why) = stale_reason(&outcome).filter(|_| !stopped) else {
                 return (plan, outcome);
             };
-            match self.replan(&plan, &outcome, &mut on_replan).await {
+            match self.replan(approval, &plan, &outcome, &mut on_replan).await {
                 Ok(remaining) if !self.may_continue(&remaining, &outcome) => {
                     return (plan, outcome);
                 }
@@ -117,6 +120,7 @@ impl ResumableApply<'_> {
     /// Plans the remaining work, or returns the reason to stop.
     async fn replan(
         &self,
+        approval: &Approval,
         last: &Plan,
         outcome: &ApplyOutcome,
         on_replan: &mut impl FnMut(ReplanEvent<'_>),
@@ -144,7 +148,7 @@ impl ResumableApply<'_> {
                 {
                     return Err(ReplanError::Incomplete);
                 }
-                return match plan.first_unapproved(self.approved) {
+                return match plan.first_unapproved(approval) {
                     None => Ok(plan),
                     Some(new) => Err(ReplanError::Unapproved(new)),
                 };

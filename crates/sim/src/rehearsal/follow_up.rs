@@ -1,8 +1,8 @@
-//! Estimates the plans that will follow a plan, by running the request in a simulated copy of the
+//! Forecasts the plans that will follow a plan, by running the request in a simulated copy of the
 //! cluster.
 
 use std::cell::RefCell;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tsinfra_model::diagnosis::replica::stuck_followers;
@@ -13,7 +13,7 @@ use tsinfra_model::plan::step::{StepId, Until};
 use tsinfra_model::stack::unattended::Repair;
 use tsinfra_model::world::World;
 use tsinfra_reconcile::reconcile::{
-    FollowUpEstimator, ReconcileEnd, ReconcileRequest, Reconciler, RunLimits,
+    FollowUpEstimator, ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits,
 };
 
 use crate::rehearsal::forecast;
@@ -32,23 +32,40 @@ impl FollowUpEstimator for SimulatedFollowUps {
         request: &ReconcileRequest<'_>,
         mut plan: Plan,
     ) -> Plan {
-        if plan.follow_up.is_some()
-            && let Some(later) = Box::pin(simulate(world, request, &plan)).await
-        {
-            let estimate = Some(ChangeEstimate::new(&plan, &later));
-            plan.follow_up = (!later.is_empty()).then_some(FollowUp { estimate });
+        if plan.follow_up.is_none() {
+            return plan;
+        }
+        let Some(Forecast { stages, is_complete }) =
+            Box::pin(simulate(world, request, &plan)).await
+        else {
+            return plan;
+        };
+        if is_complete && stages.is_empty() {
+            return Plan { follow_up: None, ..plan };
+        }
+
+        let estimate = is_complete.then(|| ChangeEstimate::new(&plan, &stages));
+        let has_uncertain_moves = has_uncertain_moves(&plan, &stages);
+        if let Some(follow_up) = plan.follow_up.take() {
+            plan.follow_up = Some(FollowUp { estimate, stages, has_uncertain_moves, ..follow_up });
         }
         plan
     }
 }
 
+struct Forecast {
+    stages: Vec<Plan>,
+    /// False if more stages follow, or if the last one is refused or has failed.
+    is_complete: bool,
+}
+
 /// Returns the follow-up plans, or `None` if the copy does not behave like the cluster, or if the
-/// plans are too large.
+/// first plan is too large.
 async fn simulate(
     world: &dyn World,
     request: &ReconcileRequest<'_>,
     first: &Plan,
-) -> Option<Vec<Plan>> {
+) -> Option<Forecast> {
     // The copy knows too little about the members that a recovery brings back.
     if first.steps.len() > SIMULATED_STEPS_MAX || !first.recovering.is_empty() {
         return None;
@@ -77,50 +94,59 @@ async fn simulate(
     }
     let copy = forecast::simulated_copy(&observed, stack, first).await.ok()?;
     let plans = RefCell::new(Vec::new());
-    let approve = |plan: &Plan| {
-        let is_expected = !plans.borrow().is_empty() || writes(plan).eq(writes(first));
-        plans.borrow_mut().push(plan.clone());
-        // Even a plan that defers nothing can leave replicas to separate or to rebalance.
-        let steps: usize = plans.borrow().iter().map(|plan: &Plan| plan.steps.len()).sum();
-        is_expected && steps <= SIMULATED_STEPS_MAX
+    let stop = AtomicBool::new(false);
+    let on_event = |event: ReconcileEvent<'_>| {
+        let ReconcileEvent::Planned(plan) = event else { return };
+        let mut plans = plans.borrow_mut();
+        plans.push(plan.clone().into_outline());
+
+        let steps: usize = plans.iter().map(|plan| plan.steps.len()).sum();
+        if steps > SIMULATED_STEPS_MAX || !writes(&plans[0]).eq(writes(first)) {
+            stop.store(true, Ordering::Relaxed);
+        }
     };
     let reconciler = Reconciler {
         world: &copy,
         holder: "estimate",
         // The simulated clock runs until a copied lock has expired.
         lock_timeout: Duration::from_secs(3600),
-        stop: &AtomicBool::new(false),
+        stop: &stop,
         limits: RunLimits::NONE,
         estimator: None,
-        approve: &approve,
-        on_event: &|_| (),
+        approve: &|_| !stop.load(Ordering::Relaxed),
+        on_event: &on_event,
     };
     let (_, end) = Box::pin(reconciler.run(request)).await.ok()?;
-    let later = Vec::from_iter(plans.take().into_iter().skip(1));
-    let mut later_steps = later.iter().flat_map(|plan| plan.steps.values());
+
+    let mut plans = plans.take().into_iter();
+    if !writes(&plans.next()?).eq(writes(first)) {
+        return None;
+    }
+    let stages = Vec::from_iter(plans);
+    let mut later_steps = stages.iter().flat_map(|plan| plan.steps.values());
     if later_steps.any(|step| step.database().is_some_and(has_unknown_data)) {
         return None;
     }
-    // The copy cannot predict the nodes and the leaders after a restart, so its moves may differ.
-    let after_restarts =
-        [first].into_iter().chain(&later).skip_while(|plan| plan.impact().restarts == 0);
-    if after_restarts
-        .skip(1)
+
+    // A plan that was too large to simulate still ends the change if it defers nothing.
+    let has_last_plan = stop.load(Ordering::Relaxed)
+        && stages.last().is_some_and(|plan| plan.follow_up.is_none() && plan.refusals.is_empty());
+    Some(Forecast { stages, is_complete: has_last_plan || end == ReconcileEnd::Complete })
+}
+
+/// The copy cannot predict the nodes and the leaders after a restart, so its moves may differ.
+fn has_uncertain_moves(first: &Plan, later: &[Plan]) -> bool {
+    let stages = [first].into_iter().chain(later);
+    let after_restarts = stages.skip_while(|plan| plan.restarted_members().is_empty()).skip(1);
+    let moves_after_restart = after_restarts
         .flat_map(|plan| plan.steps.values())
-        .any(|step| step.moved_group().is_some())
-    {
-        return None;
-    }
+        .any(|step| step.moved_group().is_some());
+
     // A member that changes its node can need moves that its copy does not.
-    let mut steps = later.iter().flat_map(|plan| plan.steps.values());
-    if steps.any(|step| {
+    let changes_node = later.iter().flat_map(|plan| plan.steps.values()).any(|step| {
         step.repair == Some(Repair::SeparateReplicas) && step.has_effect(StepEffect::RestartsMember)
-    }) {
-        return None;
-    }
-    let has_last_plan =
-        end == ReconcileEnd::Declined && later.last().is_some_and(|plan| plan.follow_up.is_none());
-    (has_last_plan || end == ReconcileEnd::Complete).then_some(later)
+    });
+    moves_after_restart || changes_node
 }
 
 /// Returns each step that changes something, with the outcome if it is a move. The copy can

@@ -177,7 +177,8 @@ pub async fn simulated_copy(
     let cluster = SimCluster::from_observed_with(observed, &plan.databases, stopped);
     let copy = Sandbox::from_snapshot(cluster);
     // An observation does not include the PVC of a repository.
-    if plan.backup_actions().next().is_some() {
+    let backs_up_later = stack.backups.values().any(|backup| backup.before_risky_steps);
+    if backs_up_later || plan.backup_actions().next().is_some() {
         let repository_claims = Prerequisites::for_stack(stack).repository_claims;
         copy.add_prerequisites(&Prerequisites { repository_claims, ..Prerequisites::default() });
     }

@@ -16,6 +16,7 @@ use crate::inventory::history::CommandKind;
 use crate::reconcile::ReconcileEnd;
 use crate::reconcile::journal::RunJournal;
 use crate::render;
+use crate::render::outcome::CommandProgress;
 use crate::wording::truncate;
 use crate::world::World as _;
 use crate::world::records::StackRecords;
@@ -111,6 +112,7 @@ fn switch(
             &format!("{} the runs?", crate::wording::capitalized(command)),
             "yes",
             "--auto-approve",
+            CommandProgress::NothingApplied,
             screen,
         )?;
     }

@@ -22,6 +22,21 @@ pub(super) struct Evidence {
     longest_gap: Duration,
 }
 
+impl Evidence {
+    /// Returns the members that were ready, and are ready with a different pod in `later`.
+    pub(super) fn restarted(&self, later: &Self) -> Vec<&str> {
+        let mut names = Vec::new();
+        for (name, uid) in &self.pods {
+            if let (Some(old), Some(Some(new))) = (uid, later.pods.get(name))
+                && old != new
+            {
+                names.push(name.as_str());
+            }
+        }
+        names
+    }
+}
+
 impl PodFixture {
     pub(super) fn evidence(&self) -> Evidence {
         let mut found = Evidence::default();
@@ -60,7 +75,10 @@ impl PodFixture {
 /// Returns the value of one row of each impact summary, for that plan alone.
 fn rows<'a>(text: &'a str, label: &'a str, next: &'a str) -> impl Iterator<Item = &'a str> {
     let values = text.split(label).skip(1).filter_map(move |rest| rest.split(next).next());
-    values.filter_map(|value| Some(value.rsplit("this plan alone:").next()?.trim()))
+    values.filter_map(|value| match value.trim() {
+        only_later if only_later.ends_with("(forecast)") => Some("none"),
+        value => Some(value.rsplit("this stage:").next()?.trim()),
+    })
 }
 
 pub(super) fn false_statement(
@@ -70,10 +88,11 @@ pub(super) fn false_statement(
     after: &Evidence,
 ) -> Option<String> {
     let text = run.unwrapped();
-    let is_replaced = |name: &&String| matches!((&before.pods[*name], after.pods.get(*name)), (Some(old), Some(Some(new))) if old != new);
-    let restarted = Vec::from_iter(before.pods.keys().filter(is_replaced));
+    let restarted = before.restarted(after);
     let announced: usize = rows(&text, "Restarts:", "Downtime:")
-        .filter_map(|value| value.split(' ').next()?.parse::<usize>().ok())
+        .filter_map(|value| {
+            value.trim_start_matches("at least ").split(' ').next()?.parse::<usize>().ok()
+        })
         .sum();
     if restarted.len() > announced {
         return Some(format!("{announced} restarts were announced, but {restarted:?} restarted"));

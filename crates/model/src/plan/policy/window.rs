@@ -45,10 +45,32 @@ impl<'a> WindowGate<'a> {
         Self { window, longest_restart: 0, longest_move: 0, stopping: BTreeSet::new() }
     }
 
-    /// Checks the first disruptive step of a plan, so that no plan starts its preparations in vain.
-    pub fn check_plan(mut self, plan: &Plan, now: i64) -> Result<(), Postponement> {
-        let mut steps = plan.order().unwrap_or_default().into_iter().map(|id| &plan.steps[id]);
-        steps.find(|step| is_disruptive(step)).map_or(Ok(()), |step| self.admit(plan, step, now))
+    /// Checks a whole change before its first write. Its first disruptive step must fit now, so
+    /// that no preparation is in vain. Every other one must fit in some opening of the window.
+    pub fn check_plan(self, plan: &Plan, now: i64) -> Result<(), Postponement> {
+        let mut first = None;
+
+        for stage in plan.stages() {
+            for id in stage.order().unwrap_or_default() {
+                let step = &stage.steps[id];
+                if !is_disruptive(step) {
+                    continue;
+                }
+                match self.clone().admit(stage, step, now) {
+                    Err(postponement) if !postponement.fits_later => return Err(postponement),
+                    result => first.get_or_insert(result),
+                };
+            }
+        }
+
+        // Of work without a forecast, only the shortest possible step is known.
+        let mut unlisted = plan.unlisted_tasks().into_iter();
+        let task = unlisted.find(|(_, effect)| *effect != StepEffect::DeletesObject);
+        match (first, task) {
+            (Some(result), _) => result,
+            (None, Some((title, _))) => self.fit(MOVE_SECONDS, &title, now),
+            (None, None) => Ok(()),
+        }
     }
 
     /// Decides whether a step starts at `now`. Once a cluster has begun to stop, the only safe
@@ -72,7 +94,7 @@ impl<'a> WindowGate<'a> {
             let planned = if stops_all { 2 * RESTART_SECONDS } else { RESTART_SECONDS };
             planned.max(self.longest_restart)
         };
-        self.fit(needed, step, now)?;
+        self.fit(needed, &step.title, now)?;
         self.stopping.extend(stopped);
         Ok(())
     }
@@ -88,13 +110,13 @@ impl<'a> WindowGate<'a> {
         }
     }
 
-    fn fit(&self, needed: u64, step: &Step, now: i64) -> Result<(), Postponement> {
+    fn fit(&self, needed: u64, title: &str, now: i64) -> Result<(), Postponement> {
         let (window, openings) = (self.window, self.window.openings(now));
         let usable = openings
             .iter()
             .find(|opening| opening.start.max(now).saturating_add_unsigned(needed) <= opening.end);
         let time = |instant: i64| local_time(instant, &window.timezone);
-        let needs = format!("The step \"{}\" needs {}", step.title, approximate_duration(needed));
+        let needs = format!("The step \"{title}\" needs {}", approximate_duration(needed));
         let why = match (usable, openings.first().filter(|opening| opening.start <= now)) {
             (Some(usable), _) if usable.start <= now => return Ok(()),
             (Some(next), Some(open)) => format!(

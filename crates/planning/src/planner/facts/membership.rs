@@ -16,3 +16,4 @@ pub mod removal;
 pub mod departures;
 pub mod deleted_members;
 pub mod missing_seed;
+pub mod deferred_work;

@@ -35,13 +35,22 @@ pub(super) fn header(plan: &Plan) -> Markup {
 /// Renders whether the plan can be applied, and its main risks.
 fn verdict(plan: &Plan) -> Markup {
     let is_idle = plan.is_empty() && plan.state_updates.is_empty();
-    let estimate = impact::estimate(plan);
-    let total = estimate.map_or_else(|| plan.impact(), |estimate| estimate.total.clone());
-    let subject = if estimate.is_some() { "the change" } else { "this plan" };
+    let total = plan.total_impact();
+    let subject = if plan.follow_up.is_some() { "the change" } else { "this plan" };
+    let stages = match plan.follow_up {
+        None => "",
+        Some(_) if plan.has_unknown_stages() => {
+            " Later stages have no forecast, and can add to the impact."
+        }
+        Some(_) => " The impact includes the forecast of later stages.",
+    };
     let deletes = total
-        .deletes_data()
+        .loses_data()
         .then(|| format!("data loss: {subject} permanently deletes {}", deleted_amount(&total)));
-    let risks: Vec<String> = [impact::disruption(&total), deletes].into_iter().flatten().collect();
+    let risks: Vec<String> = [impact::disruption(&total), deletes, impact::lock_outs(&total)]
+        .into_iter()
+        .flatten()
+        .collect();
     html! {
         @if !plan.refusals.is_empty() {
             p.verdict.refused { strong { (refusals_heading(plan)) "." } }
@@ -50,11 +59,11 @@ fn verdict(plan: &Plan) -> Markup {
         } @else if !risks.is_empty() {
             p.verdict.deletes {
                 strong { "Ready to apply." @for risk in &risks { " " (capitalized(risk)) "." } }
-                @if estimate.is_some() { " This estimate includes follow-up plans." }
+                (stages)
                 " Nothing has been changed yet."
             }
         } @else {
-            p.verdict.due { strong { "Ready to apply." } " Nothing has been changed yet." }
+            p.verdict.due { strong { "Ready to apply." } (stages) " Nothing has been changed yet." }
         }
         @if !plan.refusals.is_empty() {
             p { (prose(&heading(plan))) "." }
@@ -83,14 +92,19 @@ fn totals(plan: &Plan) -> Markup {
     ];
     let objects = objects.into_iter().filter(|(count, _, always, _)| *always || *count > 0);
     let own = plan.impact();
-    let total = impact::estimate(plan).map_or(&own, |estimate| &estimate.total);
-    let label = |verb: &str, amount: fn(&Impact) -> String| {
-        let mark = if amount(total) == amount(&own) { "" } else { " (estimate)" };
-        format!("of data to {verb}{mark}")
+    let total = &plan.total_impact();
+    let figure = |verb: &str, amount: fn(&Impact) -> String, is_some: bool, class| {
+        let (value, mark) = match amount(total) {
+            _ if plan.has_unknown_stages() && !is_some => ("unknown".to_owned(), ""),
+            value if plan.has_unknown_stages() => (value, " (at least)"),
+            value if value == amount(&own) => (value, ""),
+            value => (value, " (forecast)"),
+        };
+        (value, format!("of data to {verb}{mark}"), is_some, class)
     };
     let data = [
-        (moved_amount(total), label("move", moved_amount), total.moves_data(), "changes"),
-        (deleted_amount(total), label("delete", deleted_amount), total.deletes_data(), "goes"),
+        figure("move", moved_amount, total.moves_data(), "changes"),
+        figure("delete", deleted_amount, total.deletes_data(), "goes"),
     ];
     html! {
         dl.figures {

@@ -1,9 +1,8 @@
-//! The summary of restarts, downtime, data loss and duration that ends a plan, both in text and in
-//! HTML.
+//! The summary of restarts, downtime, data loss and duration of a change, both in text and in HTML.
 
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::effect::Protection;
-use tsinfra_model::plan::follow_up::ChangeEstimate;
+
 use tsinfra_model::plan::impact::Impact;
 use tsinfra_model::wording::summarize_names;
 
@@ -13,6 +12,12 @@ use crate::render::text::{bytes, count, escape_untrusted, paragraph, seconds, wr
 const LABEL_WIDTH: usize = 15;
 
 const DURATION: &str = "Duration";
+
+const DATA_MOVED: &str = "Data moved";
+
+const LOCK_OUTS: &str = "Lock-outs";
+
+const UNKNOWN: &str = "unknown";
 
 /// The values of the rows that report no impact.
 const NO_IMPACT: [&str; 2] = ["none", "none expected"];
@@ -35,35 +40,50 @@ pub(crate) fn text(plan: &Plan, paint: Paint) -> String {
             "no restarts, downtime, data moves or data loss"
         };
         let line = format!("{title}: {risks}; takes {duration}.");
-        return paragraph(&line, "", "  ");
+        return format!("\n{}", paragraph(&line, "", "  "));
     }
-    let lines = rows.iter().map(|row| {
+    format!(
+        "\n{}{}",
+        paragraph(&format!("{title}:"), "", "  "),
+        table(&rows, |row| is_risk(&row), paint)
+    )
+}
+
+/// Formats rows as two columns, and highlights those for which `is_risk` is true.
+pub(super) fn table(
+    rows: &[ImpactRow],
+    is_risk: impl Fn(&ImpactRow) -> bool,
+    paint: Paint,
+) -> String {
+    let mut text = String::new();
+    for row in rows {
         let first = format!("  {:LABEL_WIDTH$}", format!("{}:", row.label));
         let line = wrap(&row.value, &first, &" ".repeat(first.len()));
-        (if is_risk(&row) { paint.changed(&line) } else { line }) + "\n"
-    });
-    format!("\n{title}:\n{}", lines.collect::<String>())
+        text.push_str(&if is_risk(row) { paint.changed(&line) } else { line });
+        text.push('\n');
+    }
+    text
 }
 
 /// Returns the heading of the summary, which states what the summary covers.
 pub(crate) fn title(plan: &Plan) -> String {
-    match (&plan.follow_up, estimate(plan)) {
+    let Some(follow_up) = &plan.follow_up else {
         // A refused change may have no steps, so the summary is only a lower bound.
-        _ if !plan.refusals.is_empty() => {
+        return if plan.refusals.is_empty() {
+            "Impact".to_owned()
+        } else {
             "Impact of these steps (a refused change can add to it)".to_owned()
-        }
-        (_, Some(estimate)) => {
-            format!("Impact of this plan and {}", count(estimate.follow_up_plans, "follow-up plan"))
-        }
-        (Some(_), None) => {
-            "Impact of this plan (a follow-up plan can add to it, and has no estimate)".to_owned()
-        }
-        (None, None) => "Impact".to_owned(),
-    }
-}
+        };
+    };
 
-pub(crate) fn estimate(plan: &Plan) -> Option<&ChangeEstimate> {
-    plan.follow_up.as_ref()?.estimate.as_ref()
+    match &follow_up.estimate {
+        Some(estimate) if follow_up.earlier_stages > 0 => {
+            let first = plan.stage_number();
+            format!("Impact of stages {first} to {}", first + estimate.follow_up_plans)
+        }
+        Some(estimate) => format!("Impact of all {} stages", estimate.follow_up_plans + 1),
+        None => "Known impact (later stages have no forecast, and can add to it)".to_owned(),
+    }
 }
 
 pub(crate) struct ImpactRow {
@@ -71,43 +91,91 @@ pub(crate) struct ImpactRow {
     pub(crate) value: String,
 }
 
-/// Returns the rows for the whole change. A value that a follow-up plan changes is an estimate.
+/// Returns the rows for the whole change. A value that a later stage changes is a forecast.
 pub(crate) fn rows(plan: &Plan) -> Vec<ImpactRow> {
-    let own = rows_of(plan, &plan.impact());
-    let Some(estimate) = estimate(plan) else { return own.into() };
-    let merge = |(own, total): (ImpactRow, ImpactRow)| {
-        if own.value == total.value {
-            return own;
-        }
-        let value = format!("{} (estimate; this plan alone: {})", total.value, own.value);
-        ImpactRow { value, ..own }
-    };
-    own.into_iter().zip(rows_of(plan, &estimate.total)).map(merge).collect()
+    let mut rows = all_rows(plan);
+    // Most plans change no user, and a row for that would only hide the others.
+    rows.retain(|row| row.label != LOCK_OUTS || !["none", UNKNOWN].contains(&row.value.as_str()));
+    rows
 }
 
-fn rows_of(plan: &Plan, impact: &Impact) -> [ImpactRow; 6] {
+fn all_rows(plan: &Plan) -> Vec<ImpactRow> {
+    let own = rows_of(plan, &plan.impact());
+    let Some(follow_up) = &plan.follow_up else { return own.into() };
+
+    let mut rows = Vec::new();
+    for (own, total) in own.into_iter().zip(rows_of(plan, &plan.total_impact())) {
+        let is_uncertain = follow_up.has_uncertain_moves && own.label == DATA_MOVED;
+        let value = if plan.has_unknown_stages() {
+            minimum(&total)
+        } else if is_uncertain {
+            format!("{} (rough forecast, because restarts can change the moves)", total.value)
+        } else if own.value == total.value {
+            own.value
+        } else if NO_IMPACT.contains(&own.value.as_str()) {
+            format!("{} (forecast)", total.value)
+        } else {
+            format!("{} (forecast; this stage: {})", total.value, own.value)
+        };
+        rows.push(ImpactRow { label: own.label, value });
+    }
+    rows
+}
+
+/// Words a row's value as a lower bound.
+fn minimum(row: &ImpactRow) -> String {
+    let value = &row.value;
+    if NO_IMPACT.contains(&value.as_str()) {
+        return UNKNOWN.to_owned();
+    }
+
+    match row.label {
+        DURATION => format!("unknown; the known steps take {value}"),
+        _ if value.starts_with(|first: char| first.is_ascii_digit()) => format!("at least {value}"),
+        _ => value.clone(),
+    }
+}
+
+fn rows_of(plan: &Plan, impact: &Impact) -> [ImpactRow; 7] {
     let or_none = |is_some: bool, text: String| if is_some { text } else { "none".to_owned() };
-    let copying = if impact.moves_more || impact.has_untimed_moves {
-        ", plus the time to move the data"
-    } else {
-        ""
+    let copying = match (impact.moves_more || impact.has_untimed_moves, impact.has_untimed_backups)
+    {
+        (true, true) => ", plus the time to move the data, and to back it up or restore it",
+        (true, false) => ", plus the time to move the data",
+        (false, true) => ", plus the time to back up or restore the data",
+        (false, false) => "",
     };
     let irreversible = impact.irreversible.as_ref().map(|step| match step.number {
         number if number > plan.steps.len() => {
-            format!("from a step of a follow-up plan, because {}", step.reason)
+            format!("from a step of a later stage, because {}", step.reason)
         }
         number => format!("from step {number}, because {}", step.reason),
     });
-    let deleted = deleted_amount(impact) + &backup_list(plan, impact);
+    let mut deleted = deleted_amount(impact) + &backup_list(plan, impact);
+    if !impact.loses_data() {
+        deleted.push_str(", drained first");
+    }
     [
         ("Restarts", or_none(impact.restarts > 0, count(impact.restarts, "member"))),
         ("Downtime", disruption(impact).unwrap_or_else(|| "none expected".to_owned())),
-        ("Data moved", or_none(impact.moves_data(), moved_amount(impact))),
+        (DATA_MOVED, or_none(impact.moves_data(), moved_amount(impact))),
         ("Data deleted", or_none(impact.deletes_data(), deleted)),
+        (LOCK_OUTS, lock_outs(impact).unwrap_or_else(|| "none".to_owned())),
         (DURATION, format!("{}{copying}", format_estimate(impact.estimated_seconds))),
         ("Irreversible", irreversible.unwrap_or_else(|| "none".to_owned())),
     ]
     .map(|(label, value)| ImpactRow { label, value })
+}
+
+pub(crate) fn lock_outs(impact: &Impact) -> Option<String> {
+    let users = Vec::from_iter(impact.locked_out.iter().map(String::as_str));
+    let describe = || {
+        format!(
+            "clients of {} fail if they use an old password or a revoked privilege",
+            summarize_names(&users)
+        )
+    };
+    (!users.is_empty()).then(describe)
 }
 
 pub(crate) fn disruption(impact: &Impact) -> Option<String> {

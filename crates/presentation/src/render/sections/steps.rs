@@ -22,14 +22,14 @@ const MIN_GROUPED: usize = 3;
 /// The most members that such an entry names. More are counted.
 const MAX_NAMED_MEMBERS: usize = 4;
 
-/// Formats a plan's numbered steps, if any.
-pub fn list(plan: &Plan, is_full: bool) -> String {
+/// Formats each step of a plan, with its dependencies and its timeout.
+pub fn list(plan: &Plan) -> String {
     let Ok(order) = plan.order() else { return String::new() };
     if order.is_empty() {
         return String::new();
     }
     let mut text = format!("\n{}:\n\n", heading(plan));
-    for entry in entries(plan, &order, is_full) {
+    for entry in entries(plan, &order, true) {
         text.push_str(&entry.text());
     }
     text
@@ -149,13 +149,7 @@ fn grouped_entry<'a>(
     let name =
         |id: &&StepId| words(id).nth(position).unwrap_or_default().trim_end_matches([',', ':']);
     let names: Vec<&str> = steps.iter().map(name).collect();
-    let names = match names.as_slice() {
-        [first, .., last] if names.len() > MAX_NAMED_MEMBERS => {
-            format!("{first}, {} more and {last}", names.len() - 2)
-        }
-        [others @ .., last] => format!("{} and {last}", others.join(", ")),
-        [] => String::new(),
-    };
+    let names = name_list(&names);
     let word = |(at, word): (usize, &str)| {
         if at == position { word.replacen(name(&steps[0]), &names, 1) } else { word.to_owned() }
     };
@@ -166,12 +160,20 @@ fn grouped_entry<'a>(
     StepEntry { title, ..entry(plan, steps, numbers) }
 }
 
-/// Returns a single step list entry that summarizes consecutive replica moves.
-fn collapsed_entry<'a>(
-    plan: &Plan,
-    steps: &'a [&'a StepId],
-    numbers: &BTreeMap<&StepId, usize>,
-) -> StepEntry<'a> {
+/// Joins names, and replaces the middle of a long list with its count.
+pub(super) fn name_list(names: &[&str]) -> String {
+    match names {
+        [] => String::new(),
+        [only] => (*only).to_owned(),
+        [first, .., last] if names.len() > MAX_NAMED_MEMBERS => {
+            format!("{first}, {} more and {last}", names.len() - 2)
+        }
+        [others @ .., last] => format!("{} and {last}", others.join(", ")),
+    }
+}
+
+/// Describes several replica moves of one cluster in one title.
+pub(super) fn move_summary(plan: &Plan, steps: &[&StepId]) -> String {
     let all = || steps.iter().map(|id| &plan.steps[*id]);
     let groups: BTreeSet<i64> = all().filter_map(Step::moved_group).collect();
     let cluster = all().find_map(|step| match &step.until {
@@ -188,16 +190,29 @@ fn collapsed_entry<'a>(
         .filter(|replica| groups.contains(&replica.region))
         .collect();
     let word = impact.map_or("region replica", |impact| driver(impact.engine).info().terms.replica);
+    // The moves that rebuild a stuck replica are in no summary.
+    if moves.is_empty() {
+        return format!("move {}", count(steps.len(), word));
+    }
+
     let size = moves.iter().fold(0_u64, |sum, replica| sum.saturating_add(replica.bytes));
     let size = if size > 0 { format!(" ({})", bytes(size)) } else { String::new() };
     let members = |endpoint: fn(&RegionMove) -> &str| {
         names_or_count(moves.iter().map(|replica| endpoint(replica)).collect())
     };
     let (from, to) = (members(|replica| &replica.from), members(|replica| &replica.to));
-    let title = format!(
-        "move {} {word}s{size} from {from} to {to}",
-        format_thousands(u64::try_from(moves.len()).unwrap_or(u64::MAX))
-    );
+    let number = format_thousands(u64::try_from(moves.len()).unwrap_or(u64::MAX));
+    format!("move {number} {word}s{size} from {from} to {to}")
+}
+
+/// Returns a single step list entry that summarizes consecutive replica moves.
+fn collapsed_entry<'a>(
+    plan: &Plan,
+    steps: &'a [&'a StepId],
+    numbers: &BTreeMap<&StepId, usize>,
+) -> StepEntry<'a> {
+    let all = || steps.iter().map(|id| &plan.steps[*id]);
+    let title = move_summary(plan, steps);
     let timeout = seconds(all().map(|step| step.timeout_seconds).max().unwrap_or(0));
     let until = format!(
         "until each replica has moved and its replica group has a leader (timeout {timeout} \
@@ -312,8 +327,11 @@ pub fn until(until: &Until) -> String {
     }
 }
 
-fn warning(step: &Step) -> Option<String> {
+pub(super) fn warning(step: &Step) -> Option<String> {
     match step.risk() {
+        Risk::None if step.effect.locks_out_clients() => {
+            Some("lock-out: clients that depend on the old access fail".to_owned())
+        }
         Risk::None => None,
         // The title already mentions the restart.
         Risk::Restarts if step.action.object().is_some_and(|key| key.kind == Kind::Pod) => None,
@@ -341,6 +359,9 @@ fn warning(step: &Step) -> Option<String> {
         }
         Risk::Stops => {
             Some("downtime: the database is unavailable until this restart is complete".to_owned())
+        }
+        Risk::Deletes if step.effect.deletes_drained_volume() => {
+            Some("permanent, but the remaining members have every row".to_owned())
         }
         Risk::Deletes => Some("data loss: permanently deletes data".to_owned()),
         Risk::Exposes => Some("exposes the database outside the Kubernetes cluster".to_owned()),

@@ -6,11 +6,13 @@ use similar::{ChangeTag, DiffableStr as _};
 use tsinfra_model::plan::FieldChange;
 
 use crate::render::paint::Paint;
-use crate::render::text::{MAX_DISPLAYED_CHARS, NAME_MAX, WIDTH, escape_untrusted, truncate, wrap};
+use crate::render::text::{
+    MAX_DISPLAYED_CHARS, NAME_MAX, escape_untrusted, line_width, truncate, wrap,
+};
 
 const ELLIPSIS: &str = " ... ";
 
-/// Formats a field's change as lines that start with `indent` and fit in [`WIDTH`].
+/// Formats a field's change as lines that start with `indent` and fit in the line width.
 pub fn lines(field: &FieldChange, indent: &str, paint: Paint) -> Vec<String> {
     let by = field.drifted_by.as_ref();
     let by = by.map_or(String::new(), |manager| {
@@ -32,11 +34,11 @@ pub fn lines(field: &FieldChange, indent: &str, paint: Paint) -> Vec<String> {
     };
     // The symbol is one column wide, regardless of its colour codes.
     let width = indent.len() + 2 + path.chars().count() + 2 + value.chars().count() + by.len();
-    if width <= WIDTH {
+    if width <= line_width() {
         return vec![format!("{indent}{sign} {path}: {value}{by}")];
     }
     let deeper = format!("{indent}    ");
-    let max_width = WIDTH.saturating_sub(indent.len() + 2 + 1 + by.len());
+    let max_width = line_width().saturating_sub(indent.len() + 2 + 1 + by.len());
     let (path, further) = split_path(&path, max_width);
     let mut lines = match further {
         None => vec![format!("{indent}{sign} {path}:{by}")],
@@ -48,7 +50,7 @@ pub fn lines(field: &FieldChange, indent: &str, paint: Paint) -> Vec<String> {
         lines.extend(wrap(&change, &deeper, &deeper).lines().map(str::to_owned));
         return lines;
     }
-    let fits = |text: &str| deeper.len() + text.chars().count() + " ->".len() <= WIDTH;
+    let fits = |text: &str| deeper.len() + text.chars().count() + " ->".len() <= line_width();
     match (before, after) {
         (Some(before), Some(after)) if [&before, &after].iter().all(|text| fits(text)) => {
             lines.extend(wrap(&value, &deeper, &deeper).lines().map(str::to_owned));

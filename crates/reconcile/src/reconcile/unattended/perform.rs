@@ -9,7 +9,7 @@ use tsinfra_model::plan::fix::{Fix, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
-use tsinfra_model::plan::step::StepId;
+
 use tsinfra_model::stack::{BackupAt, BackupRequest, Repair};
 use tsinfra_planning::survey::{PlanRequest, requested};
 
@@ -204,8 +204,7 @@ fn is_ready(
     let blocked = |why: &str| {
         Cause::transient(&format!("{repair} blocked"), format!("`{repair}` cannot run: {why}"))
     };
-    let title =
-        |ids: &[StepId]| ids.first().map(|id| plan.steps[id].title.clone()).unwrap_or_default();
+
     match (plan.refusals.first(), limits.check(plan, now)) {
         (Some(refusal), _) => {
             let mut cause = blocked(&format!("{}. How to fix: {}.", refusal.reason, refusal.help));
@@ -222,7 +221,8 @@ fn is_ready(
         }
         (None, Some(ReconcileEnd::NotAllowed(steps))) => {
             let command = plan.requested_by.clone().map_or(Subcommand::Status, Subcommand::Stored);
-            let why = format!("its plan also needs to {}. Run `{command}`.", title(&steps));
+            let title = steps.first().map_or("", |step| &step.title);
+            let why = format!("its plan also needs to {title}. Run `{command}`.");
             notes.findings.add(blocked(&why).suggesting(command));
         }
         (None, _) => return plan.steps.values().any(|step| !step.is_passive()),

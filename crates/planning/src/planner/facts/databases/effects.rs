@@ -8,6 +8,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::Rebalancing;
 use db_engine::engine::Topology;
 use db_engine::engine::database_option::ttl_ms;
+use db_engine::topology::is_majority;
 use db_engine::workload::ZONE_VARIABLE;
 use tsinfra_model::k8s::object::{LABEL_DOMAIN, ObjectKey};
 use tsinfra_model::k8s::views::PodView;
@@ -117,6 +118,20 @@ pub fn of_restart(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>, address: &st
         cluster.topology.is_some_and(|topology| is_indispensable(cluster, pool, topology, address));
     let writes = if stops { WriteEffect::Stopped } else { WriteEffect::Interrupted };
     Effect::restart(writes, Reversibility::Reversible)
+}
+
+/// Returns the effect of the restart that makes a departing voter give up its leadership.
+pub fn of_leader_restart(
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+    address: &str,
+) -> Effect {
+    // The plan first creates the missing voters, so today's count does not matter.
+    let voters = cluster.declared.voters as usize;
+    if is_majority(voters.saturating_sub(1), voters) {
+        return Effect::restart(WriteEffect::Interrupted, Reversibility::Reversible);
+    }
+    of_restart(cluster, pool, address)
 }
 
 /// A database moves replicas when a restart adds or removes a member's zone locality, or lets a

@@ -21,14 +21,22 @@ pub fn drain_seconds(size: u64) -> u64 {
 
 /// Returns the timeout in seconds for moving a region group of `size` bytes to another member.
 pub fn move_seconds(input: &PlanInput<'_>, cluster: &str, size: u64) -> u64 {
-    padded_timeout(size / migration_speed(input, cluster).0)
+    // The transfers of a member share its limit.
+    let engine = input.stack.clusters.get(cluster).map(|cluster| driver(cluster.engine));
+    let transfers = engine.and_then(|engine| engine.info().max_concurrent_moves).unwrap_or(1);
+
+    let (_, fastest) = migration_speed(input, cluster);
+    let assumed = (fastest / 2).min(DRAIN_BYTES_PER_SECOND);
+    padded_timeout((size / assumed).saturating_mul(transfers.into()))
 }
 
 /// Returns the minimum and maximum migration speed of a cluster's members, in bytes per second.
 pub fn migration_speed(input: &PlanInput<'_>, cluster: &str) -> (u64, u64) {
     let limit = input.stack.clusters.get(cluster).and_then(|cluster| cluster.migration_speed);
     let max_speed = limit.map_or(2 * DRAIN_BYTES_PER_SECOND, |speed| speed.bytes().max(2));
-    (max_speed.min(2 * DRAIN_BYTES_PER_SECOND) / 2, max_speed)
+
+    // Disks and networks keep up with a low limit.
+    (max_speed.min(DRAIN_BYTES_PER_SECOND), max_speed)
 }
 
 fn padded_timeout(seconds: u64) -> u64 {

@@ -50,11 +50,21 @@ pub fn is_lost_claim(input: &PlanInput<'_>, claim: &ObjectKey, item: &InventoryI
     if !item.is_expected() || input.stack.names.is_log_claim(claim) {
         return false;
     }
-    let pool = input.stack.names.set_of_claim(claim).and_then(|set| input.desired.pool_of(&set));
-    pool.is_some_and(|(cluster, _, pool)| {
-        let is_member = names::ordinal(claim).is_some_and(|ordinal| ordinal < pool.replicas());
-        is_member
-            && !deleted_members::is_partly_deleted(input, cluster)
+    let Some((set, ordinal)) = input.stack.names.set_of_claim(claim).zip(names::ordinal(claim))
+    else {
+        return false;
+    };
+
+    let cluster = match input.desired.pool_of(&set) {
+        Some((cluster, _, pool)) => (ordinal < pool.replicas()).then_some(cluster),
+        // A pool that the stack no longer declares keeps its members until they are drained.
+        None => input.model.clusters.iter().find_map(|cluster| {
+            let pool = cluster.roster.pool(&set).filter(|pool| pool.is_retired())?;
+            (ordinal < pool.live_size()).then_some(cluster.name)
+        }),
+    };
+    cluster.is_some_and(|cluster| {
+        !deleted_members::is_partly_deleted(input, cluster)
             && ownership::remaining_clusters(input).any(|left| left == cluster)
     })
 }

@@ -186,6 +186,12 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
         );
         found.defer_for(cluster.sets(), text);
     }
+
+    // The new pool's members restart with their own seed node once the old pool has left.
+    let new_seed_pool = cluster.seed_pool().filter(|_| cluster.roster.has_retired_pools());
+    if new_seed_pool.is_some_and(|pool| seed::uses_temporary_seed(input, pool)) {
+        found.follow_up(cluster.sets());
+    }
     found
 }
 

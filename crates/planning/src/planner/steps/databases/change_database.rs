@@ -12,9 +12,11 @@ use db_engine::engine::Topology;
 use db_engine::engine::{Login, host};
 use db_engine::statement::HIDDEN;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::plan::effect::Protection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
 use crate::desired::members;
+use crate::desired::services;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, create_id};
@@ -213,7 +215,9 @@ pub fn step(
             | DatabaseCondition::ReadOnly { .. }
     );
     let effect = match &action {
-        Action::Restart { .. } => effects::of_restart(cluster, pool, change.member.as_deref()?),
+        Action::Restart { .. } => {
+            effects::of_leader_restart(cluster, pool, change.member.as_deref()?)
+        }
         _ => effects::of_statement(input, cluster, &change.condition),
     };
     let until = match change.condition {
@@ -255,12 +259,17 @@ pub fn add_password_step(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &
     let Some((change, pool)) = change.zip(cluster.seed_pool()) else { return };
     let secret = members::password::key(input.stack, cluster.declared);
     let after = secret.iter().map(|key| create_id(key).if_planned()).collect();
-    let step = step(input, cluster, pool, change, after);
+    let Some(mut step) = step(input, cluster, pool, change, after) else { return };
+
     // The password is set even if the database is busy, because members may need it to recover.
-    let step = step.map(|step| Step { expects: Vec::new(), ..step });
-    if let Some(step) = step {
-        plan.add_statement(cluster.name, PASSWORD, step);
+    step.expects.clear();
+    // A new cluster has no clients until it has its Service.
+    if input.observed.objects.contains_key(&services::client_key(input.stack, cluster.declared)) {
+        let is_side_effect = secret.is_some_and(|key| input.observed.has_lost(&key));
+        step.effect.weakens =
+            Some(if is_side_effect { Protection::UnrequestedAccess } else { Protection::Access });
     }
+    plan.add_statement(cluster.name, PASSWORD, step);
 }
 
 /// Returns the change that sets the database password, or `None` if the declared password is

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::users::UserChange;
+use db_engine::users::{UserChange, UserCondition};
 use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::plan::effect::Effect;
+use tsinfra_model::plan::effect::{Effect, Protection};
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName, Until};
 
 use crate::desired::members::password;
@@ -33,12 +33,39 @@ pub fn steps(
         let secret = spec.and_then(|spec| password::user_key(input.stack, spec));
         after.extend(secret.map(|key| create_id(&key).if_planned()));
         for change in changes {
-            let step = step(cluster, &pool.stateful_set, user, change, after);
+            let mut step = step(cluster, &pool.stateful_set, user, change, after);
+            step.effect.weakens = lock_out(input, cluster, user, change);
             let name = format!("user/{user}/{}", change.name);
             after = [plan.add_step(StepName::Execute(cluster.name, &name), step)].into();
         }
     }
     delete_unused_secrets(input, plan, cluster, &pending, &after);
+}
+
+/// Returns how a change affects the clients that a user already has.
+fn lock_out(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    user: &str,
+    change: &UserChange,
+) -> Option<Protection> {
+    let view = input.observed.users.get(cluster.name)?;
+    if !view.existing.as_ref().is_ok_and(|existing| existing.accounts.contains_key(user)) {
+        return None;
+    }
+
+    // The author of a new declaration may not know that the user exists.
+    let was_declared = cluster.state.is_some_and(|state| state.users.contains(user));
+    let is_requested = match change.condition {
+        UserCondition::Holds(_) => return None,
+        UserCondition::LogsIn { .. } => {
+            let spec = cluster.declared.users.get(user);
+            let secret = spec.and_then(|spec| password::user_key(input.stack, spec));
+            was_declared && !secret.is_some_and(|key| input.observed.has_lost(&key))
+        }
+        UserCondition::Lacks(_) | UserCondition::Absent => was_declared,
+    };
+    Some(if is_requested { Protection::Access } else { Protection::UnrequestedAccess })
 }
 
 fn step(

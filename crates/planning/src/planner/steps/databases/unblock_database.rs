@@ -108,7 +108,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
         && topology.is_none()
         && !lacks_pool
         && !is_restart_forced(input, cluster.name)
-        && database::inventory_id(input, cluster.name).is_some()
+        && database::stored_id(input, cluster.name).is_some()
         && input.observed.is_leader_hung(&cluster.database, sets)
         && let Some(pool) = cluster.seed_pool()
     {

@@ -22,6 +22,7 @@ use crate::planner::rules::membership::{forced_removals, removals};
 use crate::planner::steps::databases::around_removal;
 use crate::planner::steps::databases::change_database::{adds_replicas, with_new_replica_count};
 use crate::planner::steps::scale_in::empty_members;
+use crate::planner::steps::teardown::purge_data::RemainingRows;
 use crate::planner::steps::teardown::{purge_data, remove};
 use crate::planner::steps::waits;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
@@ -71,9 +72,13 @@ pub fn remove_one_at_a_time(
         }
         before = remove_pod(plan, member, before);
         let existing = shrinking.pool.member(member.ordinal);
+        let was_down = member.is_lost || member.is_forced();
+        let has_replicas = shrinking.pool.role != Role::Compute;
+        let rows =
+            if was_down && has_replicas { RemainingRows::Unknown } else { RemainingRows::None };
         for (claim, _) in existing.into_iter().flat_map(|existing| &existing.claims) {
             let removed = shrinking.expect_removed(member);
-            purge_data::delete_departed_claim(input, plan, claim, removed, &before);
+            purge_data::delete_departed_claim(input, plan, claim, rows, removed, &before);
         }
     }
     before

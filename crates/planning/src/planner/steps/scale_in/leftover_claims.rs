@@ -49,7 +49,15 @@ pub fn clean_up(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Findings {
             };
             for (claim, _) in pool.claims() {
                 if let Some((precondition, after)) = remove(plan, claim) {
-                    purge_data::delete_departed_claim(input, plan, claim, precondition, &after);
+                    let rows = purge_data::RemainingRows::Unknown;
+                    purge_data::delete_departed_claim(
+                        input,
+                        plan,
+                        claim,
+                        rows,
+                        precondition,
+                        &after,
+                    );
                 }
             }
             for (claim, volume, live) in held.get(&pool.stateful_set).into_iter().flatten() {

@@ -46,12 +46,22 @@ pub fn keep_volume(
     keep(plan, volume, volume_live, why);
 }
 
+/// What remains on the volume of a decommissioned member.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RemainingRows {
+    /// The plan drains the running member.
+    None,
+    /// The member was down when it left, so it may have rows that it never replicated.
+    Unknown,
+}
+
 /// Deletes a decommissioned member's PVC after its StatefulSet has scaled in. The tier's reclaim
 /// policy decides whether the volume is kept. Does nothing if the deletion is already planned.
 pub fn delete_departed_claim(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     claim: &ObjectKey,
+    rows: RemainingRows,
     decommissioned: Expect,
     after: &BTreeSet<StepId>,
 ) {
@@ -102,7 +112,10 @@ pub fn delete_departed_claim(
     step.expects.extend(expects.clone());
     plan.add_step(delete_id(claim), step);
     if let DeletionEffect::Purged(volume, volume_live) = fate {
-        let purge = Purge::new(claim.clone(), live.uid(), volume, volume_live);
+        let mut purge = Purge::new(claim.clone(), live.uid(), volume, volume_live);
+        if rows == RemainingRows::None {
+            purge = purge.after_drain();
+        }
         purge.add_step(plan, [delete_id(claim)].into(), expects);
     }
 }

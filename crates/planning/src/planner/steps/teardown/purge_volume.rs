@@ -58,7 +58,7 @@ pub struct Purge {
     claim_uid: String,
     volume: ObjectKey,
     uid: String,
-    bytes: u64,
+    deleted: DeletedData,
     claim_deletion: ClaimDeletion,
 }
 
@@ -82,9 +82,15 @@ impl Purge {
             claim_uid: claim_uid.to_owned(),
             volume: volume.clone(),
             uid: live.uid().to_owned(),
-            bytes: claims::volume_bytes(live),
+            deleted: DeletedData::Volume(claims::volume_bytes(live)),
             claim_deletion: ClaimDeletion::Planned,
         }
+    }
+
+    /// States that the plan moves all replicas off the volume's member first.
+    pub fn after_drain(self) -> Self {
+        let bytes = Effect::deletion(self.deleted).bytes_deleted();
+        Self { deleted: DeletedData::DrainedVolume(bytes), ..self }
     }
 
     /// The ID of the step that deletes the volume. A leftover volume's ID includes its name,
@@ -100,7 +106,7 @@ impl Purge {
     /// Adds the step that permanently deletes the volume, with `expects` as extra preconditions.
     pub fn add_step(self, plan: &mut PlanDraft, mut after: BTreeSet<StepId>, expects: Vec<Expect>) {
         let id = self.id();
-        let Self { claim, claim_uid, volume, uid, bytes, claim_deletion } = self;
+        let Self { claim, claim_uid, volume, uid, deleted, claim_deletion } = self;
         if claim_deletion == ClaimDeletion::Pending {
             let title = format!("wait for {volume} to be released");
             let because = "a Bound volume cannot be deleted";
@@ -126,7 +132,7 @@ impl Purge {
         let action = Action::Purge { volume, uid, claim: claim_uid };
         let step = Step::immediate(
             action,
-            Effect::deletion(DeletedData::Volume(bytes)),
+            Effect::deletion(deleted),
             title,
             DELETED,
             after,

@@ -48,7 +48,15 @@ pub fn summarize_moves(
     };
     let speed = migration_speed(context.input, context.cluster.name);
     let (least, most) = context.cluster.engine.info().empty_move_duration;
-    let assumed = Speed { per_transfer: speed.0..=speed.1, overhead: least..=most };
+    let assumed = Speed { per_member: speed.0..=speed.1, overhead: least..=most };
+
+    // IoTDB copies a region from its leader, or in older releases from a random replica
+    // (`RegionMaintainHandler::filterDataNodeWithOtherRegionReplica`).
+    let transfers = Vec::from_iter(outcome.moves.iter().map(|one| ReplicaMove {
+        from: layout.group(one.group).leader.unwrap_or(one.from),
+        ..*one
+    }));
+
     let certificate = &outcome.certificate;
     MoveSummary {
         moves: outcome.moves.iter().zip(&round_of).map(describe).collect(),
@@ -64,9 +72,7 @@ pub fn summarize_moves(
             .map(|obstacle| obstacle.describe(|index| context.name(index), group_name)),
         rounds: count(schedule.rounds.len()),
         rounds_bound: count(schedule.bound),
-        seconds: replica_map
-            .has_sizes
-            .then(|| assumed.seconds(&outcome.moves, schedule).into_inner()),
+        seconds: replica_map.has_sizes.then(|| assumed.seconds(&transfers, schedule).into_inner()),
         speed,
     }
 }

@@ -1,0 +1,93 @@
+//! Detects that a replica move still copies data, so that it can outlast its timeout. No database
+//! reports the progress of a move, but the target's volume grows.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use db_engine::database_change::DatabaseCondition;
+use db_engine::engine::host;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::ReadScope;
+use tsinfra_model::observed::usage::VolumeMount;
+use tsinfra_model::plan::step::{Expect, Step, Until};
+use tsinfra_model::world::World;
+
+/// The time between two measurements, and the length of one extension.
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(600);
+
+/// A move may be this many times slower than its timeout assumes. Clients also write to the
+/// target, so a volume that grows at all proves nothing.
+const SLOWDOWN_MAX: u32 = 10;
+
+/// Logs alone can add this much between two measurements.
+const GROWTH_BYTES_MIN: u64 = 16 << 20;
+
+pub(super) struct TransferWatch {
+    target: ObjectKey,
+    /// The growth in one interval that counts as progress.
+    required_bytes: u64,
+    /// The time after which no progress extends the wait.
+    ends_at: Duration,
+    next_sample_at: Duration,
+    /// The result of the last measurement, if it succeeded.
+    used_bytes: Option<u64>,
+    has_grown: bool,
+}
+
+impl TransferWatch {
+    /// Returns `None` for a step that moves no replica to a new member.
+    pub(super) fn new(step: &Step, namespace: &str, now: Duration) -> Option<Self> {
+        let Until::Database { fact: DatabaseCondition::ReplicasOn { members: after, .. }, .. } =
+            &step.until
+        else {
+            return None;
+        };
+        let before = step.expects.iter().find_map(|expect| match expect {
+            Expect::ReplicasOn { members, .. } => Some(members),
+            _ => None,
+        })?;
+        let target = after.difference(before).next()?;
+
+        let longest = Duration::from_secs(step.timeout_seconds).saturating_mul(SLOWDOWN_MAX);
+        let intervals = (longest.as_secs() / SAMPLE_INTERVAL.as_secs()).max(1);
+        Some(Self {
+            target: ObjectKey::namespaced(Kind::Pod, namespace, host(target)),
+            required_bytes: (step.effect.bytes_moved() / intervals).max(GROWTH_BYTES_MIN),
+            ends_at: now.saturating_add(longest),
+            next_sample_at: now + SAMPLE_INTERVAL,
+            used_bytes: None,
+            has_grown: false,
+        })
+    }
+
+    /// Measures the target's volumes if that is due. Returns true if they grew in the last interval.
+    pub(super) async fn is_progressing(&mut self, world: &dyn World) -> bool {
+        let now = world.elapsed();
+        if now >= self.next_sample_at {
+            let used = measure(world, &self.target).await;
+            let growth = used.zip(self.used_bytes).map(|(new, old)| new.saturating_sub(old));
+
+            self.has_grown = growth.is_some_and(|bytes| bytes >= self.required_bytes);
+            self.used_bytes = used;
+            self.next_sample_at = now + SAMPLE_INTERVAL;
+        }
+        self.has_grown && now < self.ends_at
+    }
+}
+
+/// Returns the used bytes of a pod's volumes. A failure only leaves the timeout as it is.
+async fn measure(world: &dyn World, pod: &ObjectKey) -> Option<u64> {
+    let scope = ReadScope { gets: vec![pod.clone()], ..ReadScope::default() };
+    let observed = world.observe(&scope).await.ok()?;
+    let live = observed.objects.get(pod)?;
+
+    let mut mounts = BTreeMap::new();
+    for name in live.as_pod().volumes().filter_map(|volume| volume.claim_name()) {
+        let claim =
+            ObjectKey::namespaced(Kind::PersistentVolumeClaim, pod.namespace.as_deref()?, name);
+        mounts.extend(VolumeMount::find(live, &claim).map(|mount| (claim, mount)));
+    }
+
+    let measured = world.observe(&ReadScope { mounts, ..ReadScope::default() }).await.ok()?;
+    measured.usage.values().map(|usage| Some(usage.as_ref().ok()?.used_bytes)).sum()
+}

@@ -1,0 +1,137 @@
+//! What the later stages of a change must do, as far as the rosters show it without a simulation.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::{Role, ScaleOut};
+use db_engine::database_change::DatabaseCondition;
+use db_engine::engine::Rebalancing;
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::follow_up::DeferredWork;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::step::Until;
+
+use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
+use crate::model::pool::PoolModel;
+use crate::model::roster::RosterFilter;
+use crate::planner::input::PlanInput;
+
+/// True if the plan can leave replicas to rebalance or to separate, although it defers nothing.
+/// Their placement is unknown while members are down, and a new replica count changes it.
+pub fn may_leave_moves(input: &PlanInput<'_>, plan: &Plan) -> bool {
+    if *input.operation != Operation::Apply {
+        return false;
+    }
+
+    let recounted = with_new_replica_counts(input, plan);
+    input.model.clusters.iter().any(|cluster| {
+        let is_down = match cluster.topology {
+            Some(topology) => topology.members.values().any(|member| !member.is_reachable()),
+            None => input.observed.stored_cluster_id(cluster.name).is_some(),
+        };
+        let starts = is_down && cluster.sets().any(|set| plan.changes.contains_key(set));
+        keeps_placement(cluster) && (starts || recounted.contains(cluster.name))
+    })
+}
+
+/// True if the stack has a rule for the placement of replicas, which tsinfra enforces with moves.
+fn keeps_placement(cluster: &ClusterModel<'_>) -> bool {
+    let has_rule = |pool: &PoolModel<'_>| {
+        pool.declared.scale_out != ScaleOut::None || pool.role == Role::Compute
+    };
+    cluster.engine.info().rebalancing == Rebalancing::Planned
+        && (cluster.declared.spread.is_some() || cluster.pools.iter().any(has_rule))
+}
+
+/// Returns the clusters in which the plan changes the replica count of a database.
+fn with_new_replica_counts<'a>(input: &PlanInput<'_>, plan: &'a Plan) -> BTreeSet<&'a str> {
+    let mut clusters = BTreeSet::new();
+
+    for step in plan.steps.values() {
+        let Until::Database {
+            cluster,
+            fact: DatabaseCondition::DatabaseReady { database, replicas, .. },
+        } = &step.until
+        else {
+            continue;
+        };
+        let current = input.observed.topology(cluster).and_then(|all| all.databases.get(database));
+        if current.is_some_and(|current| current.replicas != *replicas) {
+            clusters.insert(cluster.as_str());
+        }
+    }
+    clusters
+}
+
+pub fn find(input: &PlanInput<'_>, plan: &Plan) -> DeferredWork {
+    let mut work = DeferredWork::default();
+    // Only a whole apply is certain to reach every surplus member.
+    if *input.operation == Operation::Apply && plan.selection.is_none() {
+        let departing = plan.departing_members();
+        let recounted = with_new_replica_counts(input, plan);
+        let deletes_rows = plan.summary().deletes_unknown_amount;
+
+        for cluster in &input.model.clusters {
+            // Fewer replicas or a shorter retention can leave less to move.
+            let keeps_data = !deletes_rows && !recounted.contains(cluster.name);
+            add_removals(input, cluster, &departing, keeps_data, &mut work);
+        }
+    }
+
+    // Such a plan describes neither moves nor new writes, because the new pods have no nodes yet.
+    work.moves_data |= plan
+        .impacts
+        .iter()
+        .any(|impact| impact.joining > 0 && impact.moving.is_none() && impact.forecast.is_none());
+    work
+}
+
+fn add_removals(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    departing: &BTreeSet<String>,
+    keeps_data: bool,
+    work: &mut DeferredWork,
+) {
+    let surplus = Vec::from_iter(cluster.roster.managed_pools().flat_map(|pool| {
+        let listed =
+            pool.all_members(RosterFilter::Surplus).filter(|member| member.entry.is_some());
+        listed.map(|member| (pool.role, member))
+    }));
+    if surplus.is_empty() {
+        return;
+    }
+
+    for (role, member) in surplus {
+        if departing.contains(&member.address) {
+            continue;
+        }
+        work.removed_members.push(member.key.name.clone());
+        if keeps_data
+            && role != Role::Control
+            && member.entry.is_some_and(|entry| entry.regions > 0)
+        {
+            work.moves_data = true;
+            work.bytes_moved += stored_bytes(input, cluster, member).unwrap_or(0);
+        }
+    }
+
+    // Every remaining member gets the address of the new seed node.
+    if cluster.departing_seed.is_some() {
+        work.restarts += cluster.pools.iter().map(|pool| pool.members.len()).sum::<usize>();
+    }
+}
+
+fn stored_bytes(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    member: &MemberModel<'_>,
+) -> Option<u64> {
+    let view = input.observed.replica_maps.get(cluster.name)?;
+    let map = view.available().filter(|map| map.has_sizes)?;
+    let index = map.members.iter().position(|address| *address == member.address)?;
+
+    let replicas = map.layout.all_holders().iter().zip(map.layout.all_bytes());
+    let held = replicas.filter(|(holder, _)| **holder as usize == index);
+    Some(held.fold(0, |sum, (_, bytes)| sum.saturating_add(*bytes)))
+}
