@@ -22,6 +22,8 @@ use crate::stacks::{self, REPOSITORY_SECRET, Shape};
 /// How long the test pauses in all for KaiwuDB's background moves.
 const MOVE_PATIENCE: Duration = Duration::from_secs(180);
 
+pub(crate) const SAVED_PLAN: &str = "saved-plan.json";
+
 pub(crate) struct Deployment<'a> {
     pub(crate) options: &'a Options,
     pub(crate) engine: &'a EngineOptions,
@@ -78,12 +80,16 @@ impl<'a> Deployment<'a> {
         Some(Client { live: self.place.site.live()?, stack: &self.stack, cluster: self.cluster() })
     }
 
-    /// The command `tsinfra SUBCOMMAND STACK ARGUMENTS...`.
+    /// The command `tsinfra SUBCOMMAND STACK ARGUMENTS...`. A leading [`SAVED_PLAN`] replaces the
+    /// stack and the target.
     pub(crate) fn command(&self, line: &str) -> Command {
         let (subcommand, arguments) = line.split_once(' ').unwrap_or((line, ""));
         let mut command = Command::new(env!("CARGO_BIN_EXE_tsinfra"));
-        command.args([subcommand, &self.shape.file()]).args(arguments.split_whitespace());
-        command.args(self.place.site.target()).current_dir(self.place.directory);
+        command.arg(subcommand);
+        if !arguments.starts_with(SAVED_PLAN) {
+            command.arg(self.shape.file()).args(self.place.site.target());
+        }
+        command.args(arguments.split_whitespace()).current_dir(self.place.directory);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
         command
     }

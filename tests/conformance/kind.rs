@@ -192,7 +192,7 @@ const SCENARIO_GROUPS: [&str; 3] = [
     "login,metrics,upgrade,restart,zones,vacate,stop-start,unattended,drill,restore-database,\
      restore-cluster",
     "lose-seed,lose-compute,lose-storage",
-    "scale-out-compute,split,scale-seed,destroy-retained",
+    "scale-out-compute,split,scale-seed,destroy-retained,migrate-seed",
 ];
 
 #[test]

@@ -11,7 +11,7 @@ use std::time::Duration;
 use db_engine::cluster::EngineKind;
 use db_engine::statement::{ResultTable, Statement};
 use serde_json::Value;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::Error;
 use crate::client::Client;
@@ -105,11 +105,19 @@ pub(crate) struct Ledger {
     /// The number of rows that were sent. A row whose write has failed may exist too.
     sent: u64,
     acknowledged: BTreeSet<u64>,
+    /// The longest time between two acknowledged writes of one command.
+    pub(crate) longest_gap: Duration,
 }
 
 impl Ledger {
     pub(crate) fn new(engine: EngineKind, start_ms: u64) -> Self {
-        Self { engine, start_ms, sent: 0, acknowledged: BTreeSet::new() }
+        Self {
+            engine,
+            start_ms,
+            sent: 0,
+            acknowledged: BTreeSet::new(),
+            longest_gap: Duration::ZERO,
+        }
     }
 
     pub(crate) fn acknowledged(&self) -> usize {
@@ -180,6 +188,7 @@ impl Ledger {
 
 /// Writes one row after another, through all Ready pods in turn.
 pub(crate) async fn write_forever(client: &Client<'_>, ledger: &RefCell<Ledger>) -> Infallible {
+    let mut last_success = Instant::now();
     loop {
         let Ledger { engine, start_ms, sent: n, .. } = *ledger.borrow();
         ledger.borrow_mut().sent += 1;
@@ -188,8 +197,13 @@ pub(crate) async fn write_forever(client: &Client<'_>, ledger: &RefCell<Ledger>)
             let pod = pods.get(usize::try_from(n)? % pods.len().max(1)).ok_or("no pod is Ready")?;
             client.run_once(pod, &[insert(engine, database(engine), n, start_ms, n..=n)]).await
         };
-        if let Ok(Ok(_)) = timeout(WRITE_TIMEOUT, write).await {
+        let result = timeout(WRITE_TIMEOUT, write).await;
+
+        let gap = last_success.elapsed().max(ledger.borrow().longest_gap);
+        ledger.borrow_mut().longest_gap = gap;
+        if let Ok(Ok(_)) = result {
             ledger.borrow_mut().acknowledged.insert(n);
+            last_success = Instant::now();
         }
         sleep(WRITE_PAUSE).await;
     }

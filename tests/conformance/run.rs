@@ -4,6 +4,7 @@
 
 mod crash;
 mod members;
+mod migration;
 mod split;
 
 use std::cell::RefCell;
@@ -189,6 +190,7 @@ impl Run<'_> {
             }
             Scenario::RestoreDatabase => return self.restore_database().await,
             Scenario::RestoreCluster => self.restore_cluster().await?,
+            Scenario::MigrateSeed => self.migrate_seed_pool().await?,
             Scenario::Histories => histories::run(&mut self.deployment).await?,
         }
         Ok(Outcome::Passed)

@@ -34,11 +34,13 @@ pub(crate) enum Scenario {
     Drill,
     RestoreDatabase,
     RestoreCluster,
+    /// Runs last, because the other scenarios know the seed pool by its first name.
+    MigrateSeed,
     /// Runs instead of the other scenarios.
     Histories,
 }
 
-pub(crate) const SCENARIOS: [Scenario; 25] = [
+pub(crate) const SCENARIOS: [Scenario; 26] = [
     Scenario::Create,
     Scenario::Login,
     Scenario::Load,
@@ -63,6 +65,7 @@ pub(crate) const SCENARIOS: [Scenario; 25] = [
     Scenario::Drill,
     Scenario::RestoreDatabase,
     Scenario::RestoreCluster,
+    Scenario::MigrateSeed,
     Scenario::Histories,
 ];
 
@@ -93,6 +96,7 @@ impl Scenario {
             Self::Drill => "drill",
             Self::RestoreDatabase => "restore-database",
             Self::RestoreCluster => "restore-cluster",
+            Self::MigrateSeed => "migrate-seed",
             Self::Histories => "histories",
         }
     }

@@ -15,6 +15,8 @@ pub(crate) const LOCAL_ROOT: &str = "/var/tmp";
 pub(crate) const BACKUP: &str = "conformance";
 pub(crate) const REPOSITORY_SECRET: &str = "repository-login";
 
+pub(crate) const NEW_SEED_POOL: &str = "fresh";
+
 const CLUSTER_KEYS: &str = r#"
 protect = false
 credentials = { secret = "root-login", generate = true }
@@ -68,6 +70,8 @@ pub(crate) struct Shape {
     pub(crate) added_volumes: Vec<AddedVolume>,
     /// True if the storage pool scales out with `split` instead of `migrate`.
     pub(crate) splits: bool,
+    /// True if [`NEW_SEED_POOL`] has replaced the layout's seed pool.
+    pub(crate) has_new_seed_pool: bool,
     /// True if CSI volumes outlive their PVCs.
     pub(crate) retains_volumes: bool,
     /// True after `tsinfra load`, which creates a database of its own.
@@ -166,6 +170,16 @@ pub(crate) fn text(options: &Options, engine: &EngineOptions, shape: &Shape) -> 
             let pool = pool.as_table_mut().expect("a pool");
             override_pool(pool, pool_name, options, shape);
             override_resources(pool, options, engine.kind);
+        }
+
+        if shape.has_new_seed_pool {
+            let old_name = shape.layout.seed_pool(engine.kind);
+            let first_nodes = shape.layout.first_nodes(engine.kind, old_name);
+            tiers.insert(NEW_SEED_POOL.into(), tier(options, shape, NEW_SEED_POOL, first_nodes));
+
+            let mut pool = child(cluster, "pool").remove(old_name).expect("a seed pool");
+            pool["storage"]["tier"] = NEW_SEED_POOL.into();
+            child(cluster, "pool").insert(NEW_SEED_POOL.into(), pool);
         }
     }
     stack.insert("storage".into(), tiers.into());
