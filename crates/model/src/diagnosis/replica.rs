@@ -227,6 +227,11 @@ pub fn blocked_group<'a>(
     })
 }
 
+/// True if a second replica of the follower's group is stuck. A rebuild then has no current source.
+pub fn has_stuck_peer(follower: &FollowerProgress, stuck: &[FollowerProgress]) -> bool {
+    stuck.iter().any(|other| other.group == follower.group && other.address != follower.address)
+}
+
 pub fn stuck_followers<'a>(
     observed: &'a Observed,
     database: &DatabaseScope,

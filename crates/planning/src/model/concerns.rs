@@ -7,7 +7,7 @@ use db_engine::engine::host;
 use db_engine::replication::followers::FollowerCondition;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis, ExpansionState};
 use tsinfra_model::diagnosis::member::{CrashCause, MemberCondition, RecentCrash};
-use tsinfra_model::diagnosis::replica::{blocked_group, stuck_followers};
+use tsinfra_model::diagnosis::replica::{blocked_group, has_stuck_peer, stuck_followers};
 use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
@@ -80,7 +80,8 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
         return Some(concern);
     }
 
-    let Some((first, others)) = stuck_followers(observed, &cluster.database).split_first() else {
+    let stuck = stuck_followers(observed, &cluster.database);
+    let Some((first, others)) = stuck.split_first() else {
         return unknown_progress(cluster);
     };
     let replica = first.describe(cluster.engine.info().terms.group, FollowerCondition::Stuck);
@@ -94,11 +95,11 @@ pub fn of_replicas(cluster: &ClusterModel<'_>, observed: &Observed) -> Option<Co
     let are_peers_current = others.iter().all(|other| other.address == first.address)
         && cluster.topology?.follower_error(Some(&first.address)).is_none();
     let can_rebuild = cluster.engine.info().rebalancing == Rebalancing::Planned;
-    let shares_group = others.iter().any(|other| other.group == first.group);
+    let shares_group = stuck.iter().any(|follower| has_stuck_peer(follower, stuck));
     let (fix, command) = if can_rebuild && shares_group {
         let fix = format!(
-            "{check} `repair` needs current replicas to copy from, and a second replica of this \
-             group is stuck. If both stay stuck, restore the database from a backup. To check \
+            "{check} `repair` needs current replicas to copy from, and one group has two \
+             stuck replicas. If both stay stuck, restore the database from a backup. To check \
              again, run:"
         );
         (fix, Subcommand::Status.into())

@@ -83,7 +83,7 @@ impl<'a> ClusterIdentity<'a> {
         let mut of_seed = seed.into_iter().flat_map(|seed| &seed.claims);
         of_seed
             .find_map(|(_, claim)| claim.annotation(ANNOTATION_DATABASE))
-            .or_else(|| super::roster::id_on_claims(&self.cluster.roster))
+            .or_else(|| self.cluster.roster.id_on_claims())
     }
 
     /// The DNS domain in the addresses that the cluster's data has, according to the state.

@@ -134,13 +134,13 @@ impl<'a> Roster<'a> {
     pub fn has_stateful_sets(&self) -> bool {
         !self.stateful_sets.is_empty()
     }
-}
 
-/// The cluster ID on the PVCs of the declared pools, if all that have one agree.
-pub(super) fn id_on_claims<'a>(roster: &Roster<'a>) -> Option<&'a str> {
-    let claims = roster.pools.iter().flat_map(|pool| pool.mounted_claims());
-    let mut ids = claims.filter_map(|(_, claim)| claim.annotation(ANNOTATION_DATABASE));
+    /// The cluster ID on the PVCs of the declared pools, if all that have one agree.
+    pub(super) fn id_on_claims(&self) -> Option<&'a str> {
+        let claims = self.pools.iter().flat_map(|pool| pool.mounted_claims());
+        let mut ids = claims.filter_map(|(_, claim)| claim.annotation(ANNOTATION_DATABASE));
 
-    let first = ids.next()?;
-    ids.all(|id| id == first).then_some(first)
+        let first = ids.next()?;
+        ids.all(|id| id == first).then_some(first)
+    }
 }

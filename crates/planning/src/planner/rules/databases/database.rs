@@ -249,7 +249,7 @@ pub fn pending_changes(
     let changes = due.and_then(|changes| Ok([changes, from_secrets()?].concat()));
     let refuse = |refused: Vec<Unsupported>| {
         for unsupported in refused {
-            let pool = cluster.storage_pools().next().filter(|_| unsupported.needs_member);
+            let pool = if unsupported.needs_member { cluster.storage_pools().next() } else { None };
             let larger = pool.map(PoolModel::one_more_member);
             let refusal = RefusalDraft::from(unsupported).with_fixes(larger);
             findings.refuse(&cluster.address, Rule::Database, refusal);

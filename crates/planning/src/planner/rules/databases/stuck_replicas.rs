@@ -7,7 +7,7 @@ use db_engine::engine::Rebalancing;
 use db_engine::engine::host;
 use db_engine::replication::followers::FollowerCondition;
 use db_engine::topology::FollowerProgress;
-use tsinfra_model::diagnosis::replica::{blocked_group, stuck_followers};
+use tsinfra_model::diagnosis::replica::{blocked_group, has_stuck_peer, stuck_followers};
 use tsinfra_model::plan::fix::{Fix, StackChange, Subcommand};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
@@ -112,8 +112,7 @@ fn spare_member<'a>(
     };
 
     // A rebuild copies from the other replicas, so they must all be current.
-    let stuck_in_group = stuck.iter().filter(|other| other.group == group).count();
-    if stuck_in_group > 1 {
+    if has_stuck_peer(follower, stuck) {
         return Err(RefusalDraft::new(
             format!("{term} {group} can be rebuilt only while its other replicas are current"),
             "recover all members, and wait for running moves to finish. If a second replica is \
