@@ -58,7 +58,12 @@ fn audit(histories: impl IntoIterator<Item = StoredHistory>, mix: Mix) {
 #[ignore = ".ci/run fast"]
 fn fixed_histories_have_no_false_statement() {
     let stored = REGRESSIONS.lines().map(|line| serde_json::from_str(line).unwrap());
-    audit(generated(0..60).chain(stored), Mix::BROAD);
+    let only = std::env::var("TSINFRA_HISTORY").ok().map(|text| text.parse().expect("a number"));
+
+    let mut histories = Vec::from_iter(generated(0..60).chain(stored));
+    histories.retain(|history| only.is_none_or(|seed: u64| history.seed == seed));
+    assert!(!histories.is_empty(), "no fixed history has the number {only:?}");
+    audit(histories, Mix::BROAD);
 }
 
 #[test]

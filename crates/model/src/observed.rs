@@ -415,6 +415,15 @@ impl Observed {
         Some(state.cluster_id.as_str()).filter(|id| !id.is_empty())
     }
 
+    /// True if the cluster may have data, but its database has not responded.
+    pub fn has_unread_data(&self, cluster: &str) -> bool {
+        // After `adopt`, the state may lack the ID, and only the PVCs show that data exists.
+        let mut keys = self.objects.of_cluster(cluster).map(|(key, _)| key);
+        let has_data = self.stored_cluster_id(cluster).is_some()
+            || keys.any(|key| key.kind == Kind::PersistentVolumeClaim);
+        has_data && self.topology(cluster).is_none()
+    }
+
     /// Returns the pods of a StatefulSet (matched by the name `<set>-N`) or of a Job (matched by
     /// label).
     pub fn pods_of(&self, set: &ObjectKey) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {

@@ -117,6 +117,10 @@ pub struct Plan {
     /// Set if this plan is only the first stage of the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow_up: Option<FollowUp>,
+    /// True if later moves depend on the nodes and the leaders after a restart, which no forecast
+    /// can predict.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_uncertain_moves: bool,
     /// True if the plan has no steps, but defers a change while a member is down.
     #[serde(skip)]
     pub is_held_up: bool,

@@ -261,6 +261,7 @@ fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
         defers_nothing: !is_certain,
         ..FollowUp::default()
     });
+    plan.has_uncertain_moves = deferred_work::may_colocate_replicas(input, &plan);
     plan
 }
 

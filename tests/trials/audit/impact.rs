@@ -65,9 +65,8 @@ pub(super) fn audit_first_plan(stages: &[Applied]) -> Audit {
         return Ok(());
     }
 
-    let is_rough = first.follow_up.as_ref().is_some_and(|later| later.has_uncertain_moves);
     let (impact, record) = (first.total_impact(), Record::new(stages));
-    let audit = if Exemption::UncertainMoves.when(is_rough) {
+    let audit = if Exemption::UncertainMoves.when(first.has_uncertain_moves) {
         Ok(())
     } else if Exemption::NoForecast.when(first.has_unknown_stages()) {
         record.audit_minimum(&impact)

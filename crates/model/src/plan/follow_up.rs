@@ -18,10 +18,7 @@ pub struct FollowUp {
     /// run. Only the last one can have refusals.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stages: Vec<Plan>,
-    /// True if the forecast's moves depend on the nodes and the leaders after a restart, which no
-    /// simulation can predict.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_uncertain_moves: bool,
+
     /// True if the plan defers no known work, but its steps can give rise to more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub defers_nothing: bool,

@@ -143,6 +143,7 @@ impl PlanDraft {
             command_kind: input.operation.command_kind(),
             missing: self.missing,
             conclusions: self.conclusions,
+            has_uncertain_moves: false,
             is_held_up: false,
             follow_up: has_follow_up.then(FollowUp::default),
             recovering: self.recovering,

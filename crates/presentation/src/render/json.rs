@@ -50,6 +50,7 @@ pub fn plan(plan: &Plan) -> Value {
         "summary": plan.summary(),
         "impact": plan.impact(),
         "follow_up": follow_up(plan),
+        "has_uncertain_moves": plan.has_uncertain_moves,
         "selection": plan.selection,
         "record_changes": plan.state_updates,
         "applyable": plan.refusals.is_empty() && plan.has_work(),
@@ -69,7 +70,7 @@ fn follow_up(plan: &Plan) -> Option<Value> {
     Some(json!({
         "estimate": follow_up.estimate,
         "stages": Vec::from_iter(stages),
-        "has_uncertain_moves": follow_up.has_uncertain_moves,
+
         "minimum": follow_up.minimum,
         "bounds": Bounds::new(plan),
     }))

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::plan::Plan;
-use tsinfra_model::plan::effect::StepEffect;
+
 use tsinfra_model::plan::follow_up::{ChangeEstimate, FollowUp};
 use tsinfra_model::plan::step::{StepId, Until};
-use tsinfra_model::stack::unattended::Repair;
+
 use tsinfra_model::world::World;
 use tsinfra_reconcile::reconcile::{
     FollowUpEstimator, ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits,
@@ -45,9 +45,9 @@ impl FollowUpEstimator for SimulatedFollowUps {
         }
 
         let estimate = is_complete.then(|| ChangeEstimate::new(&plan, &stages));
-        let has_uncertain_moves = has_uncertain_moves(&plan, &stages);
+        plan.has_uncertain_moves |= has_uncertain_moves(&plan, &stages);
         if let Some(follow_up) = plan.follow_up.take() {
-            plan.follow_up = Some(FollowUp { estimate, stages, has_uncertain_moves, ..follow_up });
+            plan.follow_up = Some(FollowUp { estimate, stages, ..follow_up });
         }
         plan
     }
@@ -86,9 +86,7 @@ async fn simulate(
         return None;
     }
     // The copy of a database that does not respond has no data, so it would need no moves.
-    let has_unknown_data = |cluster: &str| {
-        observed.stored_cluster_id(cluster).is_some() && observed.topology(cluster).is_none()
-    };
+    let has_unknown_data = |cluster: &str| observed.has_unread_data(cluster);
     if first.steps.values().any(|step| step.database().is_some_and(has_unknown_data)) {
         return None;
     }
@@ -141,12 +139,7 @@ fn has_uncertain_moves(first: &Plan, later: &[Plan]) -> bool {
     let moves_after_restart = after_restarts
         .flat_map(|plan| plan.steps.values())
         .any(|step| step.moved_group().is_some());
-
-    // A member that changes its node can need moves that its copy does not.
-    let changes_node = later.iter().flat_map(|plan| plan.steps.values()).any(|step| {
-        step.repair == Some(Repair::SeparateReplicas) && step.has_effect(StepEffect::RestartsMember)
-    });
-    moves_after_restart || changes_node
+    moves_after_restart || later.iter().any(|plan| plan.has_uncertain_moves)
 }
 
 /// Returns each step that changes something, with the outcome if it is a move. The copy can

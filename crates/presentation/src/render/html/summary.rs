@@ -100,6 +100,9 @@ fn totals(plan: &Plan) -> Markup {
             value if value == amount(&own) => (value, ""),
             value => (value, " (forecast)"),
         };
+        if verb == "move" && plan.has_uncertain_moves && !is_some {
+            return ("unknown".to_owned(), "of data to move".to_owned(), is_some, class);
+        }
         (value, format!("of data to {verb}{mark}"), is_some, class)
     };
     let data = [

@@ -101,13 +101,15 @@ pub(crate) fn rows(plan: &Plan) -> Vec<ImpactRow> {
 
 fn all_rows(plan: &Plan) -> Vec<ImpactRow> {
     let own = rows_of(plan, &plan.impact());
-    let Some(follow_up) = &plan.follow_up else { return own.into() };
 
     let mut rows = Vec::new();
     for (own, total) in own.into_iter().zip(rows_of(plan, &plan.total_impact())) {
-        let is_uncertain = follow_up.has_uncertain_moves && own.label == DATA_MOVED;
+        let is_uncertain = plan.has_uncertain_moves && own.label == DATA_MOVED;
         let value = if plan.has_unknown_stages() {
             minimum(&total)
+        } else if is_uncertain && NO_IMPACT.contains(&total.value.as_str()) {
+            "unknown; if a restarted member changes its node, a later stage can move replicas apart"
+                .to_owned()
         } else if is_uncertain {
             format!("{} (rough forecast, because restarts can change the moves)", total.value)
         } else if own.value == total.value {

@@ -14,24 +14,64 @@ use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::model::roster::RosterFilter;
+use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 
 /// True if the plan can leave replicas to rebalance or to separate, although it defers nothing.
-/// Their placement is unknown while members are down, and a new replica count changes it.
+
 pub fn may_leave_moves(input: &PlanInput<'_>, plan: &Plan) -> bool {
     if *input.operation != Operation::Apply {
         return false;
     }
 
     let recounted = with_new_replica_counts(input, plan);
-    input.model.clusters.iter().any(|cluster| {
-        let is_down = match cluster.topology {
-            Some(topology) => topology.members.values().any(|member| !member.is_reachable()),
-            None => input.observed.stored_cluster_id(cluster.name).is_some(),
-        };
-        let starts = is_down && cluster.sets().any(|set| plan.changes.contains_key(set));
-        keeps_placement(cluster) && (starts || recounted.contains(cluster.name))
+    input.model.clusters.iter().filter(|cluster| keeps_placement(cluster)).any(|cluster| {
+        recounted.contains(cluster.name)
+            || changes_storage_members(plan, cluster)
+            || changes_unknown_placement(input, plan, cluster)
     })
+}
+
+/// True if members join or leave. The next plan judges the balance among the resulting members.
+fn changes_storage_members(plan: &Plan, cluster: &ClusterModel<'_>) -> bool {
+    let name = plan.called(cluster.name);
+    let mut impacts = plan.impacts.iter().filter(|impact| impact.cluster == name);
+    impacts.any(|impact| impact.joining > 0 || !impact.departing.is_empty())
+}
+
+/// True if the plan changes a pool while members are down, which hides the placement.
+fn changes_unknown_placement(
+    input: &PlanInput<'_>,
+    plan: &Plan,
+    cluster: &ClusterModel<'_>,
+) -> bool {
+    let is_down = match cluster.topology {
+        Some(topology) => topology.members.values().any(|member| !member.is_reachable()),
+        None => input.observed.has_unread_data(cluster.name),
+    };
+    is_down && cluster.sets().any(|set| plan.changes.contains_key(set))
+}
+
+/// True if a restarted member can start beside another replica of its groups. The stack's `spread`
+/// then makes the next plan move the replicas apart.
+pub fn may_colocate_replicas(input: &PlanInput<'_>, plan: &Plan) -> bool {
+    if *input.operation != Operation::Apply {
+        return false;
+    }
+
+    let restarted = plan.restarted_members();
+    let can_change_node = |member: &MemberModel<'_>| {
+        let mut claims = member.storage.iter().filter_map(|volume| volume.claim);
+        !claims.any(|claim| claims::is_local(input, claim))
+    };
+
+    let clusters = input.model.clusters.iter();
+    let spread = clusters.filter(|cluster| cluster.declared.spread.is_some());
+    spread
+        .filter(|cluster| keeps_placement(cluster))
+        .flat_map(|cluster| cluster.roster.members(RosterFilter::Current))
+        .filter(|member| restarted.contains(member.key.name.as_str()))
+        .any(|member| member.entry.is_none_or(|entry| entry.regions > 0) && can_change_node(member))
 }
 
 /// True if the stack has a rule for the placement of replicas, which tsinfra enforces with moves.
@@ -98,7 +138,9 @@ fn add_removals(
             pool.all_members(RosterFilter::Surplus).filter(|member| member.entry.is_some());
         listed.map(|member| (pool.role, member))
     }));
-    if surplus.is_empty() {
+    // A drain can need every surplus member to be up, so no removal is certain otherwise.
+    let mut entries = surplus.iter().filter_map(|(_, member)| member.entry);
+    if surplus.is_empty() || entries.any(|entry| !entry.is_reachable()) {
         return;
     }
 
